@@ -3,7 +3,7 @@
 
 package import Gossip
 package import NodeCertificates
-import NodeConfiguration
+package import NodeConfiguration
 import NodeSupport
 package import Proxy
 
@@ -32,6 +32,11 @@ package enum AdminRequest: Sendable, Equatable {
             "certificate-add", "certificate-remove", "certificate-renew", "retry", "ban", "unban",
         ], ChangeRequest.Verb.admin,
     ].flatMap(\.self)
+
+    /// By verb, the permission that a scoped token needs. All other verbs need the admin token.
+    package static let permissions: [String: TokenScope.Permission] = [
+        "deploy": .deploy, "docker": .docker, "evacuate": .evacuate, "restore": .evacuate,
+    ]
 
     package static let forceMeaning =
         "it makes that node own the VIP without a quorum, and is meant for the last survivor when the other nodes are "

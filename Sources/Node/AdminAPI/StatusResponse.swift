@@ -1,13 +1,18 @@
 // StatusResponse: a response of the status port, and the ticket of a request that waits for one.
 
+package import NodeConfiguration
 import NodeSupport
 
 /// Names an admin request that waits for its answer.
 package struct AdminTicket: Hashable, Sendable {
     package let slot: Int
     package let generation: UInt32
+    /// The limits of the request's token; nil for the admin token.
+    package let scope: TokenScope?
 
-    package init(slot: Int, generation: UInt32) { (self.slot, self.generation) = (slot, generation) }
+    package init(slot: Int, generation: UInt32, scope: TokenScope? = nil) {
+        (self.slot, self.generation, self.scope) = (slot, generation, scope)
+    }
 }
 
 package struct StatusResponse: Sendable, Equatable {

@@ -1,4 +1,4 @@
-// TokenProof: lets a command prove that it has the admin token without sending it.
+// TokenProof: lets a command prove that it has a token without sending it.
 //
 //     GET /admin/challenge     the node returns a challenge, which is valid once, on that node, for a minute
 //     Authorization: Triad-HMAC CHALLENGE BODY TAG
@@ -61,14 +61,15 @@ package struct Challenges {
     package mutating func authenticate(_ request: StatusRequest, _ access: StatusAccess, now: UInt64)
         -> StatusAccess.Caller
     {
-        guard let token = access.token, let proof = TokenProof(authorization: request.authorization) else {
+        guard let proof = TokenProof(authorization: request.authorization) else {
             return access.caller(request.authorization)
         }
-        guard proof.isValid(for: request, token: token) else { return .wrong }
+        let holder = access.holder { proof.isValid(for: request, token: $0) }
+        guard holder == .admin || holder.scope != nil else { return holder }
         guard let issuedNs = UInt64(proof.challenge.prefix { $0 != "." }, radix: 10), now -| issuedNs < Self.lifetimeNs,
             proof.challenge == challenge(issuedAt: issuedNs), used.accept(issuedNs)
         else { return .replayed }
-        return .admin
+        return holder
     }
 
     private func challenge(issuedAt ns: UInt64) -> String {

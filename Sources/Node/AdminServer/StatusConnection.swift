@@ -7,6 +7,7 @@
 
 import Gossip
 import NodeAdminAPI
+import NodeConfiguration
 import Proxy
 
 struct StatusConnection {
@@ -70,6 +71,8 @@ struct StatusConnection {
     /// For an event stream: events include clients' paths and addresses.
     var seesClients = false
     var sentContinue = false
+    /// The sender of the current request.
+    var caller = StatusAccess.Caller.anybody
     /// The digest of an upload so far. Hashing it at the end would delay the heartbeats.
     var uploadDigest = SHA256()
     var refused = false

@@ -54,7 +54,8 @@ extension StatusRoute {
         }
         let admin = "/admin/"
         if request.path.hasPrefix(admin) {
-            self = Self.change(String(request.path.dropFirst(admin.count)), request, access.toChange(caller))
+            let verb = String(request.path.dropFirst(admin.count))
+            self = Self.change(verb, request, access.toChange(caller, with: AdminRequest.permissions[verb]))
             return
         }
         guard let view = Self.views[request.path] else {

@@ -447,7 +447,8 @@ package final class StatusServer {
             return prepare(slot, StatusResponse(200, challenges.issue(now: now)), now: now)
         }
         connections[slot].origin?.isForwarded = request.isForwarded
-        if request.uploadBytes == 0 { return route(slot, request, caller, SHA256.digest(request.body), now: now) }
+        connections[slot].caller = caller
+        if request.uploadBytes == 0 { return route(slot, request, SHA256.digest(request.body), now: now) }
         if case .reply(let response) = StatusRoute(request, access, caller: caller) {
             return refuse(slot, response, now: now)
         }
@@ -478,7 +479,7 @@ package final class StatusServer {
 
     private func startNextUpload(now: UInt64) {
         guard let (slot, request, _) = nextUpload else { return }
-        upload = AdminTicket(slot: slot, generation: connections[slot].generation)
+        upload = ticket(slot)
         (connections[slot].phase, connections[slot].deadlineNs) = (.uploading(request), now + Limit.uploadNs)
         connections[slot].beginUpload(of: request.uploadBytes)
         if request.expectsContinue { sendContinue(slot, now: now) }
@@ -491,7 +492,7 @@ package final class StatusServer {
         guard connections[slot].input.count == head.uploadBytes else { return true }
         var request = head
         swap(&request.body, &connections[slot].input)
-        route(slot, request, .admin, connections[slot].uploadDigest.finish(), now: now)
+        route(slot, request, connections[slot].uploadDigest.finish(), now: now)
         if connections[slot].phase != .waitingForAnswer { upload = nil }
         return true
     }
@@ -501,14 +502,12 @@ package final class StatusServer {
     /// What to log of wrong tokens and passwords, if there is something new.
     package func pollDenials(now: UInt64) -> String? { guesses.pollLogLine(now: now) }
 
-    private func route(
-        _ slot: Int, _ request: StatusRequest, _ caller: StatusAccess.Caller, _ bodyDigest: [UInt8], now: UInt64
-    ) {
+    private func route(_ slot: Int, _ request: StatusRequest, _ bodyDigest: [UInt8], now: UInt64) {
         if let proof = TokenProof(authorization: request.authorization), proof.bodyDigest != bodyDigest.hexadecimal() {
             return prepare(slot, .admin(400, "the body was altered on its way, and nothing changed"), now: now)
         }
         connections[slot].deadlineNs = now + AdminRequest.answerNs
-        switch StatusRoute(request, access, caller: caller) {
+        switch StatusRoute(request, access, caller: connections[slot].caller) {
         case .reply(let response): prepare(slot, response, now: now)
         case .view(let view):
             connections[slot].phase = .waitingForView(view)
@@ -516,8 +515,12 @@ package final class StatusServer {
             connections[slot].phase = .waitingForAnswer
             if case .handover = request { connections[slot].deadlineNs = now + AdminRequest.moveNs }
             if case .configuration = request { connections[slot].deadlineNs = now + ChangeRequest.timeoutNs }
-            adminRequests.append((AdminTicket(slot: slot, generation: connections[slot].generation), request))
+            adminRequests.append((ticket(slot), request))
         }
+    }
+
+    private func ticket(_ slot: Int) -> AdminTicket {
+        AdminTicket(slot: slot, generation: connections[slot].generation, scope: connections[slot].caller.scope)
     }
 
     private func refuse(_ slot: Int, status: Int, text: String, now: UInt64) {

@@ -66,6 +66,8 @@ CONDITIONS = {"from": OWN, "notFrom": OWN, "fromFile": "own.txt", "notFromFile":
 HEADERS = {"X-Test": "set"}
 LOGIN = {"backend": "other", "path": "/verify"}
 PASSWORD = {"user": "ann", "passwordFile": "password"}
+TOKEN = {"name": "ci", "file": "password", "may": ["deploy", "docker"], "address": "10.80.0.1"}
+TOKEN |= {"backends": ["web"], "networks": ["10.80.0.0/16"]}
 MUTUAL = {"clientCA": SHOP["file"]}
 ORDERED = {"/certificates": [{"names": ["a.example"], "acme": True}, SHOP]}
 SCALING = {"min": 1, "max": 3, "requestsPerServer": 1000}
@@ -93,7 +95,10 @@ SECTIONS: dict[str, tuple[str, dict[str, Any], dict[str, Any]]] = {
     "gossip": ("gossip", {}, {"keyFile": "gossip2.key", "lease": "2s", "electionTimeout": ["5s", "6s"]}),
     "status": ("status", {}, {
         "address": "0.0.0.0", "tokenFile": "admin2.token", "user": With("bob", PASSWORD), "names": ["a.example"],
-        "passwordFile": With("password2", PASSWORD)}),
+        "passwordFile": With("password2", PASSWORD), "tokens": [TOKEN]}),
+    "status.tokens[]": ("status/tokens/0", {"/status/tokens": [TOKEN]}, {
+        "name": "cd", "file": "password2", "may": ["deploy", "docker", "evacuate"], "backends": ["other"],
+        "networks": ["10.80.0.0/24"], "address": "10.80.0.2", "names": ["a.example"]}),
     "leadership": ("leadership", {}, {"gateway": "10.80.0.1", "checks": [{"name": "a", "command": TRUE}]}),
     "leadership.checks[]": ("leadership/checks/0", {"/leadership": {"checks": [{"name": "a", "type": "tcp",
         "address": f"127.0.0.1:{WEB}"}]}}, {

@@ -1,4 +1,4 @@
-// Secrets: loads the gossip keys, the admin token and the status password. If an environment variable
+// Secrets: loads the gossip keys, the tokens and the status password. If an environment variable
 // supplies a secret, its file isn't read. Messages never contain a secret.
 
 import Gossip
@@ -71,6 +71,13 @@ extension ConfigurationReader {
         return checked(text, resolve(name), at: tokenFile)
     }
 
+    mutating func scopedSecret(_ file: Setting) -> String? {
+        guard let name = file.string("the path of a token file", &report) else { return nil }
+        let remedy = "make one with `triad keygen > \(name)` and copy it to every node"
+        guard let text = secretFile(file, name, remedy: remedy) else { return nil }
+        return checked(text, resolve(name), at: file, bytesMin: Self.tokenBytesAdvised)
+    }
+
     /// The warning of `triad check` for a token that is short enough to guess.
     func advice(on token: String?, _ tokenFile: Setting?) -> ConfigurationError? {
         guard let token, token.utf8.count < Self.tokenBytesAdvised else { return nil }
@@ -90,10 +97,12 @@ extension ConfigurationReader {
         return checked(text, resolve(name), at: passwordFile)
     }
 
-    private mutating func checked(_ text: String, _ source: String, at setting: Setting?) -> String? {
+    private mutating func checked(_ text: String, _ source: String, at setting: Setting?, bytesMin: Int = tokenBytesMin)
+        -> String?
+    {
         let secret = text.trimmed
-        guard secret.utf8.count >= Self.tokenBytesMin, secret.utf8.allSatisfy({ (33...126).contains($0) }) else {
-            let rule = "at least \(Self.tokenBytesMin) visible ASCII characters on one line, without spaces"
+        guard secret.utf8.count >= bytesMin, secret.utf8.allSatisfy({ (33...126).contains($0) }) else {
+            let rule = "at least \(bytesMin) visible ASCII characters on one line, without spaces"
             report.add(setting?.value.position, setting?.path ?? "", "\(source) must contain \(rule)")
             return nil
         }

@@ -9,6 +9,7 @@ extension Configuration {
         package var address: String?
         /// The admin token. If nil, admin requests are refused.
         package internal(set) var token: String?
+        var tokens: [ScopedToken] = []
         /// Basic authentication for reading; both or neither.
         var user: String?
         package var password: String?
@@ -32,6 +33,9 @@ extension Configuration {
                 onChange: .trial
             ).ownToNode
             Key(
+                "tokens", \.tokens, .scopedTokens, "Tokens that allow only some commands, such as `triad deploy`.",
+                onChange: .trial)
+            Key(
                 "user", optional: \.user, .user,
                 "The user name for reading the status with HTTP basic authentication. Needs `passwordFile`. By default anyone can read the status.",
                 onChange: .trial.consent(if: .altered, Impact.altersGuard)
@@ -46,11 +50,7 @@ extension Configuration {
                 "Serves HTTPS with the top-level `certificates`. Commands that run on a node trust these certificates.",
                 onChange: .trial.consent(if: .removed, "send the admin token unencrypted"))
             Key(
-                "names", \.names,
-                Form("[ NAME… ]", written: { _ in "[]" }, digested: { .list($0) }) { setting, reader in
-                    let example = "a list of host names, such as [\"triad.example.com\"]"
-                    return setting.elements(example, &reader.report)?.compactMap { reader.routeHost($0) }
-                },
+                "names", \.names, .hostNames,
                 "Additional host names that browsers may use without a password (DNS rebinding protection). IP addresses, names without a dot, "
                     + "the machine's names and names in the configuration always work.", onChange: .harmless
             ).ownToNode
@@ -59,8 +59,13 @@ extension Configuration {
 }
 
 extension Configuration {
-    /// The admin token and the gossip keys, as their files spell them.
-    package var secrets: [String] { gossip.keys.map { Base64.encode($0) } + (status.token.map { [$0] } ?? []) }
+    /// The tokens and the gossip keys, as their files spell them.
+    package var secrets: [String] {
+        let tokens: [String] = [status.token ?? ""] + status.tokens.map(\.secret)
+        return gossip.keys.map { Base64.encode($0) } + tokens.filter { !$0.isEmpty }
+    }
+
+    package var tokenScopes: [TokenScope] { status.tokens.map(\.scope) }
 
     /// Why the other nodes couldn't reach this node's status port; nil if they can.
     package func statusAddressProblem(of node: NodeEntry) -> String? {
@@ -80,7 +85,7 @@ extension Configuration {
             + orderedSites.flatMap(\.names)
         let machine = MachineNames.own.all(with: nodes.map(\.id))
         return StatusAccess(
-            token: status.token, user: status.user, password: status.password,
+            token: status.token, scoped: status.tokens, user: status.user, password: status.password,
             names: StatusNames(known: status.names + inFile + machine, isAnyKnown: status.usesTLS),
             peers: nodes.compactMap(\.gossipAddress))
     }

@@ -1,14 +1,15 @@
 // StatusAccess: who may read the status port and who may change things through it.
 //
-// Changes need the admin token, and are refused if none is configured. Reading is open unless a user and password are configured; then
-// it needs those (RFC 7617) or the token. Anonymous readers see no client data (StatusPrivacy), and an anonymous browser must use one of
+// Changes need the admin token, or a scoped token that allows them. Reading is open unless a user and password are configured; then
+// it needs those (RFC 7617) or the admin token. Anonymous readers see no client data (StatusPrivacy), and an anonymous browser must use one of
 // the node's host names (StatusNames). `/health` and `/ready` are always open, because load balancers and container runtimes poll them.
 
 package import Proxy
 
 package struct StatusAccess: Sendable, Equatable {
-    /// The token that admin requests must carry; nil refuses them all.
-    package var token: String?
+    /// The admin token.
+    var token: String?
+    var scoped: [ScopedToken] = []
     /// Both or neither.
     var user: String?
     var password: String?
@@ -17,7 +18,7 @@ package struct StatusAccess: Sendable, Equatable {
     /// The addresses of the cluster's nodes, for which the port reserves connection slots.
     package var peers: [SocketAddress] = []
 
-    package enum Caller: Sendable {
+    package enum Caller: Sendable, Equatable {
         /// Sent no applicable credentials.
         case anybody
         /// Sent a wrong token or password.
@@ -25,8 +26,11 @@ package struct StatusAccess: Sendable, Equatable {
         /// With a correct proof of the token whose challenge is used up, has expired or is another node's.
         case replayed
         case reader, admin
+        /// Reads like an anonymous client.
+        case scoped(TokenScope)
 
         package var isKnown: Bool { self == .reader || self == .admin }
+        package var scope: TokenScope? { if case .scoped(let scope) = self { scope } else { nil } }
     }
 
     package enum Decision: Equatable, Sendable {
@@ -39,9 +43,16 @@ package struct StatusAccess: Sendable, Equatable {
         case misdirected(String)
     }
 
+    /// The holder of the token that a request proves.
+    package func holder(where isProved: (_ token: String) -> Bool) -> Caller {
+        if let token, !token.isEmpty, isProved(token) { return .admin }
+        if let found = scoped.first(where: { isProved($0.secret) }) { return .scoped(found.scope) }
+        return (token ?? "").isEmpty && scoped.isEmpty ? .anybody : .wrong
+    }
+
     package func caller(_ authorization: String?) -> Caller {
-        if let token, !token.isEmpty, let given = Self.credentials(authorization, scheme: "bearer") {
-            return Self.equal(given, token) ? .admin : .wrong
+        if let given = Self.credentials(authorization, scheme: "bearer") {
+            return holder { Self.equal(given, $0) }
         }
         if let user, let password, let given = Self.credentials(authorization, scheme: "basic") {
             return Self.equal(given, Base64.encode(Array("\(user):\(password)".utf8))) ? .reader : .wrong
@@ -65,8 +76,16 @@ package struct StatusAccess: Sendable, Equatable {
         return .allowed
     }
 
-    package func toChange(_ caller: Caller) -> Decision {
-        guard token != nil else {
+    /// - Parameter permission: the one that lets a scoped token make the change; nil if only the admin token may.
+    package func toChange(_ caller: Caller, with permission: TokenScope.Permission? = nil) -> Decision {
+        if let scope = caller.scope {
+            if let permission, scope.permissions.contains(permission) { return .allowed }
+            let commands = scope.permissions.map { "`triad \($0.rawValue)`" }.joined(separator: " and ")
+            return .forbidden(
+                "the token \"\(scope.name)\" allows only \(commands) (status.tokens); use the admin token")
+        }
+        let takesScoped = permission != nil && !scoped.isEmpty
+        guard token != nil || takesScoped else {
             return .forbidden(
                 "this node has no admin token: set status.tokenFile in its configuration file and reload it, or set "
                     + "TRIAD_TOKEN and restart it")
@@ -74,6 +93,7 @@ package struct StatusAccess: Sendable, Equatable {
         if caller == .admin { return .allowed }
         let text =
             switch caller {
+            case .wrong where takesScoped: "this is neither the admin token nor one of this node's status.tokens"
             case .wrong: "this isn't the admin token"
             case .replayed:
                 "the request was replayed, or its challenge has expired or came from another node: run the command again, "

@@ -13,9 +13,10 @@ extension Configuration {
             if sectionDigests[index] != after.sectionDigests[index] { parts.append("changed \(section.rawValue)") }
         }
         if resolvers != after.resolvers { parts.append("changed resolvers") }
+        if gossip.keys != after.gossip.keys { parts.append("changed the gossip keys") }
         if log != after.log { parts.append("changed log") }
         if (status.token, status.user) != (after.status.token, after.status.user)
-            || status.password != after.status.password
+            || status.password != after.status.password || status.tokens != after.status.tokens
         {
             parts.append("changed the status port's credentials")
         }

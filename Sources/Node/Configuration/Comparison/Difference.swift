@@ -11,7 +11,7 @@ package struct KeyChange: Sendable, Equatable {
     /// Such as `backends[db].balance` or `frontends[http].rules[0].path`.
     package let path: String
     /// Such as `"single" -> "roundrobin"`, `added` or `removed`.
-    package let text: String
+    package fileprivate(set) var text: String
     package var check: Impact.Check
     /// Completes "this can …"; nil if the change needs no consent.
     package var harm: String?
@@ -41,6 +41,7 @@ package struct ConfigurationDifference {
     private static let identities = [
         "nodes[]": ["id"], "vip": ["address"], "frontends[]": ["name", "port"], "leadership.checks[]": ["name"],
         "backends[]": ["name", "servers", "discover"], "backends[].servers[]": ["id", "address"],
+        "status.tokens[]": ["name"],
     ]
 
     package private(set) var changes: [KeyChange] = []
@@ -60,8 +61,14 @@ package struct ConfigurationDifference {
         let before = written.renaming(files: Self.renamedFiles(from: written, to: after), backends: renamedBackends)
         changes = Self.members(before, after, of: root, in: nil)
         if before != written {
-            let paths = Set(changes.map(\.path))
-            changes += Self.members(written, after, of: root, in: nil).filter { !paths.contains($0.path) }.map {
+            let (paths, asWritten) = (Set(changes.map(\.path)), Self.members(written, after, of: root, in: nil))
+            let texts = Dictionary(grouping: asWritten, by: \.path).compactMapValues {
+                $0.count == 1 ? $0[0].text : nil
+            }
+            for (index, change) in changes.enumerated() where change.path.hasSuffix(".backend") {
+                changes[index].text = texts[change.path] ?? change.text
+            }
+            changes += asWritten.filter { !paths.contains($0.path) }.map {
                 KeyChange(path: $0.path, text: $0.text, check: $0.check)
             }
         }

@@ -90,7 +90,7 @@ struct FileGuard {
             if line.hasPrefix("-----BEGIN "), line.hasSuffix("PRIVATE KEY-----") { return "a private key" }
             let value = line.drop { $0.isUppercase || $0 == "_" }.trimmingPrefix("=").filter { $0 != "\"" }
             if secrets.contains(line) || secrets.contains(value[...]) {
-                return "a copy of the admin token or a gossip key"
+                return "a copy of a token or a gossip key"
             }
         }
         return nil

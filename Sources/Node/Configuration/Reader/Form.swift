@@ -27,6 +27,25 @@ struct Form<Value: Equatable & Sendable>: Sendable {
     }
 }
 
+extension Form {
+    /// A list that is empty by default.
+    /// - Parameter what: the expected value with an example, for messages.
+    static func list<Element>(
+        _ text: String, _ what: String, _ word: @escaping @Sendable (Element) -> String,
+        element: @escaping @Sendable (Setting, inout ConfigurationReader) -> Element?
+    ) -> Form where Value == [Element] {
+        Form(text, written: { _ in "[]" }, digested: { .list($0.map(word)) }) { setting, reader in
+            setting.elements(what, &reader.report)?.compactMap { element($0, &reader) }
+        }
+    }
+}
+
+extension Form where Value == [String] {
+    static var hostNames: Form {
+        list("[ NAME… ]", "a list of host names, such as [\"triad.example.com\"]", \.self) { $1.routeHost($0) }
+    }
+}
+
 extension Form where Value == Bool {
     static var flag: Form {
         Form("true | false", written: { "\($0)" }, digested: { .flag($0) }, read: { $0.flag(&$1.report) })

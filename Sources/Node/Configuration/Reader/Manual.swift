@@ -95,6 +95,7 @@ package enum ConfigurationManual {
         Configuration.keyTable.documented, Configuration.NodeEntry.keyTable.documented,
         Configuration.VIP.keyTable.documented, Configuration.VIPRoute.keyTable.documented,
         Configuration.GossipSection.keyTable.documented, Configuration.StatusSection.keyTable.documented,
+        ScopedToken.keyTable.documented,
         Configuration.LeadershipSection.keyTable.documented, Configuration.LeadershipCheck.keyTable.documented,
         Configuration.CertificateFile.keyTable.documented,
         Configuration.ACMESection.keyTable.documented, Configuration.ExternalAccount.keyTable.documented,

@@ -159,6 +159,7 @@ package struct ConfigurationReader {
         configuration.orderedSites = orderedSites
         configuration.backends = backends.map(\.backend)
         configuration.frontends = frontends.map(\.frontend)
+        checkScopedTokens(fields.optional("status")?.member("tokens"), of: configuration)
         configuration.source.files = watchedFiles
         configuration.source.namedFiles = namedFiles
         configuration.source.addressFiles = addressFiles

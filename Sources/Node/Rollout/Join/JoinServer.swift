@@ -212,7 +212,8 @@ package struct JoinServer: Sendable {
         file.others = try CarriedFiles(travelled).present(in: snapshot.file.folder)
         let keys = configuration.gossip.keys.map { Base64.encode($0) + "\n" }.joined()
         var secrets = [(name: json["gossip"]["keyFile"].text, bytes: Array(keys.utf8))]
-        if let name = json["status"]["tokenFile"].text {
+        let tokens = [json["status"]["tokenFile"]] + json["status"]["tokens"].elements.map { $0["file"] }
+        for name in tokens.compactMap(\.text) {
             let path = ConfigurationReader(file: configuration.file) { _ in nil }.resolve(name)
             secrets.append((name, try Disk().read(path, limit: 4_096)))
         }
