@@ -15,7 +15,7 @@ final class Counters: @unchecked Sendable {
     private static let cacheLine = 8
     private static let serversAt = aligned(WorkerMetric.allCases.count)
     /// The offset of the latency histogram in a server's words.
-    fileprivate static let latencyAt = ServerMetric.allCases.count
+    fileprivate static let latencyAt = ServerMetric.allCases.count + AttemptCounter.allCases.count
     /// The words per server: its metrics, its latency sum and its latency buckets. Aligned to cache lines, because a
     /// request writes to two of them, and with many servers both are cache misses.
     fileprivate static let perServer = aligned(latencyAt + 1 + LatencyMetrics.bucketCount)
@@ -47,6 +47,10 @@ final class Counters: @unchecked Sendable {
 
     fileprivate static func index(_ metric: ServerMetric, _ slot: Int) -> Int {
         serversAt + slot * perServer + metric.rawValue
+    }
+
+    fileprivate static func index(_ counter: AttemptCounter, _ slot: Int) -> Int {
+        latency(ofServer: slot) - 1 - counter.rawValue
     }
 
     /// The index of a server's latency sum, which its buckets follow.
@@ -99,6 +103,22 @@ final class Counters: @unchecked Sendable {
         for metric in ServerMetric.allCases { counted[metric] += read(metric, slot: slot) }
     }
 
+    /// Adds a server's share to `traffic`.
+    func add(to traffic: inout ServerTraffic, slot: Int) {
+        func load(_ counter: AttemptCounter) -> Int { words[Self.index(counter, slot)].load(ordering: .relaxed) }
+        traffic.sessions += read(.sessions, slot: slot)
+        traffic.waiting += load(.waiting)
+        traffic.requests += read(.requests, slot: slot)
+        // Most errors leave their request unanswered too.
+        traffic.failures += read(.responses5, slot: slot) + max(read(.errors, slot: slot), load(.unanswered))
+        for metric in [ServerMetric.responses1, .responses2, .responses3, .responses4, .responses5] {
+            traffic.responses += read(metric, slot: slot)
+        }
+        traffic.latencyUs &+= words[Self.latency(ofServer: slot)].load(ordering: .relaxed)
+        traffic.clients |= UInt32(truncatingIfNeeded: load(.clients))
+        traffic.failedClients |= UInt32(truncatingIfNeeded: load(.clients) >> 32)
+    }
+
     /// Adds a server's latency histogram to `metrics`.
     func add(to metrics: inout LatencyMetrics, slot: Int) {
         precondition(slot < ProxyLimits.serversMax)
@@ -125,6 +145,19 @@ struct CounterWriter {
     @inline(__always) func add(_ metric: ServerMetric, slot: Int, _ amount: Int = 1) {
         add(Counters.index(metric, slot), amount)
     }
+
+    @inline(__always) func add(attempts counter: AttemptCounter, slot: Int, _ amount: Int = 1) {
+        add(Counters.index(counter, slot), amount)
+    }
+
+    /// Sets the client's bit in `AttemptCounter.clients`.
+    func mark(client hash: UInt64, hasFailed: Bool, slot: Int) {
+        let index = Counters.index(AttemptCounter.clients, slot)
+        let bits: Int = (hasFailed ? 0x1_0000_0001 : 1) &<< Int(hash >> 59)
+        words[index].store(words[index].load(ordering: .relaxed) | bits, ordering: .relaxed)
+    }
+
+    func forgetClients(slot: Int) { words[Counters.index(AttemptCounter.clients, slot)].store(0, ordering: .relaxed) }
 
     /// - Parameter frontend: a slot below `ProxyLimits.frontendsMax`.
     @inline(__always) func add(_ metric: FrontendMetric, frontend: Int, _ amount: Int = 1) {

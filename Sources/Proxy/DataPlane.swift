@@ -244,6 +244,12 @@ public final class DataPlane: Sendable {
         for mailbox in mailboxes { mailbox.post { $0.refreshesLists = true } }
     }
 
+    /// Resets the workers' connections to these servers. A request that can be retried goes to another server.
+    public func closeSessions(on servers: [String]) {
+        let slots = shared.withLock { shared in servers.compactMap { shared.servers.slots[$0] } }
+        for mailbox in mailboxes { mailbox.post { $0.closedServers.formUnion(slots) } }
+    }
+
     /// Closes client connections that have no request now.
     public func closeIdle() {
         for mailbox in mailboxes { mailbox.post { $0.closeIdle = true } }
@@ -309,6 +315,19 @@ public final class DataPlane: Sendable {
         for (slot, id) in ids.enumerated() { metrics.servers[id] = self.metrics(ofServer: slot) }
         shared.withLock { $0.forwarded }.add(to: &metrics)
         return metrics
+    }
+
+    /// The traffic of each of these servers since the start, including the kernel's.
+    public func traffic(of servers: [String]) -> [ServerTraffic] {
+        let (slots, forwarded) = shared.withLock { ($0.servers.slots, $0.forwarded.servers) }
+        return servers.map { id in
+            var traffic = ServerTraffic()
+            if let flows = forwarded[id] {
+                (traffic.sessions, traffic.requests, traffic.failures) = (flows.open, flows.accepted, flows.errors)
+            }
+            if let slot = slots[id] { for block in counters { block.add(to: &traffic, slot: slot) } }
+            return traffic
+        }
     }
 
     /// Replaces the counters of the traffic that the kernel forwards, and logs the flows that have ended.

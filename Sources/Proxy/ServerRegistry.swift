@@ -2,7 +2,7 @@
 // to servers by number. Owned by `DataPlane`, under its lock.
 
 struct ServerRegistry: Sendable {
-    private var slots: [String: Int] = [:]
+    private(set) var slots: [String: Int] = [:]
     private(set) var ids: [String] = []
     /// The hash of each id.
     private var keys: [UInt64] = []
@@ -57,7 +57,8 @@ struct ServerRegistry: Sendable {
         ServerSlot(
             slot: slot, key: keys[slot], address: entry.address, weight: entry.weight, usable: entry.usable,
             isBackup: entry.isBackup, upSinceMs: entry.upSinceMs, connectionsMax: entry.connectionsMax,
-            isDown: entry.isDown, names: entry.names, selection: entry.selection)
+            isDown: entry.isDown, names: entry.names, selection: entry.selection, cohort: entry.cohort,
+            newPercent: entry.newPercent)
     }
 
     /// - Parameters:

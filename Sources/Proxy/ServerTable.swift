@@ -36,6 +36,11 @@ public enum ServerSelection: Sendable, BitwiseCopyable {
     case excluded
 }
 
+/// The clients that a server is meant for, while a deploy moves them from old servers to new ones.
+public enum Cohort: Sendable, BitwiseCopyable {
+    case both, old, new
+}
+
 /// One server as the data plane sees it.
 public struct ServerEntry: Sendable, Equatable {
     /// Unique, `backend/server`: metrics are kept under it.
@@ -56,6 +61,9 @@ public struct ServerEntry: Sendable, Equatable {
     public var isDown: Bool
     public var names: ServerNames
     public var selection = ServerSelection.unrestricted
+    public var cohort = Cohort.both
+    /// The share of clients that belong to the new cohort. It is equal for all servers of a deploy.
+    public var newPercent: UInt8 = 0
 
     public init(
         id: String, address: SocketAddress, weight: Int = 1, usable: Bool = true, isBackup: Bool = false,

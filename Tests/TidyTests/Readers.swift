@@ -69,6 +69,7 @@ enum Readers {
         "Node/Status/Metrics/MetricRows": "metrics of peers",
         "Node/Status/Metrics/OverviewReport": "metrics of peers",
         "Node/Status/Metrics/ProbeReport": "probe results of peers",
+        "Node/Status/Metrics/UsageReport": "sessions of peers",
         "Node/AdminAPI/AdminFields": "requests to the status port",
         "Node/AdminAPI/AdminRequest": "requests to the status port",
         "Node/AdminAPI/BanRequest": "requests to the status port",

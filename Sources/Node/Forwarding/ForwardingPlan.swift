@@ -74,8 +74,13 @@ package struct ForwardingPlan: Sendable, Equatable {
     /// The `SessionLease.number` of the selections in this plan.
     package var selection = 0
 
-    /// - Parameter table: the entries for `servers`, in the same order.
-    package init(_ configuration: Configuration, vips: [FenceAddress], servers: ServerList, table: ServerTable) {
+    /// - Parameters:
+    ///   - table: the entries for `servers`, in the same order.
+    ///   - closing: the servers whose drain has timed out.
+    package init(
+        _ configuration: Configuration, vips: [FenceAddress], servers: ServerList, table: ServerTable,
+        closing: Set<String> = []
+    ) {
         self.vips = vips
         nodes = Set(
             configuration.nodes.filter { !$0.votesOnly }.compactMap { SocketAddress(address: $0.address, port: 0) })
@@ -99,7 +104,7 @@ package struct ForwardingPlan: Sendable, Equatable {
             }
             for index in backends where pools[index] == nil {
                 pools[index] = Pool(
-                    configuration.backends[index], servers.backends[index], table.backends[index].servers)
+                    configuration.backends[index], servers.backends[index], table.backends[index].servers, closing)
             }
         }
     }
@@ -146,12 +151,18 @@ package struct ForwardingPlan: Sendable, Equatable {
 }
 
 extension ForwardingPlan.Pool {
-    fileprivate init(_ backend: Configuration.Backend, _ active: [ActiveServer], _ entries: [ServerEntry]) {
+    fileprivate init(
+        _ backend: Configuration.Backend, _ active: [ActiveServer], _ entries: [ServerEntry], _ closing: Set<String>
+    ) {
         let inMaintenance = Set(active.filter { $0.admin == .maint }.map(\.name))
+        // The kernel retries nothing, so it uses one cohort at a time.
+        let isSwitched = entries.contains { $0.cohort == .new && $0.usable && $0.newPercent == 100 }
+        let shunned: Cohort = isSwitched ? .old : .new
         servers = entries.map { entry in
-            let isExcluded = entry.selection == .excluded
+            let isExcluded = entry.selection == .excluded || closing.contains(entry.id)
             return ForwardingPlan.Server(
-                id: entry.id, address: entry.address, weight: entry.usable ? entry.weight : 0, isBackup: entry.isBackup,
+                id: entry.id, address: entry.address,
+                weight: entry.usable && entry.cohort != shunned ? entry.weight : 0, isBackup: entry.isBackup,
                 endsTCP: isExcluded || entry.isDown && backend.resetsWhenDown,
                 endsUDP: isExcluded || entry.isDown || inMaintenance.contains(entry.id))
         }

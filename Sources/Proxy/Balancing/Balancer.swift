@@ -32,6 +32,7 @@ struct Balancer {
         var inFlight: Int32 = 0
         /// When the server came up, in milliseconds since 1970; 0: unknown.
         var upSinceMs: Int64 = 0
+        var cohort = Cohort.both
 
         var isReady: Bool { isUsable && weight > 0 }
     }
@@ -40,6 +41,7 @@ struct Balancer {
     struct Candidate: BitwiseCopyable {
         let slot: Int32
         let isBackup: Bool
+        let cohort: Cohort
         let key: UInt64
         let weight: Int32
         /// The effective weight after slow start, times 100.
@@ -164,7 +166,8 @@ struct Balancer {
 
     private func candidate(_ server: Server, number: Int, nowMs: UInt64, wallMs: Int64) -> Candidate {
         var fresh = Candidate(
-            slot: Int32(server.slot), isBackup: server.isBackup, key: server.key, weight: Int32(server.weight),
+            slot: Int32(server.slot), isBackup: server.isBackup, cohort: server.cohort, key: server.key,
+            weight: Int32(server.weight),
             share: 0, inFlight: server.inFlight, upSinceMs: server.upSinceMs)
         let known = index(of: server.slot).flatMap { candidates[$0].key == server.key ? candidates[$0] : nil }
         if let known, known.upSinceMs == server.upSinceMs {
@@ -226,13 +229,15 @@ struct Balancer {
     ///   - key: the key for `hash`; 0: none.
     ///   - preferred: the slot of the server to use if it is eligible; -1: none.
     ///   - concurrency: tells which servers are at their limit; nil: no limits.
+    ///   - shunned: the cohort to use only if no other server works.
     mutating func choose(
         nowMs: UInt64, tried: TriedServers, key: UInt64 = 0, preferred: Int32 = -1,
-        concurrency: ConcurrencyLimits? = nil
+        concurrency: ConcurrencyLimits? = nil, shunned: Cohort? = nil
     ) -> Int? {
         if nowMs >= dueMs { catchUp(nowMs) }
         isFull = false
-        var closed = Closed(tried: tried, avoids: avoided > 0 && avoided < candidates.count, concurrency: concurrency)
+        var closed = Closed(
+            tried: tried, avoids: avoided > 0 && avoided < candidates.count, concurrency: concurrency, cohort: shunned)
         if preferred >= 0, let index = index(of: Int(preferred)), isInUse(index), isOpen(index, closed) {
             return Int(preferred)
         }
@@ -241,6 +246,9 @@ struct Balancer {
         if concurrency != nil, hasFull(closed) {
             isFull = true
             return nil
+        }
+        if shunned != nil {
+            return choose(nowMs: nowMs, tried: tried, key: key, preferred: preferred, concurrency: concurrency)
         }
         if closed.avoids {
             closed.avoids = false
@@ -267,6 +275,8 @@ struct Balancer {
         var avoids: Bool
         /// Exclude servers at their concurrency limit.
         let concurrency: ConcurrencyLimits?
+        /// Exclude the servers of this cohort.
+        var cohort: Cohort?
     }
 
     /// Whether the server in this slot currently gets requests.
@@ -276,6 +286,7 @@ struct Balancer {
 
     @inline(__always) func isOpen(_ index: Int, _ closed: Closed) -> Bool {
         if closed.avoids && candidates[index].avoidUntilMs != 0 { return false }
+        if let cohort = closed.cohort, candidates[index].cohort == cohort { return false }
         if !closed.tried.isEmpty, closed.tried.contains(candidates[index].slot) { return false }
         guard let concurrency = closed.concurrency else { return true }
         return !concurrency.isFull(.server(Int(candidates[index].slot)))
@@ -283,7 +294,7 @@ struct Balancer {
 
     /// Whether some server is excluded only because it is full. Valid only if no server is eligible.
     private func hasFull(_ closed: Closed) -> Bool {
-        let others = Closed(tried: closed.tried, avoids: closed.avoids, concurrency: nil)
+        let others = Closed(tried: closed.tried, avoids: closed.avoids, concurrency: nil, cohort: closed.cohort)
         return candidates.indices.contains { isInUse($0) && isOpen($0, others) }
     }
 

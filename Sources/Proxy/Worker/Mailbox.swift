@@ -16,6 +16,8 @@ struct ServerSlot: Sendable, Equatable {
     let isDown: Bool
     var names = ServerNames()
     var selection = ServerSelection.unrestricted
+    var cohort = Cohort.both
+    var newPercent: UInt8 = 0
 }
 
 /// The servers of a backend, by its slot.
@@ -51,6 +53,8 @@ struct Mail: Sendable {
     /// nil if unchanged.
     var bans: AddressSet?
     var closeIdle = false
+    /// The slots of servers whose connections are reset.
+    var closedServers: Set<Int> = []
     /// A reader of the traffic sample waits for the worker to add its long-lived connections.
     var wantsSample = false
     /// Client connections to these local addresses are reset, whatever their state.
@@ -116,6 +120,7 @@ final class Mailbox: Sendable {
             $0.content.refreshesLists = false
             $0.content.bans = nil
             $0.content.closeIdle = false
+            $0.content.closedServers = []
             $0.content.wantsSample = false
             $0.content.abandoned = []
             $0.content.passwords = []

@@ -11,6 +11,8 @@ struct ServerLink: BitwiseCopyable {
     /// The exchange that is using the link, if any.
     var exchange = ExchangeSlot.missing
     var isConnected = false
+    /// The attempt counts as `AttemptCounter.waiting`.
+    var isWaiting = false
     /// The session of an HTTP/2 parent connection, which has no exchange of its own.
     var session: HTTP2Session?
     /// For an HTTP/2 stream: the link that carries it.
@@ -53,6 +55,7 @@ struct ServerState: BitwiseCopyable {
     /// The nodes agree that the server is down.
     var isDown = false
     var selection = ServerSelection.unrestricted
+    var cohort = Cohort.both
     /// The server has a connection limit.
     var isLimited = false
     var inFlight: Int32 = 0

@@ -227,6 +227,7 @@ extension Worker {
         if let bans = mail.bans { install(bans: bans) }
         if let servers = mail.servers { install(servers) }
         if !mail.changes.isEmpty { install(mail.changes) }
+        for server in mail.closedServers where server < servers.count { excludedServers.append(server) }
         install(mail.sessionLease)
         if mail.servers != nil || mail.changes.contains(where: { $0.entry.isDown != servers[$0.entry.slot].isDown }) {
             applyAgreedHealth()

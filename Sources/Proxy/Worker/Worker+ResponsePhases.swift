@@ -83,6 +83,7 @@ extension Worker {
     @inline(__always) private mutating func recordResponse(_ slot: ExchangeSlot, status: Int) {
         let server = Int(links[exchanges[slot].link].server)
         counters.answered(slot: server, status: status, us: nowUs &- exchanges[slot].chosenUs)
+        endWait(slot, exchanges[slot].link, hasFailed: status >= 500)
         recordStatus(server, status)
     }
 

@@ -35,12 +35,14 @@ extension Worker {
                 ? change.number : serverTable[index].servers.firstIndex { $0.slot == entry.slot }
             guard let number else { continue }
             let old = serverTable[index].servers[number]
-            let isSameLimit = old.connectionsMax == entry.connectionsMax && old.selection == entry.selection
+            let isSameRole =
+                old.connectionsMax == entry.connectionsMax && old.selection == entry.selection
+                && old.newPercent == entry.newPercent
             serverTable[index].servers[number] = change.entry
             if adopt(entry, backend: change.slot) { hasNewLimit = true }
             if !entry.usable { closeIdleLinks(entry.slot) }
             let isDone =
-                isSameLimit
+                isSameRole
                 && backends[change.slot].balancer.reweigh(
                     standing(entry), nowMs: nowMs, wallMs: System.wallMilliseconds())
             if !isDone { unbalanced.insert(index) }
@@ -69,6 +71,8 @@ extension Worker {
         let hasMoved = servers[entry.slot].address != entry.address
         if entry.selection == .excluded || entry.selection == .selected && hasMoved { exclude(entry.slot) }
         servers[entry.slot].selection = entry.selection
+        if servers[entry.slot].cohort != entry.cohort { counters.forgetClients(slot: entry.slot) }
+        servers[entry.slot].cohort = entry.cohort
         if hasMoved || serverNames[entry.slot] != entry.names {
             servers[entry.slot].address = entry.address
             serverNames[entry.slot] = entry.names
@@ -89,6 +93,7 @@ extension Worker {
         for entry in backend.servers { all.append(standing(leased(entry))) }
         backends[backend.slot].balancer.update(all, nowMs: nowMs, wallMs: System.wallMilliseconds())
         updateStick(backend)
+        backends[backend.slot].newPercent = backend.servers.reduce(0) { max($0, $1.newPercent) }
         let isSingle =
             backends[backend.slot].rules.balance == .single
             || backend.servers.contains { $0.selection != .unrestricted }
@@ -99,6 +104,6 @@ extension Worker {
     private func standing(_ entry: ServerSlot) -> Balancer.Server {
         Balancer.Server(
             slot: entry.slot, key: entry.key, weight: entry.weight, isUsable: entry.usable, isBackup: entry.isBackup,
-            inFlight: servers[entry.slot].inFlight, upSinceMs: entry.upSinceMs)
+            inFlight: servers[entry.slot].inFlight, upSinceMs: entry.upSinceMs, cohort: entry.cohort)
     }
 }

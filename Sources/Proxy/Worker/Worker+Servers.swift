@@ -53,7 +53,8 @@ extension Worker {
         while true {
             let chosen = backends[backend].balancer.choose(
                 nowMs: nowMs, tried: exchanges[slot].tried, key: exchanges[slot].key,
-                preferred: backends[backend].stickName.hasBuffer ? exchanges[slot].stuck : -1, concurrency: limits)
+                preferred: backends[backend].stickName.hasBuffer ? exchanges[slot].stuck : -1, concurrency: limits,
+                shunned: backends[backend].newPercent == 0 ? nil : shunnedCohort(slot))
             if let chosen {
                 // Another worker may have filled the server in the meantime.
                 if acquirePermit(slot, chosen) { return .server(chosen) }
@@ -207,7 +208,10 @@ extension Worker {
         links[link].isConnected = true
         recordConnected(Int(links[link].server))
         logConnected(slot)
-        if exchanges[slot].isTCP { return openTunnel(slot) }
+        if exchanges[slot].isTCP {
+            endWait(slot, link, hasFailed: false)
+            return openTunnel(slot)
+        }
         exchanges[slot].state = .exchanging
         pump(slot)
     }
@@ -292,11 +296,15 @@ extension Worker {
         backends[Int(servers[server].backend)].balancer.count(server, 1)
         counters.add(.sessions, slot: server)
         counters.add(.requests, slot: server)
+        counters.add(attempts: .waiting, slot: server)
+        links[link].isWaiting = true
     }
 
     /// Ends the exchange's use of its link.
     private mutating func detach(_ slot: ExchangeSlot, _ link: LinkSlot) {
         let server = Int(links[link].server)
+        if links[link].isWaiting { counters.add(attempts: .unanswered, slot: server) }
+        endWait(slot, link, hasFailed: true)
         exchanges[slot].link = .missing
         links[link].exchange = .missing
         servers[server].inFlight -= 1

@@ -136,6 +136,8 @@ struct BackendState {
     /// The backend uses one server at a time, and no connection to it is opened before `reconnectAtMs`.
     var isSingle = false
     var reconnectAtMs: UInt64 = 0
+    /// During a deploy: the share of clients that belong to the new cohort. Otherwise 0.
+    var newPercent: UInt8 = 0
     /// Requests that wait for a server to drop below its connection limit.
     var queue = WaitQueue()
     /// The backend is in `Worker.dueQueues`.

@@ -113,6 +113,7 @@ enum MetricFuzz {
                 replica.receive(delta)
                 try require(replica.count == replica.records.count, "the connections are miscounted")
             case .flows(.received): break
+            case .usage(let reports): _ = reports.reduce(ServerTraffic()) { $0.adding($1.traffic).since($1.traffic) }
             case .mirror(let bytes): try mirror(bytes, from: node)
             case .checks(let reports):
                 try require(

@@ -16,7 +16,7 @@ struct KernelState {
 
     var isFit: Bool { !isInUse || report.isFit }
 
-    func enforces(selection: Int) -> Bool { !isRunning || report.selection == selection }
+    func enforces(selection: Int) -> Bool { !isRunning || report.selection >= selection }
 }
 
 final class KernelForwarding: Component {
@@ -59,7 +59,8 @@ final class KernelForwarding: Component {
         guard plan != nil || hasLeftovers || view.configuration.frontends.contains(where: \.isForwardedByKernel)
         else { return }
         var fresh = ForwardingPlan(
-            view.configuration, vips: view.vips.addresses, servers: view.servers.list, table: view.servers.table)
+            view.configuration, vips: view.vips.addresses, servers: view.servers.list, table: view.servers.table,
+            closing: view.serverWatches.closing)
         fresh.selection = view.selectionNumber
         (plan, state.isInUse) = (fresh, !fresh.isEmpty)
         // An equal plan is passed on too: after a reload, only its address lists follow their files.

@@ -46,6 +46,7 @@ func makeComponents(_ start: NodeStart, _ drivers: Drivers, _ outputs: Outputs) 
         Servers(dataPlane, scout, outputs.servers),
         Selections(dataPlane, outputs.selectionNumber),
         KernelForwarding(machine, outputs.kernel),
+        ServerWatches(dataPlane, tasks, outputs.serverWatches),
         Names(scout, outputs.names),
         Autoscaling(),
         // These two combine the outputs above.

@@ -104,6 +104,8 @@ protocol DataPlaneDriver: AnyObject, Sendable {
     func refreshLists()
     func setDraining(_ draining: Bool)
     func closeIdle()
+    func closeSessions(on servers: [String])
+    func traffic(of servers: [String]) -> [ServerTraffic]
     func abandon(_ addresses: [SocketAddress])
     func isResponsive() -> Bool
     func stalledFrontends() -> [StalledFrontend]

@@ -47,6 +47,10 @@ indirect enum NodeEvent {
     /// Replaces what the scout checks, or resolves, for one requester.
     case check([ProbeTarget], MachineChecks, for: ScoutRequester)
     case resolve(Set<HostName>, for: ScoutRequester)
+    /// Replaces one requester's watches. The results are in `NodeView.usage(of:)`.
+    case watchServers([ServerWatch], for: ServerWatch.Requester)
+    /// Raises `NodeView.selectionNumber`, so that the workers and the kernel acknowledge the latest server table.
+    case syncDataPlane
     /// Reads the file again. The next `reloadFinished` is the result of a read that began after this event.
     case reloadFile
     /// Gives the data plane new settings. The result is `configurationChanged` or `installFailed`.

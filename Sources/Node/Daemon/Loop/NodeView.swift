@@ -28,6 +28,7 @@ final class Outputs {
     let servers: Output<ServerState>
     let kernel = Output(KernelState())
     let selectionNumber = Output(0)
+    let serverWatches = Output(ServerWatchState())
     let reload = Output(ReloadState())
     let revisions = Output(RevisionState())
     let certificates = Output(AgreedState())
@@ -80,6 +81,7 @@ struct NodeView {
     var servers: ServerState { outputs.servers.wrappedValue }
     var kernel: KernelState { outputs.kernel.wrappedValue }
     var selectionNumber: Int { outputs.selectionNumber.wrappedValue }
+    var serverWatches: ServerWatchState { outputs.serverWatches.wrappedValue }
     var reload: ReloadState { outputs.reload.wrappedValue }
     var revisions: RevisionState { outputs.revisions.wrappedValue }
     var certificates: AgreedState { outputs.certificates.wrappedValue }

@@ -14,6 +14,7 @@ final class Selections: Component {
     /// The digest of the selections that `number` stands for, and whether the workers have yet to acknowledge it.
     private var digest: UInt64 = 0
     private var isPending = false
+    private var needsNumber = false
     private var backends: [SingleBackend] = []
 
     init(_ dataPlane: any DataPlaneDriver, _ output: Output<Int>) { (self.dataPlane, _number) = (dataPlane, output) }
@@ -24,6 +25,7 @@ final class Selections: Component {
             if exchange(&backends, with: view.servers.list.singleBackends) != backends {
                 feed(.singleBackends(backends))
             }
+        case .syncDataPlane: needsNumber = true
         case .tick:
             if isPending, dataPlane.acknowledgedLease == number, view.kernel.enforces(selection: number) {
                 isPending = false
@@ -36,8 +38,8 @@ final class Selections: Component {
     }
 
     private func renewLease(_ view: NodeView) {
-        if exchange(&digest, with: view.core.table.selections.digest) != digest {
-            (number, isPending) = (number + 1, true)
+        if exchange(&digest, with: view.core.table.selections.digest) != digest || needsNumber {
+            (number, isPending, needsNumber) = (number + 1, true, false)
         }
         let before = lease
         (lease.number, lease.endMs) = (number, (view.core.sessionLeaseEnd?.nanoseconds ?? 0) / 1_000_000)

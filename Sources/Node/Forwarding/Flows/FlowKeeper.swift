@@ -389,6 +389,9 @@ struct FlowKeeper: ~Copyable {
     // MARK: Results
 
     private mutating func publish() {
+        ledger.publish(
+            open: openFlows.filter { $0.key.isUDP }.merging(mirror.isOwner ? mirror.table.paths : [:]) { all, _ in all
+            }, to: forwarder.dataPlane, now: now)
         let (own, ranking) = (mirror.state(now: now), mirror.ranking(now: now))
         let warnings = mirror.isOwner ? warnings() : []
         let isUrgent = forwarder.outbox.withLock { [datagrams, mirror, now, selection, copyProblem] outbox in
@@ -404,9 +407,6 @@ struct FlowKeeper: ~Copyable {
         }
         if isUrgent || !datagrams.isEmpty { forwarder.outbox.signal() }
         datagrams = []
-        ledger.publish(
-            open: openFlows.filter { $0.key.isUDP }.merging(mirror.isOwner ? mirror.table.paths : [:]) { all, _ in all
-            }, to: forwarder.dataPlane, now: now)
         let (awaitsFlows, busy) = (mirror.awaitsFlows(now: now), Set(mirror.table.paths.keys.map(\.back)))
         let hasChanged = forwarder.rules.withLock {
             $0.busy = busy

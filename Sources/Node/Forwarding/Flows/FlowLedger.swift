@@ -29,7 +29,8 @@ struct FlowLedger {
     init(_ plan: ForwardingPlan) { self.plan = plan }
 
     mutating func use(_ fresh: ForwardingPlan) {
-        (plan, routes) = (fresh, [:])
+        // A drain reads the counts as soon as the plan is acknowledged.
+        (plan, routes, publishAt) = (fresh, [:], Instant(nanoseconds: 0))
         let (frontends, servers) = (
             Set(plan.services.map(\.frontend)), Set(plan.pools.values.flatMap(\.servers).map(\.id))
         )

@@ -53,6 +53,8 @@ package enum Bulletin: Equatable, Sendable {
     case probes(ProbeReport)
     /// The results of the sender's leadership checks.
     case checks([CheckReport])
+    /// The sender's use of watched servers.
+    case usage([UsageReport])
     /// The sender's connections. Unlike other bulletins, these are acknowledged and paced: see `FlowSender`.
     case flows(FlowMessage)
     /// An encoded `MirrorMessage`. The thread that replicates the kernel's flows decodes it.
@@ -80,6 +82,7 @@ package enum Bulletin: Equatable, Sendable {
     private static let flowsByte: UInt8 = 0x88
     private static let mirrorByte: UInt8 = 0x89
     private static let checksByte: UInt8 = 0x8a
+    private static let usageByte: UInt8 = 0x8b
 
     /// nil when the bytes aren't exactly one well-formed bulletin.
     package static func decode(_ bytes: [UInt8]) -> Bulletin? {
@@ -91,6 +94,7 @@ package enum Bulletin: Equatable, Sendable {
         if kind == outagesByte { bulletin = .outages(reader.rows { $0.string(limit: Limit.textBytes) }) }
         if kind == probesByte { bulletin = .probes(ProbeReport(from: &reader)) }
         if kind == checksByte { bulletin = .checks(reader.rows { CheckReport(from: &$0) }) }
+        if kind == usageByte { bulletin = .usage(reader.rows { UsageReport(from: &$0) }) }
         if kind == flowsByte { bulletin = .flows(FlowMessage(from: &reader)) }
         if kind == mirrorByte { bulletin = .mirror(reader.raw(reader.remaining)) }
         if kind == problemsByte {
@@ -113,6 +117,7 @@ package enum Bulletin: Equatable, Sendable {
         case .probes(let report): Self.probesByte.followed(by: [report.bytes])
         case .checks(let reports):
             Self.checksByte.followed(by: reports.map { $0.bytes(limit: (Limit.bytes - 1) / reports.count) })
+        case .usage(let reports): Self.usageByte.followed(by: reports.map(\.bytes))
         case .flows(let message): Self.flowsByte.followed(by: [message.bytes])
         case .mirror(let bytes): Self.mirrorByte.followed(by: [bytes])
         case .problems(let problems, let part, let count):

@@ -12,6 +12,7 @@ final class SimulatedDataPlane: DataPlaneDriver, @unchecked Sendable {
     var connectionsServable = 1 << 20
     var connections = 0
     var metrics = Metrics()
+    var serverTraffic: [String: ServerTraffic] = [:]
     var acknowledgedLease = 0
     var reopenings = 0
     var logProblem: String?
@@ -66,6 +67,8 @@ final class SimulatedDataPlane: DataPlaneDriver, @unchecked Sendable {
     func answer(_ challenges: [HTTPChallenge]) { self.challenges = challenges }
     func setDraining(_ draining: Bool) { isDraining = draining }
     func closeIdle() { calls.append("closeIdle") }
+    func closeSessions(on servers: [String]) { for id in servers { serverTraffic[id]?.sessions = 0 } }
+    func traffic(of servers: [String]) -> [ServerTraffic] { servers.map { serverTraffic[$0] ?? ServerTraffic() } }
     func isResponsive() -> Bool { !hangs }
     func stalledFrontends() -> [StalledFrontend] { closedFrontends }
     func drainSuspicions() -> [(id: String, isOutlier: Bool)] { exchange(&suspicions, with: []) }
