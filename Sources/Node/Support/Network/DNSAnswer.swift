@@ -27,23 +27,35 @@ struct DNSAnswer: Equatable {
 
     /// nil if the response is truncated or malformed.
     init?(_ bytes: [UInt8]) {
-        guard let questions = bytes.number(4, count: 2), let answers = bytes.number(6, count: 2),
-            bytes.count >= Self.headerBytes
-        else { return nil }
-        var at = Self.headerBytes
+        guard let records = Self.records(in: bytes, sections: 1) else { return nil }
+        for record in records {
+            guard addRecord(Kind(rawValue: record.type), bytes, record.data, count: record.count) else { return nil }
+        }
+    }
+
+    /// A record's type, the offsets of its name and its data, and the length of the data.
+    typealias RecordFields = (type: Int, owner: Int, data: Int, count: Int)
+
+    /// Locates the records of a message; nil if it is truncated or malformed.
+    /// - Parameter sections: how many to read of the answer, authority and additional sections.
+    static func records(in bytes: [UInt8], sections: Int) -> [RecordFields]? {
+        guard let questions = bytes.number(4, count: 2), bytes.count >= headerBytes else { return nil }
+        var (at, records) = (headerBytes, [RecordFields]())
         for _ in 0..<questions {
-            guard let end = Self.endOfName(bytes, at) else { return nil }
+            guard let end = endOfName(bytes, at) else { return nil }
             at = end +| 4
         }
-        for _ in 0..<answers {
+        let count = [6, 8, 10].prefix(sections).compactMap { bytes.number($0, count: 2) }.reduce(0, +|)
+        for _ in 0..<count {
             // The name, type, class, TTL and length, followed by the data.
-            guard let start = Self.endOfName(bytes, at), let type = bytes.number(start, count: 2),
+            guard let start = endOfName(bytes, at), let type = bytes.number(start, count: 2),
                 let length = bytes.number(start +| 8, count: 2)
             else { return nil }
-            let data = start +| 10
-            at = data +| length
-            guard at <= bytes.count, addRecord(Kind(rawValue: type), bytes, data, count: length) else { return nil }
+            records.append((type, at, start +| 10, length))
+            at = start +| 10 +| length
+            guard at <= bytes.count else { return nil }
         }
+        return records
     }
 
     /// Adds one record; false if it is malformed.
@@ -79,7 +91,7 @@ struct DNSAnswer: Equatable {
     }
 
     /// The offset after the name that begins at `start`, without following a compression pointer.
-    private static func endOfName(_ bytes: [UInt8], _ start: Int) -> Int? {
+    static func endOfName(_ bytes: [UInt8], _ start: Int) -> Int? {
         var at = start
         while let length = bytes.byte(at), at -| start <= nameBytesMax {
             switch length {
@@ -93,7 +105,7 @@ struct DNSAnswer: Equatable {
     }
 
     /// Decodes the name at `start`; nil if it isn't a valid host name.
-    private static func name(_ bytes: [UInt8], _ start: Int) -> String? {
+    static func name(_ bytes: [UInt8], _ start: Int) -> String? {
         var (at, jumps, name) = (start, 0, [UInt8]())
         while let length = bytes.byte(at), name.count <= nameBytesMax, jumps <= jumpsMax {
             switch length {
@@ -114,7 +126,7 @@ struct DNSAnswer: Equatable {
         return nil
     }
 
-    private static func isOfHosts(_ byte: UInt8) -> Bool {
+    static func isOfHosts(_ byte: UInt8) -> Bool {
         switch byte {
         case UInt8(ascii: "a")...UInt8(ascii: "z"), UInt8(ascii: "A")...UInt8(ascii: "Z"): true
         case UInt8(ascii: "0")...UInt8(ascii: "9"), UInt8(ascii: "-"), UInt8(ascii: "_"): true

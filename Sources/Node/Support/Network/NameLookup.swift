@@ -224,6 +224,17 @@ package struct NameLookup {
 
     // MARK: Name servers
 
+    /// Queries one server; nil if it fails, refuses or doesn't respond.
+    package static func ask(_ server: SocketAddress, for kind: DNSResponse.Kind, of name: String) -> DNSResponse? {
+        var bytes = [UInt8](repeating: 0, count: 64 << 10)
+        let count = server.withSockaddr { server, _ in
+            clinux_ask_name_server(
+                server, name, Int32(clamping: kind.rawValue), false, &bytes, Int32(clamping: bytes.count))
+        }
+        // The C library gives no length for a response without answers, such as a referral. The buffer still holds it.
+        return count < 0 ? nil : DNSResponse(count == 0 ? bytes : Array(bytes.prefix(Int(clamping: count))))
+    }
+
     /// Queries the configured DNS servers for a fully qualified name.
     private mutating func ask(_ name: String) throws(LookupError) -> [SocketAddress] {
         let found = try answer(name, .address).addresses
