@@ -188,26 +188,18 @@ struct ACMEClient {
         let accepted = "application/json, application/pem-certificate-chain"
         let fields = [("User-Agent", "triad/\(Version.text)"), ("Accept", accepted)]
         let request = clientRequest(url.path, host: url.authority, fields, body: body, type: "application/jose+json")
-        var last = "its name has no IP address"
-        do throws(LookupError) {
-            let client = try connection(to: url.host)
-            for address in try NameLookup.servers(of: HostName(name: url.host, port: url.port)) {
-                do throws(HTTPError) {
-                    // Each address gets its own timeout, because one may be unreachable.
-                    let deadline = System.deadline(afterMs: Limit.timeoutMs)
-                    let answer = try HTTPCall(timeoutMs: Limit.timeoutMs, bodyBytesMax: Limit.bodyBytes).send(
-                        request, to: address, over: client, deadline: deadline)
-                    if let fresh = answer.field("replay-nonce") { nonce = fresh }
-                    return answer
-                } catch {
-                    last = error.isTrust ? "\(error); to trust a private CA, set acme.caFile" : error.description
-                }
-            }
-        } catch { last = error.description }
-        throw ACMEError(description: "request to \(url.authority) failed: \(last)", isPassing: true)
+        do throws(HTTPError) {
+            let answer = try HTTPCall(timeoutMs: Limit.timeoutMs, bodyBytesMax: Limit.bodyBytes).send(
+                request, to: HostName(name: url.host, port: url.port), over: try connection(to: url.host))
+            if let fresh = answer.field("replay-nonce") { nonce = fresh }
+            return answer
+        } catch {
+            let remedy = error.isTrust ? "; to trust a private CA, set acme.caFile" : ""
+            throw ACMEError(description: "request to \(url.authority) failed: \(error)\(remedy)", isPassing: true)
+        }
     }
 
-    private mutating func connection(to host: String) throws(LookupError) -> TLSClient {
+    private mutating func connection(to host: String) throws(HTTPError) -> TLSClient {
         if let known = connections[host] { return known }
         var settings = TLSClientSettings(name: host)
         if let caBundle { settings.trust = .bundle(caBundle) }
@@ -216,7 +208,7 @@ struct ACMEClient {
             connections[host] = client
             return client
         } catch {
-            throw LookupError(description: error.description)
+            throw HTTPError(description: error.description)
         }
     }
 }

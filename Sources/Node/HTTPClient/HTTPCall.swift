@@ -3,7 +3,7 @@
 
 import CLinux
 import Glibc
-import NodeSupport
+package import NodeSupport
 package import Proxy
 
 /// Why a request got no response, as a message for users.
@@ -168,6 +168,51 @@ package struct HTTPCall {
                 return HTTPAnswer(status: status, body: response.body, response: response)
             }
         }
+    }
+
+    /// Resolves the name, and tries its addresses until one responds.
+    package func send(_ request: [UInt8], to host: HostName, over tls: TLSClient?) throws(HTTPError) -> HTTPAnswer {
+        try firstResponse(of: host) { address, deadline throws(HTTPError) in
+            try send(request, to: address, over: tls, deadline: deadline)
+        }
+    }
+
+    /// The same for another protocol over TCP, whose response is read until `isComplete` accepts it.
+    package func sendRaw(
+        _ request: [UInt8], to host: HostName, until isComplete: ([UInt8]) -> Bool
+    ) throws(HTTPError) -> [UInt8] {
+        try firstResponse(of: host) { address, deadline throws(HTTPError) in
+            var channel = try connect(address, deadline)
+            defer { channel.close() }
+            try write(&channel, request, deadline)
+            var bytes: [UInt8] = []
+            while !isComplete(bytes) {
+                var problem = late
+                switch channel.receive(onto: &bytes, atMost: 64 << 10) {
+                case .moved: continue
+                case .wouldBlock: if wait(channel, POLLIN, deadline) { continue }
+                case .ended, .failed: problem.description = "the connection was closed without a response"
+                }
+                problem.wasSent = true
+                throw problem
+            }
+            return bytes
+        }
+    }
+
+    /// Each address gets its own timeout, because one may be unreachable.
+    private func firstResponse<Response>(
+        of host: HostName, _ call: (SocketAddress, _ deadline: UInt64) throws(HTTPError) -> Response
+    ) throws(HTTPError) -> Response {
+        let addresses: [SocketAddress]
+        do { addresses = try NameLookup.servers(of: host) } catch { throw HTTPError(description: error.description) }
+        var last = HTTPError(description: "its name has no IP address")
+        for address in addresses {
+            do { return try call(address, System.deadline(afterMs: timeoutMs)) } catch {
+                if !last.wasSent { last = error }
+            }
+        }
+        throw last
     }
 
     private var late: HTTPError {
