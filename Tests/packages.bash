@@ -8,7 +8,8 @@
 forUnitTests=(ip=iproute2 nft=nftables curl openssl ps=procps python3 cc=gcc man=man-db mandoc zsh fish)
 forSystemTests=(haproxy nginx wrk jq nghttp=nghttp2-client hey pebble ab=apache2-utils chromium nm=binutils redis-server
     systemd-nspawn=systemd-container node=nodejs php=php-cli /usr/sbin/apache2=apache2-bin /usr/share/tomcat10=tomcat10-user
-    /usr/share/doc/libisal2=libisal2 dnsmasq=dnsmasq-base bird=bird2 conntrack iptables)
+    /usr/share/doc/libisal2=libisal2 dnsmasq=dnsmasq-base bird=bird2 conntrack iptables
+    named=bind9 nsupdate=bind9-dnsutils lexicon /usr/share/doc/python3-dnspython=python3-dnspython)
 forSlowTests=(lintian rpmbuild=rpm rpmlint logrotate setfacl=acl prometheus prometheus-haproxy-exporter slapd
     postfix dovecot=dovecot-imapd
     pg_ctlcluster=postgresql etcd=etcd-server mariadbd=mariadb-server rsync lsof socat sshd=openssh-server ssh=openssh-client)

@@ -46,7 +46,7 @@ import Testing
         )
         #expect(
             configuration.acme.url == "https://ca.internal:9000/acme/directory"
-                && configuration.challengeTypes == [.dns])
+                && configuration.acme.usesDNS(OrderedSite(names: [])))
         #expect(configuration.acme.account?.key == [1, 2, 3, 4] && configuration.acme.dns?.wait == .seconds(5))
         #expect(configuration.frontends[0].tlsOptions?.orderedNames == ["*.shop.example"])
         let staging = try site.load(

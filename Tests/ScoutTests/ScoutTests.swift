@@ -103,14 +103,19 @@ import Testing
 
     private static func duty() throws -> CertificateOrders.Duty {
         var duty = CertificateOrders.Duty(
-            leads: true, sites: [OrderedSite(names: ["a.example"], email: "a@a.example"), OrderedSite(names: [])],
+            leads: true,
+            sites: [OrderedSite(names: ["a.example"], email: "a@a.example", challenge: .tls), OrderedSite(names: [])],
             challengeTypes: [.dns, .tls], quarantined: ["b.example"])
         let certificate = try SigningKey().challenge(for: "a.example", digest: [UInt8](repeating: 7, count: 32))
         duty.acme.directory = "https://a.example/"
         (duty.acme.isStaging, duty.acme.profile) = (true, "shortlived")
         duty.acme.caBundle = try CABundle("a", pem: Array(certificate.pem.utf8))
         duty.acme.account = Configuration.ExternalAccount(id: "i", key: [1])
-        duty.acme.dns = Configuration.DNSCommand(command: ["/bin/dns", "x"], wait: .seconds(5))
+        var dns = Configuration.DNSSection()
+        (dns.provider, dns.command, dns.credentials.values) = (.lexicon("ovh"), ["/bin/dns", "x"], ["DNS_KEY": "k"])
+        (dns.timeout, dns.wait, dns.hasFixedWait, dns.followsCNAME) = (.seconds(9), .seconds(5), true, true)
+        dns.resolvers = [try address("10.0.0.53:53")]
+        duty.acme.dns = dns
         return duty
     }
 
@@ -129,6 +134,7 @@ import Testing
         let duty = try Self.duty()
         expectOther(duty, than: CertificateOrders.Duty())
         expectOther(duty.acme, than: Configuration.ACMESection())
+        expectOther(try #require(duty.acme.dns), than: Configuration.DNSSection())
         for settings in try Self.settings() {
             expectOther(settings, than: ProbeSettings())
             expectOther(try #require(settings.tls), than: TLSClientSettings())

@@ -20,11 +20,13 @@ STEPS = ["dir", "nonce-plz", "sign-me-up", "order-plz", "my-order", "authZ", "ch
 class CA:
     """Pebble and its name server, behind a proxy that can hold back one request (programs/ca_proxy.py)."""
 
-    def __init__(self, cluster):
+    def __init__(self, cluster, name_server=""):
         self.cluster, self.folder, self.host = cluster, cluster.folder, cluster.host("ca", CA_ADDRESS)
         self.files = cluster.certify("authority", f"IP:{CA_ADDRESS},IP:127.0.0.1")
         dns = ["-dns01", "127.0.0.1:8053", "-management", f"{CA_ADDRESS}:8055", "-defaultIPv4", VIP, "-defaultIPv6", ""]
-        self.host.spawn("dns", "pebble-challtestsrv", *dns, "-http01", "", "-https01", "", "-tlsalpn01", "")
+        self.name_server = name_server or "127.0.0.1:8053"
+        if not name_server:
+            self.host.spawn("dns", "pebble-challtestsrv", *dns, "-http01", "", "-https01", "", "-tlsalpn01", "")
         self.pebble = None
         self.restart(PEBBLE_VA_NOSLEEP="1")
         self.proxy = self.host.spawn("ca", *program("ca_proxy"), self.folder, CA_ADDRESS, "14001")
@@ -38,7 +40,7 @@ class CA:
         settings |= {"tlsPort": 443, "certificate": self.files["file"], "privateKey": self.files["keyFile"]}
         settings |= {"externalAccountBindingRequired": bool(accounts), "externalAccountMACKeys": accounts or {}}
         (self.folder / "pebble.json").write_text(json.dumps({"pebble": settings}))
-        command = ["pebble", "-config", self.folder / "pebble.json", "-dnsserver", "127.0.0.1:8053"]
+        command = ["pebble", "-config", self.folder / "pebble.json", "-dnsserver", self.name_server]
         self.pebble = self.host.spawn("pebble", *command, PEBBLE_AUTHZREUSE="0", **environment)
         root = wait("pebble's root", lambda: self.host.run("curl", "-sfk", "-m", "5", "https://127.0.0.1:15000/roots/0").out)
         (self.folder / "root.pem").write_text(root)

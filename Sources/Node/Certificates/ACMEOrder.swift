@@ -29,15 +29,15 @@ struct ACMEOrder {
         static let searchedOrders = 40
         /// Maximum authorizations per order. More wouldn't fit in the order's document.
         static let proofs = 100
-        static let dnsTimeoutMs = 60_000
     }
 
     let store: CertificateStore
+    let records: ChallengeRecords
     let plan: SitePlan
     let acme: Configuration.ACMESection
     /// The account's contact addresses.
     let emails: [String]
-    /// The usable challenge types, in order of preference.
+    /// The challenge types that the frontends can serve, in order of preference.
     let challengeTypes: [ACMEProof.ChallengeType]
     /// Returns whether this node is still the leader.
     let mayGoOn: () -> Bool
@@ -50,10 +50,10 @@ struct ACMEOrder {
     init(
         _ plan: SitePlan, _ acme: Configuration.ACMESection, emails: [String],
         challengeTypes: [ACMEProof.ChallengeType],
-        _ store: CertificateStore, mayGoOn: @escaping () -> Bool
+        _ store: CertificateStore, _ records: ChallengeRecords, mayGoOn: @escaping () -> Bool
     ) {
         (self.plan, self.acme, self.emails, self.challengeTypes) = (plan, acme, emails, challengeTypes)
-        (self.store, self.mayGoOn) = (store, mayGoOn)
+        (self.store, self.records, self.mayGoOn) = (store, records, mayGoOn)
         order = plan.order?.order ?? AgreedOrder(names: plan.site.names, directory: plan.directory)
         revision = plan.orderRevision
     }
@@ -206,10 +206,13 @@ struct ACMEOrder {
             order.proofs = proofs
             try save()
         }
-        try writeRecords("present")
-        defer { try? writeRecords("cleanup") }
-        let hasRecords = order.proofs.contains { $0.type == .dns }
-        usleep(hasRecords ? UInt32(clamping: (acme.dns?.wait ?? .zero).nanoseconds / 1_000) : Limit.proofMicroseconds)
+        // With this order's settings, which a reload may have replaced by now.
+        defer { records.cleanUp(plan.id, acme.dns) }
+        var doubt: String?
+        if let dns = acme.dns, proofs.contains(where: { $0.type == .dns }) {
+            doubt = try records.publish(proofs.filter { $0.type == .dns }, of: plan.id, dns, refusals: order.refusals)
+        }
+        usleep(Limit.proofMicroseconds)
         for challenge in open {
             try goOn()
             _ = try client.post(challenge, Array("{}".utf8))
@@ -219,7 +222,7 @@ struct ACMEOrder {
             guard answer.json["status"].text == "valid" else {
                 throw ACMEError(
                     description: "validation of \(answer.json["identifier"]["value"].text ?? "the name") failed: "
-                        + (Self.error(of: answer.json) ?? "the CA gave no reason"))
+                        + (Self.error(of: answer.json) ?? "the CA gave no reason") + (doubt.map { "; \($0)" } ?? ""))
             }
         }
     }
@@ -259,9 +262,7 @@ struct ACMEOrder {
     ) throws(ACMEError) -> (ACMEProof, JSONValue) {
         let name = authorization["identifier"]["value"].text ?? ""
         let offered = authorization["challenges"].elements
-        // An IP address can't be validated through DNS.
-        let challengeTypes =
-            challengeTypes == [.dns] && SocketAddress(address: name, port: 0) != nil ? [.tls, .http] : challengeTypes
+        let challengeTypes = challengeTypes(for: name)
         let first = challengeTypes.isEmpty ? 0 : order.refusals % challengeTypes.count
         for type in [challengeTypes.dropFirst(first), challengeTypes.prefix(first)].joined() {
             guard let challenge = offered.first(where: { $0["type"].text == type.rawValue }),
@@ -276,7 +277,19 @@ struct ACMEOrder {
         throw ACMEError(
             description: "no usable ACME challenge for \(name): the CA offers \(types.printable); "
                 + (challengeTypes.isEmpty
-                    ? "add a frontend with TLS or one on port 80" : "add acme: { dns: { command: [\"…\"] } }"))
+                    ? "add a frontend with TLS for the challenge tls, or one on port 80 for http"
+                    : "set the certificate's acme.challenge to one of these; dns needs acme.dns"))
+    }
+
+    private func challengeTypes(for name: String) -> [ACMEProof.ChallengeType] {
+        // An IP address can't be validated through DNS. The CA must not get a record for a name that wasn't ordered.
+        let isOrdered = order.names.contains { $0.trimmingPrefix("*.") == name }
+        if acme.usesDNS(plan.site), isOrdered, SocketAddress(address: name, port: 0) == nil { return [.dns] }
+        return switch plan.site.challenge {
+        case .http: challengeTypes.filter { $0 == .http }
+        case .tls: challengeTypes.filter { $0 == .tls }
+        case .dns, nil: challengeTypes
+        }
     }
 
     /// Validates a token as base64url (RFC 8555, 8.1), because it is used in a path, a response body and a certificate.
@@ -285,23 +298,6 @@ struct ACMEOrder {
             && text.unicodeScalars.allSatisfy {
                 $0.isASCII && ($0.properties.isAlphabetic || "0"..."9" ~= $0 || $0 == "-" || $0 == "_")
             }
-    }
-
-    /// Runs the `acme.dns` command to add or remove the TXT records.
-    private func writeRecords(_ verb: String) throws(ACMEError) {
-        guard let dns = acme.dns else { return }
-        for proof in order.proofs where proof.type == .dns {
-            let job = EventJob(
-                command: dns.command + [verb, "_acme-challenge.\(proof.name).", Base64.urlText(proof.digest)],
-                timeoutMs: Limit.dnsTimeoutMs, environment: ["PATH=\(Subprocess.searchPath)"], input: [])
-            switch job.run() {
-            case .done: break
-            case .failed(let problem): throw ACMEError(description: "acme.dns: \(problem)")
-            case .killed(let path):
-                let limit = Quantity.text(.milliseconds(Limit.dnsTimeoutMs))
-                throw ACMEError(description: "acme.dns: \(path) timed out after \(limit) and was killed")
-            }
-        }
     }
 
     // MARK: the certificate
@@ -368,7 +364,7 @@ struct ACMEOrder {
         revision = try Self.write(store, AgreedOrder.name(of: plan.id), order.bytes, replacing: revision)
     }
 
-    private static func write(
+    static func write(
         _ store: CertificateStore, _ name: String, _ bytes: [UInt8]?, replacing revision: UInt64? = nil
     ) throws(ACMEError) -> UInt64 {
         do throws(DocumentError) {

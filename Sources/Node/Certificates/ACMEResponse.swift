@@ -41,7 +41,7 @@ struct ACMEResponse {
     }
 
     /// Parses Retry-After, which is seconds or a date (RFC 9110, 10.2.3). Capped at 30 days.
-    private static func parseRetryAfter(_ answer: HTTPAnswer) -> Duration? {
+    static func parseRetryAfter(_ answer: HTTPAnswer) -> Duration? {
         guard let text = answer.field("retry-after") else { return nil }
         let asked = UInt32(text).map { Duration.seconds($0) }
         let date = WallTime.ms(http: text).map { Duration.milliseconds(max(0, $0 -| System.wallMilliseconds())) }

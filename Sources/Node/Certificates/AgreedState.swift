@@ -21,6 +21,8 @@ package struct AgreedState: Sendable {
     package private(set) var certificates: [Certificate] = []
     private(set) var orders: [Order] = []
     private(set) var accounts: [String: SigningKey] = [:]
+    /// By the certificate's id.
+    private(set) var records: [String: AgreedRecords] = [:]
     /// Documents that aren't encrypted with the current gossip key, with their plaintext.
     package private(set) var aged: [(document: Document, bytes: [UInt8])] = []
     /// Names of the documents that no known key decrypts.
@@ -89,6 +91,9 @@ package struct AgreedState: Sendable {
             guard let order = AgreedOrder(bytes) else { return unreadable }
             orderIndices[id] = orders.count
             orders.append(Order(id: id, revision: document.revision, order: order))
+        case "records":
+            guard let list = AgreedRecords(bytes) else { return unreadable }
+            records[id] = list
         case "account":
             guard let key = AgreedAccount.key(bytes) else { return unreadable }
             accounts[id] = key
@@ -100,6 +105,18 @@ package struct AgreedState: Sendable {
     func certificate(_ id: String) -> Certificate? { certificateIndices[id].map { certificates[$0] } }
 
     func order(_ id: String) -> Order? { orderIndices[id].map { orders[$0] } }
+
+    func recordList(_ id: String) -> (list: AgreedRecords, revision: UInt64) {
+        (records[id] ?? AgreedRecords(), revisions[AgreedRecords.name(of: id)] ?? 0)
+    }
+
+    /// The TXT records that couldn't be deleted, each with the cause and the remedy.
+    package var leftoverRecords: [String] {
+        records.values.flatMap(\.entries).filter { !$0.problem.isEmpty }.map {
+            "\($0.text): \($0.problem). The leader keeps trying; after deleting it manually, "
+                + "run `triad certificates remove \($0.record.name)`"
+        }.sorted()
+    }
 
     /// The challenge responses that every node serves.
     package var proofs: [ACMEProof] { orders.flatMap(\.order.proofs) }

@@ -2,6 +2,7 @@
 //
 //   certificate.ID   a certificate with its key, obtained by ACME or added by an operator
 //   order.ID         an order in progress, a scheduled renewal, or the last failure
+//   records.ID       the TXT records that orders may have created, until they are deleted
 //   account.ID       the key of the account at a CA
 //
 // Each document starts with a format number. Later versions may append fields, which this version ignores.
@@ -130,6 +131,61 @@ package struct AgreedOrder: Sendable, Equatable {
         problem = reader.string(limit: Layout.textBytesMax)
         notBeforeMs = min(Int64(clamping: reader.varint()), Layout.latestMs)
         isWanted = reader.flag()
+        if reader.failed { return nil }
+    }
+}
+
+/// The TXT records that may exist for a certificate's challenges.
+struct AgreedRecords: Sendable, Equatable {
+    struct Entry: Sendable, Equatable {
+        let record: TXTRecord
+        /// Only the provider that created a record can delete it.
+        let provider: String
+        /// Why the last attempt to delete it failed; empty if none has.
+        var problem = ""
+
+        var text: String { "the TXT record \(record.name) \"\(record.value)\" may be left behind" }
+    }
+
+    /// The document keeps the problems of this many records, and has room for them beside `bytesMax`.
+    static let problemsMax = 4
+    private static let bytesMax = Limits.documentBytesMax - 4_096
+
+    /// The oldest first.
+    var entries: [Entry] = []
+
+    static func name(of id: String) -> String { "records.\(id)" }
+
+    init() {}
+
+    /// The name under which a cleanup that crashes the scout is quarantined.
+    var workName: String { entries.first?.record.name ?? "" }
+
+    /// Removes and returns the oldest entries, until the others fit into a document.
+    mutating func trim() -> [Entry] {
+        var lost: [Entry] = []
+        while bytes.count > Self.bytesMax { lost.append(entries.removeFirst()) }
+        return lost
+    }
+
+    var bytes: [UInt8] {
+        var writer = ByteWriter(reserving: 256)
+        writer.byte(Layout.number)
+        writer.list(entries) { writer, entry in
+            for text in [entry.record.name, entry.record.value, entry.provider, entry.problem] { writer.string(text) }
+        }
+        return writer.bytes
+    }
+
+    init?(_ bytes: [UInt8]) {
+        var reader = ByteReader(bytes)
+        guard reader.byte() == Layout.number else { return nil }
+        entries = reader.list { reader in
+            let record = TXTRecord(name: reader.string(limit: 1_024), value: reader.string(limit: 255))
+            return Entry(
+                record: record, provider: reader.string(limit: Layout.textBytesMax),
+                problem: reader.string(limit: Layout.textBytesMax))
+        }
         if reader.failed { return nil }
     }
 }

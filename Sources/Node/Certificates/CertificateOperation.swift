@@ -29,7 +29,8 @@ package enum CertificateOperation: Sendable, Equatable {
         do throws(DocumentError) {
             switch self {
             case .add(let pem): return try Self.add(pem, state, vault, wallMs: wallMs)
-            case .remove(let name): return Self.remove(name, state, plans)
+            case .remove(let name):
+                return try Self.forgetRecords(at: name, state, vault) ?? Self.remove(name, state, plans)
             case .renew(let name): return try Self.renew(name, vault, plans)
             }
         } catch { return Edit(status: 503, text: error.description) }
@@ -56,6 +57,22 @@ package enum CertificateOperation: Sendable, Equatable {
             changes: [try DocumentChange(name, agreed.bytes, replacing: state.revisions[name] ?? 0, sealedBy: vault)],
             text: "done: all live nodes have \(subject)",
             partialText: "done: a quorum, but not yet every live node, has \(subject)")
+    }
+
+    /// Gives up the TXT records at a name; nil unless the leader has failed to delete one there.
+    private static func forgetRecords(at name: String, _ state: AgreedState, _ vault: Vault) throws(DocumentError)
+        -> Edit?
+    {
+        var changes: [DocumentChange] = []
+        for id in state.records.keys.sorted() {
+            var (list, revision) = state.recordList(id)
+            guard list.entries.contains(where: { $0.record.name == name && !$0.problem.isEmpty }) else { continue }
+            list.entries.removeAll { $0.record.name == name }
+            let bytes = list.entries.isEmpty ? nil : list.bytes
+            changes.append(try DocumentChange(AgreedRecords.name(of: id), bytes, replacing: revision, sealedBy: vault))
+        }
+        return changes.isEmpty
+            ? nil : Edit(changes: changes, text: "done: Triad no longer tries to delete the TXT records of \(name)")
     }
 
     private static func remove(_ name: String, _ state: AgreedState, _ plans: [SitePlan]) -> Edit {

@@ -83,23 +83,34 @@ package final class CertificateOrders: Sendable {
 
     private func run() {
         var advice = RenewalAdvice()
+        let records = ChallengeRecords(store, leads: { self.leads }, warn: { self.report($0, isGood: false) })
         while true {
             let duty = duty.take { $0.current }
-            if duty.leads { work(duty, &advice) } else { advice = RenewalAdvice() }
+            if duty.leads {
+                work(duty, &advice, records)
+            } else {
+                advice = RenewalAdvice()
+                records.reset()
+            }
             self.duty.wait(timeoutMs: Limit.pauseMs)
         }
     }
 
     /// Runs everything that is due, one order at a time.
-    private func work(_ duty: Duty, _ advice: inout RenewalAdvice) {
+    private func work(_ duty: Duty, _ advice: inout RenewalAdvice, _ records: ChallengeRecords) {
         reseal()
         while self.duty.withLock({ $0.current == duty }) {
             let nowMs = System.wallMilliseconds()
             let plan = CertificatePlan(
                 duty.sites, directory: duty.acme.url, store.state, nowMs: nowMs, quarantined: duty.quarantined)
             for name in plan.superfluous { _ = try? store.write(name, nil) }
+            for id in plan.abandonedRecords {
+                Work.order.begin(store.state.recordList(id).list.workName)
+                records.cleanUp(id, duty.acme.dns)
+                Work.end()
+            }
             guard let next = plan.next(nowMs: nowMs) else { return advice.refresh(plan, duty.acme, store) }
-            order(next, duty)
+            order(next, duty, records)
         }
     }
 
@@ -110,12 +121,13 @@ package final class CertificateOrders: Sendable {
         }
     }
 
-    private func order(_ plan: SitePlan, _ duty: Duty) {
+    private func order(_ plan: SitePlan, _ duty: Duty, _ records: ChallengeRecords) {
         let name = plan.site.names.first ?? ""
         Work.order.begin(name)
         defer { Work.end() }
         let emails = Set(duty.sites.compactMap(\.email)).sorted()
-        var order = ACMEOrder(plan, duty.acme, emails: emails, challengeTypes: duty.challengeTypes, store) { [self] in
+        var order = ACMEOrder(plan, duty.acme, emails: emails, challengeTypes: duty.challengeTypes, store, records) {
+            [self] in
             leads
         }
         do {

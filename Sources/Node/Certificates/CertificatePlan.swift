@@ -58,6 +58,8 @@ struct CertificatePlan: Sendable {
     let sites: [SitePlan]
     /// Names of the documents that can be deleted.
     let superfluous: [String]
+    /// The ids of the certificates whose TXT records can be deleted.
+    let abandonedRecords: [String]
 
     /// - Parameter leftOut: the first name of each quarantined certificate. These are neither ordered nor deleted.
     init(
@@ -65,6 +67,11 @@ struct CertificatePlan: Sendable {
     ) {
         let all = sites.map { SitePlan($0, directory: directory, state) }
         self.sites = all.filter { plan in !quarantined.contains { $0 == plan.site.names.first } }
+        // The CA may be validating an order that this leader is about to resume.
+        let resumed = Set(self.sites.filter { $0.isInProgress && $0.dueMs <= nowMs }.map(\.id))
+        abandonedRecords = state.records.filter { id, list in
+            !resumed.contains(id) && !quarantined.contains(list.workName)
+        }.keys.sorted()
         let ids = Set(all.map(\.id))
         let orders = state.orders.filter { !ids.contains($0.id) }.map { AgreedOrder.name(of: $0.id) }
         // A certificate that is no longer configured is kept until it expires or newer ones cover its names, so that an

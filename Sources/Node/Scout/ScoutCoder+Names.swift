@@ -43,6 +43,7 @@ extension ScoutCoder {
         list(&duty.sites, OrderedSite(names: [])) { coder, site in
             coder.texts(&site.names)
             coder.text(&site.email)
+            coder.optional(&site.challenge, .dns) { $0.choice(&$1) }
         }
         text(&duty.acme.directory)
         flag(&duty.acme.isStaging)
@@ -51,9 +52,18 @@ extension ScoutCoder {
             coder.text(&account.id)
             coder.block(&account.key)
         }
-        optional(&duty.acme.dns, Configuration.DNSCommand()) { coder, dns in
+        optional(&duty.acme.dns, Configuration.DNSSection()) { coder, dns in
             coder.texts(&dns.command)
+            coder.optional(&dns.provider, .cloudflare) { $0.choice(&$1) }
+            coder.entries(&dns.credentials.values, ("", "")) { coder, name, value in
+                coder.text(&name)
+                coder.text(&value)
+            }
+            coder.addresses(&dns.resolvers)
+            coder.duration(&dns.timeout)
             coder.duration(&dns.wait)
+            coder.flag(&dns.hasFixedWait)
+            coder.flag(&dns.followsCNAME)
         }
         text(&duty.acme.profile)
         list(&duty.challengeTypes, .http) { $0.choice(&$1) }

@@ -4,6 +4,7 @@
 // An input is a response of HTTP/1.1, or its body alone; and a date by itself.
 
 @testable import NodeCertificates
+@testable import NodeConfiguration
 @testable import NodeHTTPClient
 @testable import NodeSupport
 @testable import Proxy
@@ -16,7 +17,10 @@ enum AuthorityFuzz {
             var outcome = reader.read(bytes)
             if outcome == .needMore { outcome = reader.end() }
             guard case .status(let status) = outcome else { continue }
-            try answer(HTTPAnswer(status: status, body: reader.body, response: reader))
+            let response = HTTPAnswer(status: status, body: reader.body, response: reader)
+            try answer(response)
+            let error = CloudflareResponse(response).error(of: "TOKEN", .readZones, DNSCredentials())
+            try require(error?.description.utf8.contains(0x0a) != true, "an error of Cloudflare has several lines")
         }
     }
 

@@ -2,7 +2,7 @@
 //
 // The first byte says what the rest is: `c` a certificate's document, `o` an order's, `a` an account's, `t` a snapshot of the agreed
 // state, `s` bytes that nobody sealed, `r` revisions of the configuration, `q` what nodes ask and answer about them, `j` what operators send, `i` what
-// machines that join say and are told (JoinFuzz).
+// machines that join say and are told (JoinFuzz), `x` a list of TXT records.
 
 import Proxy
 
@@ -25,6 +25,7 @@ enum DocumentFuzz {
         case UInt8(ascii: "c"): try agreed(bytes, "certificate")
         case UInt8(ascii: "o"): try agreed(bytes, "order")
         case UInt8(ascii: "a"): try agreed(bytes, "account")
+        case UInt8(ascii: "x"): try agreed(bytes, "records")
         case UInt8(ascii: "t"): try snapshot(bytes)
         case UInt8(ascii: "s"):
             let document = Document(name: "order.x", revision: 1, bytes: bytes)

@@ -15,6 +15,12 @@ enum FileFuzz {
             for problem in problems.all { try isPlain(problem.description) }
         }
         try certificates(input)
+        let text = String(decoding: input, as: UTF8.self)
+        for provider in [DNSProviderName.cloudflare, .rfc2136, .lexicon("ovh"), nil] {
+            let (credentials, errors) = DNSCredentials.parse(text, for: provider)
+            for error in errors { try isPlain(error) }
+            _ = credentials.redacting(String(text.prefix(200)))
+        }
     }
 
     private static let configuration = Array(

@@ -7,8 +7,12 @@ enum NameFuzz {
     static func run(_ input: [UInt8]) throws {
         let turn = Turn()
         let answer = DNSAnswer(input)
+        let response = DNSResponse(input)
         _ = HostsFile(input).addresses(of: "web")
         try turn.end()
+        for record in response?.records ?? [] where record.kind != .text {
+            try require(record.value.printable == record.value, "\(record) can't be shown")
+        }
         guard let answer else { return }
         for record in answer.services {
             let labels = record.target.split(separator: ".", omittingEmptySubsequences: false)

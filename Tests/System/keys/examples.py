@@ -18,6 +18,8 @@ FILES = {
     "own.txt": "127.0.0.0/8\n",
     "page.html": "<p>Sorry</p>\n",
     "password": "abcd" * 11 + "\n",
+    "dns.env": "DNS_TOKEN=abcd\n",
+    "update.env": "RFC2136_NAMESERVER=127.0.0.1:1\n",
     "password2": "efgh" * 11 + "\n",
 }
 
@@ -111,7 +113,9 @@ SECTIONS: dict[str, tuple[str, dict[str, Any], dict[str, Any]]] = {
         "directory": "https://127.0.0.1:2/", "staging": With(True, {"directory": None}), "caFile": SHOP["file"],
         "account": {"id": "a", "keyFile": "password"}, "dns": {"command": TRUE}, "profile": "shortlived"}),
     "acme.account": ("acme/account", {"id": "a", "keyFile": "password"}, {"id": "b", "keyFile": "password2"}),
-    "acme.dns": ("acme/dns", {"command": TRUE}, {"command": ["/bin/false"]}),
+    "acme.dns": ("acme/dns", {"command": TRUE}, {
+        "command": ["/bin/false"], "credentialsFile": "dns.env", "resolvers": ["127.0.0.1:1"], "wait": "5s",
+        "provider": BASE["acme"] | {"dns": {"provider": "rfc2136", "credentialsFile": "update.env"}}}),
     "frontends[]": ("frontends/0", {}, {
         "name": "www", "address": "127.0.0.1", "port": 81, "mode": With("tcp", {"rules": None}), "backend": "other",
         "forward": With("kernel", {"rules": None, "mode": "tcp", "/vip": VIP, "/backends/0/servers/0/address": "10.80.0.1:80"}),
@@ -192,8 +196,13 @@ SECTIONS: dict[str, tuple[str, dict[str, Any], dict[str, Any]]] = {
     "notify": ("notify", {"command": TRUE}, {"command": ["/bin/echo"], "events": ["server-down"], "retry": "5s"}),
 }
 # fmt: on
-# The keys that can't change alone. Their value above replaces the whole list.
-WHOLE_LIST = {("nodes[]", "id"), ("nodes[]", "votesOnly"), ("frontends[].rules[] in mode tcp", "reject")}
+# The keys that can't change alone. Their value above replaces the whole list or enclosing object.
+WHOLE_LIST = {
+    ("nodes[]", "id"),
+    ("nodes[]", "votesOnly"),
+    ("frontends[].rules[] in mode tcp", "reject"),
+    ("acme.dns", "provider"),
+}
 
 
 def another_value(form: str, default: str) -> object:

@@ -8,7 +8,10 @@ package enum CheckCommand {
     package static let command = Subcommand(
         name: "check", summary: "validate a configuration file and list its errors",
         positionals: [.init(name: "FILE", values: .file)],
-        options: [.flag("platform", "also query the cloud API for the node that each VIP is routed to (vip.platform)")],
+        options: [
+            .flag("platform", "also query the cloud API for the node that each VIP is routed to (vip.platform)"),
+            .flag("dns", "also create, read and delete a test record in each zone, with the credentials of acme.dns"),
+        ],
         details: [
             "Each error is one line: FILE:LINE:COLUMN: KEY: problem; remedy. The exit code is 1 if there are errors.",
             "Warnings about settings that are valid but probably mistakes go to standard error and don't change the exit code.",
@@ -17,9 +20,11 @@ package enum CheckCommand {
             "It tests files and scripts as the systemd service will see them, and prints a drop-in for any that the service can't access.",
             "It starts no node and changes no address.",
         ],
-        run: { arguments in run(arguments.required("FILE"), asksPlatform: arguments.has("platform")) })
+        run: { arguments in
+            run(arguments.required("FILE"), asksPlatform: arguments.has("platform"), testsDNS: arguments.has("dns"))
+        })
 
-    private static func run(_ file: String, asksPlatform: Bool) -> Int32 {
+    private static func run(_ file: String, asksPlatform: Bool, testsDNS: Bool) -> Int32 {
         // On a node, a copy of the configuration uses the node's files, as it will after `triad apply`.
         switch Configuration.loadExplaining(file, fallback: ServiceCheck.configurationFolder) {
         case .success(let configuration):
@@ -38,9 +43,12 @@ package enum CheckCommand {
             }
             if let service, !passes(needed, as: service) { return 1 }
             Console.out("\(file): \(summary(configuration))")
-            guard asksPlatform else { return 0 }
-            guard service != nil || ServiceCheck.becomeServiceUser() else { return 1 }
-            return PlatformCheck.ask(configuration, on: localNode?.node, launcher: service?.launcher) ? 0 : 1
+            if asksPlatform {
+                guard service != nil || ServiceCheck.becomeServiceUser(),
+                    PlatformCheck.ask(configuration, on: localNode?.node, launcher: service?.launcher)
+                else { return 1 }
+            }
+            return !testsDNS || ServiceCheck.becomeServiceUser() && DNSProviderCheck.passes(configuration) ? 0 : 1
         case .failure(let problems):
             Console.error(problems.description)
             for warning in problems.warnings { Console.error(warning.asWarning) }

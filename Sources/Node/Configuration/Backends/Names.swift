@@ -23,7 +23,7 @@ extension Configuration {
 }
 
 extension Form where Value == [SocketAddress] {
-    fileprivate static var nameServers: Form {
+    static var nameServers: Form {
         Form(
             "[ IP | IP:PORT… ]", written: { $0.isEmpty ? "[]" : nil }, digested: { .list($0.map(\.description)) }
         ) { setting, reader in

@@ -59,10 +59,12 @@ extension Configuration {
 }
 
 extension Configuration {
-    /// The tokens and the gossip keys, as their files spell them.
+    /// The tokens, gossip keys and DNS credentials, as their files spell them.
     package var secrets: [String] {
         let tokens: [String] = [status.token ?? ""] + status.tokens.map(\.secret)
-        return gossip.keys.map { Base64.encode($0) } + tokens.filter { !$0.isEmpty }
+        // A short value could be a line of any file.
+        let dns = acme.dns?.credentials.secrets.filter { $0.utf8.count >= ConfigurationReader.tokenBytesAdvised } ?? []
+        return gossip.keys.map { Base64.encode($0) } + tokens.filter { !$0.isEmpty } + dns
     }
 
     package var tokenScopes: [TokenScope] { status.tokens.map(\.scope) }

@@ -160,7 +160,7 @@ extension Configuration {
             var writer = ByteWriter()
             for key in Self.keyTable.keys where key.name == section.rawValue { writer.digest(key.digested(self)) }
             if section == .acme {
-                for site in orderedSites { writer.added(site.email ?? "", site.names.joined(separator: ",")) }
+                for site in orderedSites { writer.added(site.digestedOptions, site.names.joined(separator: ",")) }
             }
             return Self.digest(ofSection: writer.bytes)
         }

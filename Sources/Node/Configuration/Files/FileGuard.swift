@@ -80,7 +80,9 @@ struct FileGuard {
         if let known = Disk.identity(of: path).flatMap({ protected[$0] }) {
             return known.kind == file.kind && known.what.hasSuffix(file.key) ? nil : known.what
         }
-        if target.hasSuffix(".env"), Disk.parent(of: target) == folder { return "for a cloud's credentials" }
+        if file.kind != .secret, target.hasSuffix(".env"), Disk.parent(of: target) == folder {
+            return "for a cloud's credentials"
+        }
         if file.kind == .exposed, target.hasPrefix("/proc/") { return "a file of the kernel, which may hold secrets" }
         guard file.kind == .exposed || file.kind == .log || file.kind == .confidential, Disk.isRegularFile(path),
             let bytes = try? Disk().read(path, limit: file.kind == .exposed ? Self.bytesMax : 16 << 10)
@@ -88,8 +90,10 @@ struct FileGuard {
         // Whole lines only: clients can put any text in the middle of a log line.
         for line in ((try? SavedText.decode(bytes)) ?? "").split(whereSeparator: \.isNewline).map(\.trimmed) {
             if line.hasPrefix("-----BEGIN "), line.hasSuffix("PRIVATE KEY-----") { return "a private key" }
-            let value = line.drop { $0.isUppercase || $0 == "_" }.trimmingPrefix("=").filter { $0 != "\"" }
-            if secrets.contains(line) || secrets.contains(value[...]) {
+            let value = line.drop { $0 != "=" }.dropFirst().trimmed.filter { $0 != "\"" && $0 != "'" }
+            if secrets.contains(line) || secrets.contains(line.filter { $0 != "\"" }[...])
+                || secrets.contains(value[...])
+            {
                 return "a copy of a token or a gossip key"
             }
         }

@@ -99,7 +99,7 @@ package enum ConfigurationManual {
         Configuration.LeadershipSection.keyTable.documented, Configuration.LeadershipCheck.keyTable.documented,
         Configuration.CertificateFile.keyTable.documented,
         Configuration.ACMESection.keyTable.documented, Configuration.ExternalAccount.keyTable.documented,
-        Configuration.DNSCommand.keyTable.documented,
+        Configuration.DNSSection.keyTable.documented,
         Configuration.Frontend.keyTable.documented, Configuration.TLSOptions.keyTable.documented,
         CompressionSettings.keyTable.documented,
         Configuration.Route.keyTable.documented, Configuration.RequestRule.keyTable.documented,

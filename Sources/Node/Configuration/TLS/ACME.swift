@@ -6,12 +6,21 @@ package import Proxy
 
 /// The names of one certificate that the cluster orders.
 package struct OrderedSite: Sendable, Equatable {
+    package enum Challenge: String, Sendable, CaseIterable { case dns, http, tls }
+
     /// In lower case; `*.example.com` is a wildcard.
     package var names: [String]
     /// The contact address for the CA.
     package var email: String?
+    /// nil: DNS if `acme.dns` is set, and otherwise any that the frontends can serve.
+    package var challenge: Challenge?
 
-    package init(names: [String], email: String? = nil) { (self.names, self.email) = (names, email) }
+    package init(names: [String], email: String? = nil, challenge: Challenge? = nil) {
+        (self.names, self.email, self.challenge) = (names, email, challenge)
+    }
+
+    /// Everything but the names, for digests. Without `challenge` it is the same as in older versions.
+    var digestedOptions: String { (email ?? "") + (challenge.map { " \($0.rawValue)" } ?? "") }
 }
 
 extension Configuration {
@@ -25,7 +34,7 @@ extension Configuration {
         /// The trust roots for a CA whose HTTPS certificate the system doesn't trust.
         package var caBundle: CABundle?
         package var account: ExternalAccount?
-        package var dns: DNSCommand?
+        package var dns: DNSSection?
         package var profile: String?
 
         package init() {}
@@ -52,10 +61,9 @@ extension Configuration {
                 "External account binding (EAB), for CAs that require an existing account.", onChange: .trial,
                 read: { $1.externalAccount($0) })
             Key(
-                "dns", optionalObject: \.dns, DNSCommand.keyTable,
-                "A command that publishes DNS-01 challenges. Wildcard names require it. When set, it is used for the other names too.",
-                onChange: .trial
-            )
+                "dns", optionalObject: \.dns, DNSSection.keyTable,
+                "The DNS provider for DNS-01 challenges. Wildcard names require it. When set, it is the default for all certificates.",
+                onChange: .trial, read: { $1.dnsSection($0) })
             Key(
                 "profile", optional: \.profile,
                 Form("NAME", digested: { .text($0) }) { $0.name("a profile", &$1.report) },
@@ -65,6 +73,8 @@ extension Configuration {
 
         /// The URL of the directory in use.
         package var url: String { isStaging ? Self.staging : directory }
+
+        package func usesDNS(_ site: OrderedSite) -> Bool { dns != nil && site.challenge ?? .dns == .dns }
     }
 
     package struct ExternalAccount: Sendable, Equatable {
@@ -83,46 +93,26 @@ extension Configuration {
                 "A file with the EAB HMAC key, in base64url as the CA shows it.", onChange: .trial)
         }
     }
-
-    package struct DNSCommand: Sendable, Equatable {
-        package var command: [String]
-        package var wait: Duration
-
-        package init(command: [String] = [], wait: Duration = .seconds(30)) {
-            (self.command, self.wait) = (command, wait)
-        }
-
-        static let keyTable = KeyTable(
-            "acme.dns", "The command that creates and deletes TXT records for DNS-01 challenges.", DNSCommand()
-        ) {
-            Key(
-                "command", \.command, .command(commandExample),
-                """
-                The absolute path of the command, and its arguments. Triad appends three arguments: `present` or
-                `cleanup`, the record's name with a trailing dot, and the record's value.
-                """, onChange: .trial, required: commandExample)
-            Key(
-                "wait", \.wait, .duration(.zero...Duration.seconds(3_600)),
-                "How long to wait for a new record to propagate to all of your name servers.", onChange: .harmless)
-        }
-
-        private static let commandExample = "the command and its arguments: command: [\"/usr/local/bin/dns\"]"
-    }
 }
 
 extension Form where Value == OrderedSite {
     /// The `acme` key of a certificate. The names come from the `names` key beside it.
     static var acme: Form {
-        Form("true | { email: ADDRESS }", digested: { .list([$0.email ?? ""] + $0.names) }) { setting, reader in
+        Form(
+            "true | { email: ADDRESS, challenge: \"dns\" | \"http\" | \"tls\" }",
+            digested: { .list([$0.digestedOptions] + $0.names) }
+        ) { setting, reader in
             guard case .object = setting.value.content else {
                 return setting.flag(&reader.report) == true ? OrderedSite(names: []) : nil
             }
-            guard let fields = Fields(setting, known: ["email"], &reader.report) else { return nil }
+            guard let fields = Fields(setting, known: ["email", "challenge"], &reader.report) else { return nil }
             let email = fields.optional("email").flatMap { $0.string("an email address", &reader.report) }
             if let email, !email.contains("@") || email.contains(" ") || email.contains(",") {
                 reader.report.add(fields.optional("email") ?? setting, "\(email.printable) isn't an email address")
             }
-            return OrderedSite(names: [], email: email)
+            let challenge = fields.optional("challenge")?.choice(
+                OrderedSite.Challenge.self, "challenge", &reader.report)
+            return OrderedSite(names: [], email: email, challenge: challenge)
         }
     }
 }
@@ -217,12 +207,19 @@ extension ConfigurationReader {
                 "ACME needs a gossip key, which encrypts the stored certificates and their keys: run "
                     + "`triad keygen > gossip.key` and add gossip: { keyFile: \"gossip.key\" }")
         }
-        if let wildcard = orderedSites.flatMap(\.names).first(where: { $0.hasPrefix("*") }),
-            configuration.acme.dns == nil
-        {
-            report.add(
-                origin,
-                "\(wildcard) is a wildcard, which needs the DNS-01 challenge: add acme: { dns: { command: [\"…\"] } }")
+        if let error = orderedSites.compactMap(configuration.acme.challengeError).first { report.add(origin, error) }
+    }
+}
+
+extension Configuration.ACMESection {
+    /// Why a certificate can't be validated with its challenge; nil if it can.
+    package func challengeError(of site: OrderedSite) -> String? {
+        if usesDNS(site) { return nil }
+        let remedy = dns == nil ? "add \(Configuration.DNSSection.example)" : "remove its challenge"
+        if let wildcard = site.names.first(where: { $0.hasPrefix("*") }) {
+            return "\(wildcard) is a wildcard, which needs the DNS-01 challenge: \(remedy)"
         }
+        return site.challenge == .dns
+            ? "the DNS-01 challenge of \(site.names.listed(atMost: 1)) needs a provider: \(remedy)" : nil
     }
 }

@@ -39,7 +39,8 @@ extension Configuration {
                 "acme", optional: \.order, .acme,
                 """
                 Orders the certificate automatically. The leader orders and renews it, and replicates it to all nodes.
-                `email` is the contact address for the CA.
+                `email` is the contact address for the CA. `challenge` selects DNS-01, HTTP-01 or TLS-ALPN-01. By default
+                it is `dns` if `acme.dns` is set, and otherwise `tls` and `http` are tried in turn.
                 """, onChange: .sample
             ).unless { $0.file.isEmpty ? nil : "can't be combined with file; remove acme or file" }
         }

@@ -24,7 +24,7 @@ final class AgreedCertificates: Component {
         // A reload may change the gossip keys, which decrypt the documents.
         case .started, .core(.documentsChanged), .configurationChanged(.file):
             let documents = view.core.table.documents.published
-            if !documents.isEmpty { System.forbidCoreDumps() }
+            if !documents.isEmpty || view.configuration.acme.dns != nil { System.forbidCoreDumps() }
             decoder.update(documents, gossipKeys: view.documentKeys)
             publish()
             if decoder.isStalled {
@@ -63,10 +63,9 @@ final class AgreedCertificates: Component {
 }
 
 extension Configuration {
-    /// The ACME challenge types to try, best first. The CA connects to port 443 or 80, which may be forwarded to other
-    /// ports.
+    /// The ACME challenge types that the frontends can serve, best first. The CA connects to port 443 or 80, which may
+    /// be forwarded to other ports.
     var challengeTypes: [ACMEProof.ChallengeType] {
-        if acme.dns != nil { return [.dns] }
         let secure = frontends.filter { $0.tlsOptions != nil }.map(\.port)
         let clear = frontends.filter { $0.tlsOptions == nil && $0.settings.mode == .http }.map(\.port)
         var challengeTypes: [ACMEProof.ChallengeType] = []

@@ -213,9 +213,13 @@ package struct JoinServer: Sendable {
         let keys = configuration.gossip.keys.map { Base64.encode($0) + "\n" }.joined()
         var secrets = [(name: json["gossip"]["keyFile"].text, bytes: Array(keys.utf8))]
         let tokens = [json["status"]["tokenFile"]] + json["status"]["tokens"].elements.map { $0["file"] }
-        for name in tokens.compactMap(\.text) {
+        // The operator provides DNS credentials that are in another directory.
+        let dns = [json["acme"]["dns"]["credentialsFile"]].compactMap(\.text).filter {
+            CarriedFiles.isPath(String($0.trimmingPrefix("\(snapshot.file.folder)/")))
+        }
+        for name in tokens.compactMap(\.text) + dns {
             let path = ConfigurationReader(file: configuration.file) { _ in nil }.resolve(name)
-            secrets.append((name, try Disk().read(path, limit: 4_096)))
+            secrets.append((name, try Disk().read(path, limit: 64 << 10)))
         }
         for (name, bytes) in secrets {
             let folder = "\(snapshot.file.folder)/"

@@ -60,6 +60,9 @@ package struct StartupCheck {
         }
         if let problem = FileAccess(.store, configuration.data).problem { fatal.append("data: \(problem)") }
         var others = configuration.statusAddressProblem(of: own).map { ["status.address: \($0)"] } ?? []
+        if !own.votesOnly, let problem = configuration.acme.dns?.missingProgram {
+            others.append("acme.dns: \(problem)")
+        }
         for file in configuration.source.namedFiles where [.log, .command].contains(file.kind) {
             guard let access = FileAccess(file), !own.votesOnly || !file.isForOwners else { continue }
             let change = Disk.relative(file.path, to: Disk.parent(of: configuration.file)).flatMap { files.byPath[$0] }

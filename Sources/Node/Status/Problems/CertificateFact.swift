@@ -24,6 +24,8 @@ package struct CertificateFact: Fact {
     var hasAged = false
     /// The nodes not yet seen running a version that shares certificates. Empty unless an order is pending.
     var late: [String] = []
+    /// The TXT records of challenges that couldn't be deleted.
+    var leftoverRecords: [String] = []
     /// Names whose orders fail, and why.
     var failing: [(name: String, problem: String)] = []
 
@@ -44,7 +46,7 @@ package struct CertificateFact: Fact {
                 return Problem(.warning, "the certificate for \(name) has to be renewed: \($0)")
             }
         }
-        problems += agreed.map { Problem(.warning, $0) }
+        problems += (agreed + leftoverRecords.prefix(10)).map { Problem(.warning, $0) }
         if !late.isEmpty {
             problems.append(
                 Problem(
@@ -87,7 +89,7 @@ extension CertificateFact {
                 names: certificate.names, objection: isAsked ? certificate.objection(now: now) : nil, concern: concern)
         }
         (agreed, unreadable, hasAged) = (state.problems, state.unreadable, !state.aged.isEmpty)
-        self.late = late
+        (self.late, leftoverRecords) = (late, state.leftoverRecords)
         failing = configuration.orderedSites.map { SitePlan($0, directory: configuration.acme.url, state) }
             .filter { $0.failures > 0 }.map { ($0.site.names[0], $0.problem) }
     }
