@@ -147,6 +147,8 @@ public struct LogEvent: Equatable, Sendable {
         case storage = "storage"
         case members = "members"
         case selection = "server-selected"
+        case deploy
+        case deployFailed = "deploy-failed"
     }
 
     public let kind: Kind

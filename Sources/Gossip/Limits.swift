@@ -33,8 +33,10 @@ public enum Limits {
     /// The text of a banned network, and as many of those as fit into one log entry.
     public static let networkBytesMax = 43
     public static let bansPerChangeMax = 20
-    /// A snapshot's bytes; enough for a full table of `TableCapacity.large`, and all bans.
-    public static let snapshotBytesMax = 48 << 20 + bansBytesMax
+    /// The latest deploys of all backends.
+    public static let deploysBytesMax = 5 << 20
+    /// A snapshot's bytes; enough for a full table of `TableCapacity.large`, and all bans and deploys.
+    public static let snapshotBytesMax = 48 << 20 + bansBytesMax + deploysBytesMax
     /// Client connections that a node tells its peers about.
     public static let flowsMax = 262_144
     /// Proposals of one node that wait to be committed.

@@ -22,6 +22,7 @@ enum Commands {
             StatusCommand.command,
             WatchCommand.command,
         ] + AdminCommands.all + BanCommands.all + ChangeCommands.all + [
+            DeployCommand.command,
             CertificatesCommand.command,
             AutoscaleCommand.command,
             Demo.command, Load.command, API.command,

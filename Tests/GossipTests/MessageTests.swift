@@ -12,6 +12,14 @@ private let longName = String(repeating: "n", count: Limits.nameBytesMax)
 private let longID = ServerID(backend: longName, server: longName)
 private let server = ServerID(backend: "api", server: "api_1")
 
+private let longProgress: Deploy.Progress = {
+    var progress = Deploy.Progress()
+    progress.failure = String(repeating: "x", count: Deploy.Progress.textBytesMax)
+    (progress.verdict, progress.ignored) = (progress.failure, Limits.cut(progress.failure))
+    (progress.closed, progress.baseline.requests, progress.baseline.failures) = (.max, .max, .max)
+    return progress
+}()
+
 private let commands: [Command] = [
     .establish, .setAdmin(server, .drain), .setAdmin(server, .ready), .setAdmin(server, .maint),
     .setWeight(server, weight: 0), .setWeight(longID, weight: 256),
@@ -25,6 +33,8 @@ private let commands: [Command] = [
             bytes: Array(repeating: 9, count: Limits.pieceBytesMax))),
     .publish(document: longName, upload: .max, replacing: ordinalMax), .discard(document: "site", revision: 7),
     .enlarge,
+    .deploy(DeployChange(backend: longName, revision: ordinalMax, action: .advance(longProgress))),
+    .deploy(DeployChange(backend: "api", revision: 0, action: .begin(document: longName, digest: .max, atMs: 1))),
     .verdict(server, .up, reason: "", atMs: 0),
     .verdict(server, .unknown, reason: "?", atMs: 1),
 ]

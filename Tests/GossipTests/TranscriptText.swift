@@ -113,6 +113,7 @@ struct TranscriptText {
         switch command {
         case .establish: "establish"
         case .enlarge: "enlarge"
+        case .deploy: "deploy"
         case .bans(let change): change.text
         case .setAdmin(let id, let state): "\(state.rawValue) \(id)"
         case .setWeight(let id, let weight): "weight \(id) \(weight)"

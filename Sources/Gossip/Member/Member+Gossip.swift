@@ -345,7 +345,8 @@ extension Command {
     var changedServer: ServerID? {
         switch self {
         case .setAdmin(let server, _), .setWeight(let server, _), .verdict(let server, _, _, _): server
-        case .establish, .add, .remove, .scale, .locate, .stage, .publish, .discard, .enlarge, .select, .bans: nil
+        case .establish, .add, .remove, .scale, .locate, .stage, .publish, .discard, .enlarge, .select, .bans, .deploy:
+            nil
         }
     }
 

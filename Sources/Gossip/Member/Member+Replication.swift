@@ -244,6 +244,9 @@ extension Member {
     private mutating func describe(_ command: Command) {
         switch command {
         case .establish, .stage, .publish, .discard, .enlarge, .bans: break
+        case .deploy(let change):
+            guard let deploy = table.deploys[change.backend], deploy.revision == appliedIndex else { break }
+            logEvent(deploy.progress.failure.isEmpty ? .deploy : .deployFailed, deploy.text, atMs: deploy.progress.atMs)
         case .setAdmin(let id, let state): logEvent(.adminChange, "\(id) set to \(state.rawValue)")
         case .setWeight(let id, let weight): logEvent(.adminChange, "\(id) has weight \(weight)")
         case .add(let id, let address): logEvent(.adminChange, "\(id) added at \(address)")

@@ -59,11 +59,13 @@ public struct BackendTable: Equatable, Sendable {
     public private(set) var selections = SelectionTable()
     public private(set) var capacity = TableCapacity.initial
     public private(set) var bans = BanTable()
+    public private(set) var deploys = DeployTable()
     /// The digest of `records` and `scalings`.
     private var ownDigest: UInt64 = 0
     /// Equal tables have equal digests.
     public var digest: UInt64 {
-        ownDigest &+ documents.digest &+ selections.digest &+ bans.digest &+ (capacity == .large ? 1 : 0)
+        ownDigest &+ documents.digest &+ deploys.digest &+ selections.digest &+ bans.digest
+            &+ (capacity == .large ? 1 : 0)
     }
     /// The last request applied for each origin, so that a repeated proposal changes nothing.
     private var lastRequests: [RequestID] = []
@@ -162,6 +164,7 @@ public struct BackendTable: Equatable, Sendable {
         switch command {
         case .establish: return .done
         case .bans(let change): return bans.apply(change)
+        case .deploy(let change): return apply(change, at: index)
         case .setAdmin(let id, let state): return change(id) { $0.admin = state }
         case .setWeight(let id, let weight): return change(id) { $0.weight = weight }
         case .verdict(let id, let health, let reason, let atMs):
@@ -182,6 +185,10 @@ public struct BackendTable: Equatable, Sendable {
                 $0.isReplacement = isReplacement
             }
         case .remove(let id):
+            if let deploy = deploys[id.backend], deploy.isRunning, deploy.plan.ids(.new, .kept, .old).contains(id) {
+                return .refused(
+                    "\(id) is part of a running deploy; wait for it, or run `triad deploy \(id.backend) --abort`")
+            }
             // Leave no record of a server that was added at run time, or unused names would fill the table.
             if let record = agreed(id), record.origin == .operator, !record.isReplacement { return forget(id) }
             return change(id) {
@@ -272,6 +279,61 @@ public struct BackendTable: Equatable, Sendable {
     private func position(of id: ServerID) -> Int { records.partitioningIndex { $0.id < id } }
 }
 
+// MARK: - Deploys
+
+extension BackendTable {
+    /// A deploy's servers are ordinary records, like those of `add` and `remove`. So they outlast the deploy's own record,
+    /// and older versions can read them.
+    private mutating func apply(_ request: DeployChange, at index: UInt64) -> Outcome {
+        let last = deploys[request.backend]
+        let isCurrent = last?.revision ?? 0 == request.revision
+        switch request.action {
+        case .begin(let document, let digest, let atMs):
+            let bytes = documents.bytes(ofUnfinished: document) ?? []
+            _ = documents.discard(document, revision: 0)
+            guard isCurrent, bytes.fnv == digest, let plan = Deploy.Plan(bytes), plan.backend == request.backend else {
+                break
+            }
+            var deploy = Deploy(plan: plan, progress: Deploy.Progress(), id: index, revision: index)
+            deploy.progress.atMs = atMs
+            return begin(deploy)
+        case .advance(let progress):
+            guard isCurrent, var deploy = last, deploy.isRunning else { break }
+            (deploy.progress, deploy.revision) = (progress, index)
+            deploys[request.backend] = deploy
+            if deploy.isRunning { return .done }
+            for id in deploy.plan.ids(progress.phase == .deployed ? .old : .new) { _ = apply(.remove(id), at: index) }
+            for id in deploy.plan.ids(.obsolete) where progress.phase == .deployed && agreed(id)?.isRemoved == true {
+                _ = forget(id)
+            }
+            return .done
+        case .forget:
+            guard isCurrent else { break }
+            deploys[request.backend] = nil
+            return .done
+        }
+        return .refused(DeployChange.conflict)
+    }
+
+    private mutating func begin(_ deploy: Deploy) -> Outcome {
+        let plan = deploy.plan
+        guard deploys.hasRoom(for: plan) else {
+            return .refused("the cluster can't store more deploys; remove some with `triad deploy BACKEND --forget`")
+        }
+        guard records.count &+ plan.servers.count <= capacity.records else {
+            return .refused("the server table is full (\(capacity.records) servers)")
+        }
+        deploys[plan.backend] = deploy
+        for server in plan.servers where server.role == .new {
+            _ = change(ServerID(backend: plan.backend, server: server.name)) {
+                $0 = ServerRecord(id: $0.id)
+                $0.address = server.isConfigured ? nil : server.address
+            }
+        }
+        return .done
+    }
+}
+
 extension Array {
     /// Binary search for the first element that fails `belongsBefore`. All elements that satisfy it must come first.
     func partitioningIndex(where belongsBefore: (Element) -> Bool) -> Int {
@@ -306,6 +368,7 @@ extension BackendTable {
         if wireVersion >= WireVersion.largeTables { writer.flag(capacity == .large) }
         if wireVersion >= WireVersion.selections { selections.write(to: &writer) }
         if wireVersion >= WireVersion.bans { bans.write(to: &writer) }
+        if wireVersion >= WireVersion.deploys { deploys.write(to: &writer) }
         return writer.bytes
     }
 
@@ -333,6 +396,7 @@ extension BackendTable {
         if version >= WireVersion.largeTables, reader.flag() { table.capacity = .large }
         if version >= WireVersion.selections { table.selections = SelectionTable(from: &reader) }
         if version >= WireVersion.bans { table.bans = BanTable(from: &reader) }
+        if version >= WireVersion.deploys { table.deploys = DeployTable(from: &reader) }
         guard reader.finished, table.records.count <= table.capacity.records, table.documents.fits(table.capacity),
             table.scalings.count <= Limits.scalingsMax,
             table.wireVersion == version

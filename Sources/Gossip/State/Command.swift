@@ -90,6 +90,8 @@ public enum Command: Equatable, Sendable {
     case select(backend: String, SelectedServer?)
     /// Bans or unbans clients, and removes the bans that have expired. Since wire version 6, or 7 if it spares other owners.
     case bans(BanChange)
+    /// Begins, advances or forgets a deploy. Since wire version 8.
+    case deploy(DeployChange)
 }
 
 /// A DNS result for one server; see `Command.locate`.
@@ -270,6 +272,9 @@ extension Command {
     func write(to writer: inout ByteWriter) {
         switch self {
         case .establish: writer.byte(0)
+        case .deploy(let change):
+            writer.byte(14)
+            change.write(to: &writer)
         case .bans(let change):
             writer.byte(change.sparesOthers ? 13 : 12)
             change.write(to: &writer)
@@ -363,6 +368,7 @@ extension Command {
             self = .select(backend: backend, reader.flag() ? SelectedServer(from: &reader) : nil)
         case 12: self = .bans(BanChange(from: &reader, sparesOthers: false))
         case 13: self = .bans(BanChange(from: &reader, sparesOthers: true))
+        case 14: self = .deploy(DeployChange(from: &reader))
         default:
             reader.fail()
             self = .establish

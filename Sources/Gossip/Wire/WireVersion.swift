@@ -9,10 +9,13 @@
 //   6   a larger table (Command.enlarge), more than 16 VIPs, selected servers (Command.select), bans (Command.bans),
 //       and leadership checks (Message.checkRequest)
 //   7   several bans of one network (BanChange.sparesOthers), and Summary.Condition.lacksRevision
+//   8   deploys (Command.deploy)
 
 public enum WireVersion {
     /// The newest version that this code writes, once all members can read it.
-    public static let current = 7
+    public static let current = 8
+    /// The first version with deploys.
+    public static let deploys = 8
     /// The first version in which a network has one ban for each owner.
     public static let banOwners = 7
     /// The first version whose summaries tell that a member can't use the agreed revision.
@@ -42,6 +45,7 @@ extension Command {
         case .stage, .publish, .discard: WireVersion.documents
         case .enlarge: WireVersion.largeTables
         case .select: WireVersion.selections
+        case .deploy: WireVersion.deploys
         case .bans(let change): change.sparesOthers ? WireVersion.banOwners : WireVersion.bans
         default: 1
         }
@@ -51,6 +55,7 @@ extension Command {
 extension BackendTable {
     /// The first version that can read a snapshot of this table.
     package var wireVersion: Int {
+        if !deploys.all.isEmpty { return WireVersion.deploys }
         if bans.extraCount > 0 { return WireVersion.banOwners }
         if !bans.isEmpty { return WireVersion.bans }
         if capacity == .large { return WireVersion.largeTables }
@@ -73,9 +78,14 @@ extension RecoveredState {
     public func features(after version: Int) -> [String] {
         var table = snapshot.flatMap { BackendTable.decode($0.bytes) } ?? BackendTable()
         for entry in entries { _ = table.apply(entry) }
+        let deployed = table.deploys.all.map(\.plan.backend).joined(separator: ", ")
         let shared = table.bans.sharedNetworks
         let names = shared.prefix(5).joined(separator: ", ") + (shared.count > 5 ? " and \(shared.count - 5) more" : "")
         let features: [(version: Int, isUsed: Bool, text: String)] = [
+            (
+                WireVersion.deploys, !deployed.isEmpty,
+                "the deploys of \(deployed) (`triad deploy BACKEND --forget` keeps the servers)"
+            ),
             (
                 WireVersion.banOwners, !shared.isEmpty,
                 "bans of several owners for \(names) (`triad unban` each, and ban it once)"

@@ -20,6 +20,7 @@ package enum AdminRequest: Sendable, Equatable {
     case forceLeader(node: String)
     case certificate(CertificateOperation)
     case bans(BanRequest)
+    case deploy(DeployRequest)
     /// Re-enables work that this node has quarantined.
     case retry(String)
     /// A request about the configuration of the whole cluster.
@@ -29,7 +30,7 @@ package enum AdminRequest: Sendable, Equatable {
     package static let verbs = [
         [
             "drain", "ready", "maint", "weight", "add", "remove", "handover", "reload", "force-leader",
-            "certificate-add", "certificate-remove", "certificate-renew", "retry", "ban", "unban",
+            "certificate-add", "certificate-remove", "certificate-renew", "retry", "ban", "unban", "deploy",
         ], ChangeRequest.Verb.admin,
     ].flatMap(\.self)
 
@@ -67,6 +68,7 @@ package enum AdminRequest: Sendable, Equatable {
         case "remove": self = .remove(try fields.server())
         case "handover": self = .handover(to: try fields.node("to"))
         case "reload": self = .reload
+        case "deploy": self = .deploy(try DeployRequest(&fields))
         case "ban", "unban": self = .bans(try BanRequest(&fields, isBan: verb == "ban"))
         case "force-leader":
             guard let node = try fields.node("node") else { throw ParseError(text: "\"node\" is missing") }
@@ -92,6 +94,7 @@ package enum AdminRequest: Sendable, Equatable {
         case .remove: "/admin/remove"
         case .handover: "/admin/handover"
         case .reload: "/admin/reload"
+        case .deploy: "/admin/deploy"
         case .bans(let request): request.action == .unban ? "/admin/unban" : "/admin/ban"
         case .forceLeader: "/admin/force-leader"
         case .retry: "/admin/retry"
@@ -118,6 +121,7 @@ package enum AdminRequest: Sendable, Equatable {
             case .handover(let node):
                 if let node { writer.field("to", node) }
             case .reload, .configuration: break
+            case .deploy(let request): request.write(to: &writer)
             case .bans(let request): request.write(to: &writer)
             case .forceLeader(let node):
                 writer.field("node", node)

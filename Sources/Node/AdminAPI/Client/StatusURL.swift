@@ -13,7 +13,7 @@ package struct StatusURL: Sendable, Equatable {
     /// Prepended to every path; empty unless the port is behind a reverse proxy that adds a prefix.
     package var prefix: String
     /// The port speaks HTTPS.
-    var isSecure = false
+    package var isSecure = false
     /// Basic credentials, for a node that wants a user and password for reading.
     package var authorization: String?
 

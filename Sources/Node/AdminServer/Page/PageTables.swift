@@ -120,6 +120,7 @@ enum PageTables {
         if let scaling = backend.autoscale {
             page.element("p", scaling.text, ["class": scaling.problem == nil ? "soft" : "odd"])
         }
+        if let text = backend.deployText { page.element("p", text, ["class": "soft"]) }
         if let text = backend.selectionText { page.element("p", text, ["class": "soft"]) }
         if let waiting = backend.queueText { page.element("p", waiting, ["class": "odd"]) }
         let titles = [

@@ -27,6 +27,8 @@ package struct AdminResponse {
     {
         // Longer than a node takes to report that the cluster doesn't respond.
         var client = HTTPClient(url: url, timeoutMs: 20_000, token: try AdminCommands.token(arguments["token-file"]))
+        // Another node can tell the state of a deploy.
+        if case .deploy(let deploy) = request, deploy.action == .status { client.timeoutMs = 5_000 }
         if case .handover = request {
             client.timeoutMs = Self.moveTimeoutMs
             client.onSilence = (5000, { Console.error(Self.moveNotice) })

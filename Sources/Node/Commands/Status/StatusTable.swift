@@ -184,6 +184,7 @@ struct StatusTable {
             if let scaling = backend.autoscale {
                 rows.append([Cell("\(backend.name): \(scaling.text)", scaling.problem == nil ? .none : .odd)])
             }
+            if let text = backend.deployText { rows.append([Cell(text)]) }
             if let text = backend.selectionText { rows.append([Cell("\(backend.name): \(text)")]) }
             if let text = backend.queueText { rows.append([Cell("\(backend.name): \(text)", .odd)]) }
         }

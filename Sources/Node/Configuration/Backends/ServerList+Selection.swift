@@ -14,7 +14,7 @@ extension ServerList {
             let ordered = backends[index].filter { !$0.isBackup } + backends[index].filter(\.isBackup)
             return SingleBackend(
                 name: names[index],
-                servers: ordered.map {
+                servers: ordered.filter { !$0.deploy.isWithheld }.map {
                     .init(name: $0.id.server, address: $0.address.description, weight: $0.ownWeight)
                 })
         }

@@ -19,11 +19,13 @@ package struct ActiveServer: Sendable, Equatable {
     package let isSpare: Bool
     /// The limit for this node; 0 is unlimited.
     package let connectionsMax: Int
-    package let admin: AdminState
+    /// A ready server that a deploy withholds counts as drained.
+    package internal(set) var admin: AdminState
     /// The agreed health, its reason, and when it was set (ms since 1970; 0 for never).
     package let health: Health
     package let reason: String
     package let sinceMs: Int64
+    var deploy = DeployPart()
 }
 
 extension ActiveServer {
@@ -110,7 +112,7 @@ package struct ServerList: Sendable, Equatable {
                         connectionsMax: backend.maxConnections,
                         record))
             }
-            return servers
+            return table.deploys[backend.name]?.applied(to: servers) ?? servers
         }
         self.withHostName = withHostName
         panics = zip(thresholds, backends).map { Panic($1, threshold: $0) }
@@ -144,7 +146,8 @@ package struct ServerList: Sendable, Equatable {
         let old = backends[position.backend][position.number]
         backends[position.backend][position.number] = Self.server(
             id, old.address, old.names, weight: old.ownWeight, isBackup: old.isBackup, isSpare: old.isSpare,
-            connectionsMax: old.connectionsMax, record)
+            connectionsMax: old.connectionsMax, record
+        ).with(old.deploy)
         let panic = Panic(backends[position.backend], threshold: thresholds[position.backend])
         defer { panics[position.backend] = panic }
         return (position, panic != panics[position.backend])
@@ -169,13 +172,15 @@ package struct ServerList: Sendable, Equatable {
     }
 
     private func entry(_ server: ActiveServer, isPanicking: Bool, _ isOutHere: (String) -> Bool) -> ServerEntry {
-        ServerEntry(
+        var entry = ServerEntry(
             id: server.name, address: server.address, weight: server.weight,
             usable: isPanicking
                 ? server.servesInPanic : server.health == .up && server.admin == .ready && !isOutHere(server.name),
             isBackup: server.isBackup, upSinceMs: server.health == .up ? server.sinceMs : 0,
             connectionsMax: server.connectionsMax, isDown: !isPanicking && server.health == .down,
             names: server.names)
+        (entry.cohort, entry.newPercent) = (server.deploy.cohort, server.deploy.newPercent)
+        return entry
     }
 
     /// The targets of this node's health checks.

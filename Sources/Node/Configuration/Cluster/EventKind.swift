@@ -32,6 +32,8 @@ package enum EventKind: String, Sendable, CaseIterable {
     case serverDown = "server-down"
     case serverOutlier = "server-outlier"
     case serverSelected = "server-selected"
+    case deploy
+    case deployFailed = "deploy-failed"
     case panic
     case panicOver = "panic-over"
     case problem
@@ -84,6 +86,8 @@ package enum EventKind: String, Sendable, CaseIterable {
         case .serverDown: "The nodes agreed that a server is down, or the server asked to be drained."
         case .serverOutlier: "This node ejected a server that failed several requests in a row."
         case .serverSelected: "A backend with `balance: \"single\"` began or finished a switch to another server."
+        case .deploy: "A deploy began, took a step or succeeded. The text names its token."
+        case .deployFailed: "A deploy failed, halted or was aborted, or took a step after that. The text has the cause."
         case .panic: "A backend fell below its `panicThreshold`, so health checks are ignored."
         case .panicOver: "Enough servers of the backend are up again."
         case .problem: "A problem began that has no event of its own. The text has the cause and the remedy."
@@ -117,11 +121,11 @@ package enum EventKind: String, Sendable, CaseIterable {
     package var tone: Tone {
         switch self {
         case .serverDown, .nodeDown, .vipFailed, .vipContested, .leaderLost, .leaderForced, .fenceDied, .scoutDied,
-            .restarted, .panic, .problem, .checkFailed:
+            .restarted, .panic, .problem, .checkFailed, .deployFailed:
             .bad
         case .serverUp, .nodeUp, .leaderElected, .vipAcquired, .vipRecovered, .problemOver, .checkPassed: .good
         case .admin, .members, .scaling, .names, .handover, .vipMoved, .vipReleased, .serverOutlier, .storage, .refusal,
-            .denied, .serverSelected,
+            .denied, .serverSelected, .deploy,
             .shortage, .network:
             .odd
         case .election, .drain, .vipRestored, .vipSwept, .panicOver, .reload, .certificate, .listener, .accept,
@@ -153,6 +157,8 @@ package enum EventKind: String, Sendable, CaseIterable {
             case .storage: .storage
             case .members: .members
             case .selection: .serverSelected
+            case .deploy: .deploy
+            case .deployFailed: .deployFailed
             }
     }
 }

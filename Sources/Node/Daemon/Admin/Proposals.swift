@@ -15,6 +15,7 @@ final class Proposals: Component {
         case .core(.answer(let request, let outcome)):
             switch (waiting.removeValue(forKey: request) ?? .nobody, outcome) {
             case (.nobody, _): break
+            case (.deploy(let backend, let ticket), _): announce(.deployDecided(backend: backend, ticket, outcome))
             case (.documents, _): announce(.documentStepDecided(outcome))
             case (.client(let ticket, let code, let text), .done): respond(ticket, code, text)
             case (.client(let ticket, _, _), .refused(let reason)): respond(ticket, 409, reason)

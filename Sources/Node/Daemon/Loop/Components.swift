@@ -47,6 +47,8 @@ func makeComponents(_ start: NodeStart, _ drivers: Drivers, _ outputs: Outputs) 
         Selections(dataPlane, outputs.selectionNumber),
         KernelForwarding(machine, outputs.kernel),
         ServerWatches(dataPlane, tasks, outputs.serverWatches),
+        Deploys(scout, outputs.deploys),
+        DeployRequests(machine),
         Names(scout, outputs.names),
         Autoscaling(),
         // These two combine the outputs above.

@@ -75,6 +75,7 @@ indirect enum NodeEvent {
 
     /// The outcome of a proposal by `Proposer.documents`.
     case documentStepDecided(Outcome)
+    case deployDecided(backend: String, AdminTicket?, Outcome)
     case documentWritten(DocumentChange, DocumentWriter, DocumentResult)
     case procedureFinished(UInt64, ChangeOutcome)
     case answer(Query, PeerResult)
@@ -155,12 +156,14 @@ struct FileProposal: Sendable {
 /// The recipient of a proposal's outcome.
 enum Proposer {
     case nobody, documents
+    /// The result is `deployDecided`. The leader's own steps have no ticket.
+    case deploy(backend: String, AdminTicket?)
     /// An operator, with the response to a success.
     case client(AdminTicket, code: Int, text: String)
 }
 
 enum ScoutRequester: CaseIterable {
-    case servers, leadership, examination, statusPorts
+    case servers, leadership, examination, statusPorts, deploys
 }
 
 enum NodeExit {

@@ -29,6 +29,7 @@ final class Outputs {
     let kernel = Output(KernelState())
     let selectionNumber = Output(0)
     let serverWatches = Output(ServerWatchState())
+    let deploys = Output([String: RunningDeploy]())
     let reload = Output(ReloadState())
     let revisions = Output(RevisionState())
     let certificates = Output(AgreedState())
@@ -82,6 +83,7 @@ struct NodeView {
     var kernel: KernelState { outputs.kernel.wrappedValue }
     var selectionNumber: Int { outputs.selectionNumber.wrappedValue }
     var serverWatches: ServerWatchState { outputs.serverWatches.wrappedValue }
+    var deploys: [String: RunningDeploy] { outputs.deploys.wrappedValue }
     var reload: ReloadState { outputs.reload.wrappedValue }
     var revisions: RevisionState { outputs.revisions.wrappedValue }
     var certificates: AgreedState { outputs.certificates.wrappedValue }

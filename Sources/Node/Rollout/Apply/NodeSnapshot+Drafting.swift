@@ -48,6 +48,7 @@ extension NodeSnapshot {
         let former = try formerText(text, findings, log, overwrites: order.overwrites)
         let changed = Set(findings.values.flatMap(\.changedFiles)).sorted().map(\.printable)
         let target = proposal.rollbackTarget.flatMap { log[$0] }
+        if target != nil, !order.overwrites { try requireDeploysKept(proposal, text) }
         // New files need a revision even if all reachable nodes have them: other nodes get them from the log.
         if let last = log.last, last.text == proposal.text, proposal.files == nil || proposal.files == last.ownFiles,
             changed.isEmpty, order.confirmSeconds == 0,
@@ -122,6 +123,21 @@ extension NodeSnapshot {
             )
         }
         throw ChangeError(status: 404, description: "there is no earlier revision to return to; see `triad history`")
+    }
+
+    /// A rollback has no plan that could ask for consent.
+    private func requireDeploysKept(_ proposal: Proposal, _ text: [UInt8]) throws {
+        let deployed = deploys.filter { $0.isRunning || $0.overridesFile }
+        if deployed.isEmpty { return }
+        let new = try filePlan(for: proposal, text).plan.net.preview(text, of: file) { try $0.get() }
+        let lost = deployed.map(\.plan).filter { plan in
+            new.backends.contains { $0.name == plan.backend && $0.serversDigest != plan.fileDigest }
+        }
+        if lost.isEmpty { return }
+        throw ChangeError(
+            description:
+                "\(proposal.name) has other `servers` for \(lost.map(\.backend).listed), which would replace the deployed ones. If that is intended, use --overwrite"
+        )
     }
 
     /// The configuration that the change replaces.

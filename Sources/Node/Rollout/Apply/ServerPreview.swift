@@ -150,12 +150,12 @@ package struct ServerPreview: Sendable {
 }
 
 extension ProbeTarget {
-    /// A check that connects once to the server's own port; nil if the health check connects to it.
-    fileprivate func portCheck(id: String) -> ProbeTarget? {
+    /// A check that connects to the server's own port; nil if the health check connects to it.
+    package func portCheck(id: String, interval: Duration = .seconds(3_600)) -> ProbeTarget? {
         if connectsToOwnPort { return nil }
-        let once = ProbeSettings(
-            interval: .seconds(3_600), timeout: .seconds(3), rise: 1, fall: 1, greeting: settings.greeting)
-        return ProbeTarget(id: id, address: address, settings: once)
+        let check = ProbeSettings(
+            interval: interval, timeout: .seconds(3), rise: 1, fall: 1, greeting: settings.greeting)
+        return ProbeTarget(id: id, address: address, settings: check)
     }
 }
 

@@ -9,7 +9,7 @@ import Proxy
 package struct Plan: Sendable {
     /// The raw values are the `kind` in JSON.
     enum Kind: String, Sendable {
-        case refused, answered, redirected, allowed, rerouted, rewritten, members, setting
+        case refused, answered, redirected, allowed, rerouted, rewritten, members, setting, deploy
         case passwordRequired = "password-required"
         case loginRequired = "login-required"
         case redirectLoop = "redirect-loop"
@@ -75,6 +75,7 @@ package struct Plan: Sendable {
         changes +=
             comparison.unusedListenerChanges(tally.localAddresses) + comparison.serverChanges(table)
             + comparison.selectionChanges(table)
+        changes += comparison.deployChanges(table)
         keys = comparison.keyChanges(replacedFiles: replacedFiles)
         changes += keys.compactMap { key in key.harm.map { Change("\(key.path): \(key.text)", can: $0) } }
         changes += comparison.guardChanges(keys) + comparison.loginChanges + comparison.sessionChanges + fileChanges

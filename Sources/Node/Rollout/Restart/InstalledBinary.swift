@@ -69,7 +69,12 @@ package enum InstalledBinary {
             ? dataError(in: directory, forWireVersion: earlierWireVersion)
             : output.map { $0.end == .exited(1) ? $0.text.trimmed.printable : "its check failed: \($0.end)" }
                 ?? "its check didn't finish in time"
-        if let reason { throw PeerRequestError(description: "the installed binary can't open the data: \(reason)") }
+        guard let reason else { return }
+        // An earlier version can't name the features that it doesn't know.
+        let remedy =
+            reason.contains("newer version") && output?.end == .exited(1)
+            ? dataError(in: directory, forWireVersion: WireVersion.current - 1) : nil
+        throw PeerRequestError(description: "the installed binary can't open the data: \(remedy ?? reason)")
     }
 
     /// The wire version of a release without `check-data`, judged by its commands. Its version number doesn't tell: that is

@@ -43,7 +43,7 @@ package struct Revision: Sendable, Equatable {
     /// The revision that first had this configuration.
     var textNumber: Int { origin > 0 ? origin : number }
 
-    var awaitsConfirmation: Bool { confirmSeconds > 0 && !isConfirmed }
+    package var awaitsConfirmation: Bool { confirmSeconds > 0 && !isConfirmed }
 
     /// The hash of the files that came with it, as far as the log still knows; nil if there are none.
     var ownFiles: String? { sentFiles == "" ? nil : sentFiles ?? files }

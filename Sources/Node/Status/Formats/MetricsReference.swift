@@ -20,6 +20,7 @@ package enum MetricsReference {
 
     /// The labels of the metrics for which the example report has no sample.
     private static let labelsByPrefix: [(prefix: String, labels: String)] = [
+        ("triad_deploy_phase", "backend, phase"), ("triad_deploy_", "backend"),
         ("triad_node_", "peer"), ("triad_backend_", "backend"), ("triad_server_", "backend, server"),
         ("triad_certificate_", "name"), ("triad_vip_leads_", "address, to (here, elsewhere, nowhere, unknown)"),
     ]

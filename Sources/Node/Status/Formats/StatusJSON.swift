@@ -125,6 +125,7 @@ extension StatusReport.Backend {
             outlier?.write(to: &writer)
             autoscale?.write(to: &writer)
             selected?.write(to: &writer)
+            deploy?.write(to: &writer)
         }
     }
 }

@@ -118,6 +118,7 @@ package enum StatusMetrics {
         writer.family("server_idle", .gauge, "1 when the server gets no requests by design: a standby or a spare.")
         for (server, labels) in servers { writer.sample(server.idle != nil, labels) }
         writer.selections(of: report.backends)
+        writer.deploys(of: report.backends)
         writer.family("server_view_up", .gauge, "1 when the node named by the view label sees the server as up.")
         let silent = Set(report.nodes.lazy.filter { !$0.alive }.map(\.id))
         for (server, labels) in servers {

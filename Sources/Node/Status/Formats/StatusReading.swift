@@ -41,6 +41,7 @@ extension StatusReport {
             backend.slowStartMs = $0["slowStartMs"].isMissing ? nil : Int(clamping: $0["slowStartMs"].count)
             backend.autoscale = Autoscale($0["autoscale"])
             backend.selected = Selection($0["selected"])
+            backend.deploy = DeployStatus($0["deploy"])
             return backend
         }
         events = root["events"].elements.map {

@@ -22,6 +22,7 @@ extension StatusReport {
             for index in revisions.indices { report.revisions[index].files = [] }
             report.change?.from = ""
             report.change?.note = ""
+            for index in backends.indices { report.backends[index].deploy?.note = "" }
         }
         return report
     }

@@ -212,6 +212,7 @@ package struct StatusReport: Sendable, Equatable {
         package var hosts: [String] = []
         /// nil unless the backend uses one server at a time.
         var selected: Selection?
+        package var deploy: DeployStatus?
 
         package init(
             name: String, balance: String = "roundrobin", stickCookie: String? = nil, servers: [Server],

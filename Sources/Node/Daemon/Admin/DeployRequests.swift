@@ -1,0 +1,167 @@
+// DeployRequests: serves `/admin/deploy`. No request waits for the deploy: each gets its present state, and clients poll.
+//
+// Status 503 means that the same request may succeed in a moment. Repeating one is safe.
+
+import Gossip
+import NodeAdminAPI
+import NodeConfiguration
+import NodeRollout
+import NodeStatus
+import NodeSupport
+import Proxy
+
+final class DeployRequests: Component {
+    private let machine: any Machine
+
+    init(_ machine: any Machine) { self.machine = machine }
+
+    override func step(_ event: NodeEvent, _ view: NodeView) {
+        switch event {
+        case .request(.deploy(let request), let ticket): serve(request, ticket, view)
+        case .deployDecided(let backend, let ticket?, let outcome):
+            switch outcome {
+            case .done: show(backend, ticket, view)
+            case .refused(let reason): respond(ticket, reason == DeployChange.conflict ? 503 : 409, reason)
+            case .unacknowledged(let reason): respond(ticket, 503, reason)
+            }
+        default: break
+        }
+    }
+
+    private func serve(_ request: DeployRequest, _ ticket: AdminTicket, _ view: NodeView) {
+        let (name, last) = (request.backend, view.core.table.deploys[request.backend])
+        if let scope = ticket.scope {
+            guard scope.backends.contains(name) else {
+                return respond(ticket, 403, "token \(scope.name) may deploy only \(scope.backends.listed(atMost: 10))")
+            }
+            if request.action == .forget { return respond(ticket, 403, "--forget needs the admin token") }
+        }
+        guard view.hasQuorum, !view.core.isBehindStoredLog else {
+            return respond(ticket, 503, "\(view.node.id) has no quorum")
+        }
+        if request.action == .status && last != nil || !request.key.isEmpty && request.key == last?.plan.key {
+            return show(name, ticket, view)
+        }
+        if let last, last.isRunning { return steer(last, request, ticket, view) }
+        if let last, request.action == .forget {
+            let text = "forgot the last deploy of \(name); its servers stay, as if from `triad add`"
+            return announce(.propose(last.command(.forget), .client(ticket, code: 200, text: text)))
+        }
+        guard let index = view.servers.list.names.firstIndex(of: name) else {
+            let known = ticket.scope == nil ? view.servers.list.names : []
+            return respond(
+                ticket, 404,
+                "there is no backend \(name)" + (known.isEmpty ? "" : "; the backends are \(known.listed(atMost: 20))"))
+        }
+        switch request.action {
+        case .status, .forget: show(name, ticket, view)
+        case .abort, .finish:
+            respond(ticket, 409, "no deploy of \(name) is running; --status shows the last one, and --back undoes it")
+        case .start: begin(request, to: request.servers, backend: index, ticket, view)
+        case .back:
+            begin(request, to: (last?.previous ?? []).compactMap { SocketAddress($0) }, backend: index, ticket, view)
+        }
+    }
+
+    private func begin(
+        _ request: DeployRequest, to targets: [SocketAddress], backend: Int, _ ticket: AdminTicket, _ view: NodeView
+    ) {
+        if targets.isEmpty {
+            return respond(ticket, 409, "no earlier servers of \(request.backend) are known; name their addresses")
+        }
+        for target in targets {
+            let refusal = ticket.scope?.refusal(ofServer: target, in: view.configuration) { machine.has([$0]) }
+            if let refusal { return respond(ticket, 403, refusal) }
+        }
+        let planner = view.deployPlanner(backend)
+        if let refusal = planner.refusal(targets, request.options) { return respond(ticket, 409, refusal) }
+        if let (code, text) = clusterRefusal(view) { return respond(ticket, code, text) }
+        guard view.servers.list.backends.joined().count + targets.count <= Limits.serversMax else {
+            return respond(
+                ticket, 409, "the old and the new servers together would exceed the limit of \(Limits.serversMax)")
+        }
+        var plan = planner.plan(to: targets, origin: request.action == .back ? .back : .command)
+        (plan.key, plan.token, plan.options) = (request.key, ticket.scope?.name ?? "", request.options)
+        if !propose(plan, for: ticket, view) {
+            respond(
+                ticket, 409,
+                "backend \(request.backend) has too many servers for a deploy; change them with `triad apply`")
+        }
+    }
+
+    private func clusterRefusal(_ view: NodeView) -> (code: Int, text: String)? {
+        let prefix = "all nodes must support deploys, but"
+        if let old = view.members.first(where: { view.core.wireVersion(of: $0) ?? .max < WireVersion.deploys }) {
+            return (409, "\(prefix) \(view.name(old)) runs an earlier version; upgrade it")
+        }
+        // A node that has just started announces its version in a moment.
+        if let unknown = view.members(before: WireVersion.deploys).first {
+            return (
+                view.isAlive(unknown) ? 503 : 409,
+                "\(prefix) \(view.name(unknown)) hasn't reported its version; start or remove it"
+            )
+        }
+        let others = view.nodesWithOtherBackends
+        return others.isEmpty
+            ? nil
+            : (503, "the backends of \(others.listed) differ from those of \(view.node.id); run `triad apply` first")
+    }
+
+    /// Serves a request about a running deploy.
+    private func steer(_ deploy: Deploy, _ request: DeployRequest, _ ticket: AdminTicket, _ view: NodeView) {
+        let (name, progress) = (request.backend, deploy.progress)
+        let author = ticket.scope.map { "token \($0.name)" } ?? "an operator"
+        guard let seen = view.running(deploy)?.seen else { return respond(ticket, 503, DeployChange.conflict) }
+        switch request.action {
+        case .start
+        where Set(request.servers.map(\.description)) == Set(deploy.plan.addresses(.new, .kept))
+            && deploy.plan.origin != .file,
+            .back where deploy.plan.origin == .back, .status:
+            show(name, ticket, view)
+        case .start, .forget:
+            respond(
+                ticket, 409,
+                "another deploy is running; wait for it, or run `triad deploy \(name) --abort`\n\(deploy.text)")
+        case .abort, .back:
+            if progress.phase == .returning { return show(name, ticket, view) }
+            guard progress.phase == .checking || seen.canReturn else {
+                return respond(ticket, 409, "no old server of \(name) is usable; start one, or let the deploy finish")
+            }
+            propose(progress.undone(because: "aborted by \(author)"), of: deploy, for: ticket, view)
+        case .finish:
+            if progress.phase == .draining { return show(name, ticket, view) }
+            guard progress.percent > 0, seen.canFinish else {
+                return respond(
+                    ticket, 409, "--finish needs new servers that are usable and have clients\n\(deploy.text)")
+            }
+            propose(progress.finished(verdict: "finished by \(author)"), of: deploy, for: ticket, view)
+        }
+    }
+
+    private func show(_ backend: String, _ ticket: AdminTicket, _ view: NodeView) {
+        let status = view.deployStatus(of: backend)
+        var writer = JSONWriter()
+        writer.object { writer in
+            writer.field("ok", true)
+            writer.field("text", status?.summary ?? "backend \(backend) has no deploy")
+            status?.write(to: &writer)
+            writer.field("warning", view.core.table.deploys[backend].flatMap { sharingWarning($0.plan, view) })
+            writer.array("inUse") { writer in
+                for server in view.servers.list.backends.joined() where server.id.backend == backend && !server.isBackup
+                { writer.element(server.address.description) }
+            }
+            writer.array("nodes") { writer in
+                for member in view.otherMembers { writer.element(view.configuration.statusURL(of: member)) }
+            }
+        }
+        emit(.respond(ticket, StatusResponse(200, type: "application/json", body: writer.bytes + [10])))
+    }
+
+    private func sharingWarning(_ plan: Deploy.Plan, _ view: NodeView) -> String? {
+        let old = Set(plan.addresses(.old).compactMap { SocketAddress($0) })
+        return view.servers.list.backends.joined().first { old.contains($0.address) && $0.id.backend != plan.backend }
+            .map {
+                "backend \($0.id.backend) also uses \($0.address); deploy it too before you stop that server"
+            }
+    }
+}

@@ -1,0 +1,211 @@
+// Deploys: runs the agreed deploys. Every node observes them, for its reports and its status, and the leader proposes
+// each `DeployMachine`'s next step.
+
+import Gossip
+import NodeAdminAPI
+import NodeConfiguration
+import NodeRollout
+import NodeScout
+import NodeStatus
+import Proxy
+
+struct RunningDeploy {
+    var machine: DeployMachine
+    var seen = DeployMachine.Observation()
+}
+
+final class Deploys: Component {
+    private static let interval = Duration.milliseconds(100)
+
+    private let scout: any ScoutDriver
+    @Output private var running: [String: RunningDeploy]
+    private var digest: UInt64 = 0
+    /// The term in which the timers began; nil without a quorum.
+    private var term: UInt64?
+    private var reviewAt = Instant(nanoseconds: 0)
+    /// The backends with a step that waits for its outcome.
+    private var proposed: Set<String> = []
+    /// The ids of the checks of new servers' own ports.
+    private var portChecks: [String: String] = [:]
+
+    init(_ scout: any ScoutDriver, _ output: Output<[String: RunningDeploy]>) {
+        (self.scout, _running) = (scout, output)
+    }
+
+    override var deadline: Instant? { running.isEmpty ? nil : reviewAt }
+
+    override func step(_ event: NodeEvent, _ view: NodeView) {
+        switch event {
+        case .tick:
+            if exchange(&digest, with: view.core.table.deploys.digest) != digest { adoptDeploys(view) }
+            if !running.isEmpty, view.now >= reviewAt { review(view) }
+        case .secondElapsed where digest != 0: followFile(view)
+        case .deployDecided(let backend, nil, _): proposed.remove(backend)
+        default: break
+        }
+    }
+
+    override func addStatus(to report: inout StatusReport, _ view: NodeView) {
+        for index in report.backends.indices {
+            report.backends[index].deploy = view.deployStatus(of: report.backends[index].name)
+        }
+    }
+
+    override func addFacts(to situation: inout Situation, _ view: NodeView) {
+        for deploy in view.core.table.deploys.all where deploy.isRunning || deploy.plan.origin == .file {
+            let late = running[deploy.plan.backend].flatMap {
+                $0.machine.since.duration(to: view.now) > .seconds(10) ? $0 : nil
+            }
+            situation.facts.append(DeployFact(deploy, awaited: late?.seen.awaited ?? []))
+        }
+    }
+
+    private func adoptDeploys(_ view: NodeView) {
+        let (before, deploys) = (exchange(&running, with: [:]), view.core.table.deploys.all.filter(\.isRunning))
+        for deploy in deploys {
+            let kept = before[deploy.plan.backend].flatMap { $0.machine.deploy.revision == deploy.revision ? $0 : nil }
+            running[deploy.plan.backend] = kept ?? RunningDeploy(machine: DeployMachine(deploy, now: view.now))
+        }
+        reviewAt = view.now
+        announce(.watchServers(deploys.flatMap { [$0.newWatch, $0.oldWatch] }, for: .deploys))
+        checkPorts(of: deploys.filter { $0.progress.phase == .checking }.flatMap { $0.plan.ids(.new) }, view)
+    }
+
+    /// A health check of another port, or none, would let a wrong port pass.
+    private func checkPorts(of servers: [ServerID], _ view: NodeView) {
+        let (list, datagrams) = (
+            view.servers.list, view.configuration.frontends.filter(\.isUDP).flatMap(\.connectionBackends)
+        )
+        let names = Set(servers.filter { !datagrams.contains(list.position(of: $0)?.backend ?? -1) }.map(\.description))
+        var checks: [ProbeTarget] = []
+        portChecks = [:]
+        for target in names.isEmpty ? [] : list.probeTargets(configuration: view.configuration)
+        where names.contains(target.id) {
+            guard let check = target.portCheck(id: "port of \(target.id)", interval: .seconds(1)) else { continue }
+            portChecks[target.id] = check.id
+            checks.append(check)
+        }
+        announce(.check(checks, MachineChecks(), for: .deploys))
+    }
+
+    private func review(_ view: NodeView) {
+        reviewAt = view.now.advanced(by: Self.interval)
+        let restarts = exchange(&term, with: view.hasQuorum ? view.core.term : nil) != term || term == nil
+        for (backend, var entry) in running.sorted(by: { $0.key < $1.key }) {
+            defer { running[backend] = entry }
+            let deploy = entry.machine.deploy
+            if restarts { entry.machine = DeployMachine(deploy, now: view.now) }
+            entry.seen = observe(deploy, view)
+            guard view.maintainsDocuments, !proposed.contains(backend),
+                let next = entry.machine.step(entry.seen, now: view.now)
+            else { continue }
+            proposed.insert(backend)
+            propose(next, of: deploy, for: nil, view)
+        }
+    }
+
+    private func observe(_ deploy: Deploy, _ view: NodeView) -> DeployMachine.Observation {
+        let (new, old) = (view.usage(of: deploy.newWatch.id), view.usage(of: deploy.oldWatch.id))
+        var seen = DeployMachine.Observation()
+        (seen.new, seen.old) = (new.traffic, old.traffic)
+        (seen.awaited, seen.ignored) = (Set(new.awaited + old.awaited).sorted(), old.ignored)
+        seen.servers = deploy.plan.servers.map { ($0.role, condition(of: $0, in: deploy, view)) }
+        return seen
+    }
+
+    private func condition(of member: Deploy.Server, in deploy: Deploy, _ view: NodeView) -> DeployMachine.Condition {
+        let id = ServerID(backend: deploy.plan.backend, server: member.name)
+        guard let position = view.servers.list.position(of: id) else { return .disabled("\(id) is not in use") }
+        let server = view.servers.list.backends[position.backend][position.number]
+        if let admin = view.core.table[id]?.admin, admin != .ready {
+            return .disabled("\(id) is set to \(admin.rawValue)")
+        }
+        if server.weight == 0 { return .disabled("\(id) has weight 0") }
+        switch server.health {
+        case .unknown: return .unchecked("\(server.address) has no agreed health yet")
+        case .down: return .down("\(server.address) is down (\(server.reason))")
+        case .drain: return .disabled("\(server.address) asks to be drained")
+        case .up: break
+        }
+        guard deploy.progress.phase == .checking, member.role == .new else { return .usable }
+        // The leader serves the clients, so its own checks must pass too.
+        for check in [server.name, portChecks[server.name]].compactMap(\.self) where scout.views[check]?.verdict != .up
+        {
+            return .unchecked(
+                "\(view.node.id) can't reach \(server.address) (\(scout.views[check]?.reason ?? "not checked yet"))")
+        }
+        return .usable
+    }
+
+    /// Ends a deploy's override once the file's servers have changed on all nodes, and for good.
+    private func followFile(_ view: NodeView) {
+        guard view.maintainsDocuments, view.nodesWithOtherBackends.isEmpty,
+            view.revisions.log?.last?.awaitsConfirmation != true
+        else { return }
+        for (index, backend) in view.configuration.backends.enumerated() {
+            guard let last = view.core.table.deploys[backend.name], !last.isRunning, last.overridesFile,
+                last.plan.fileDigest != backend.serversDigest, !proposed.contains(backend.name)
+            else { continue }
+            if propose(view.deployPlanner(index).planToFile, for: nil, view) { proposed.insert(backend.name) }
+        }
+    }
+}
+
+extension Deploy {
+    fileprivate var newWatch: ServerWatch {
+        ServerWatch(id: revision, servers: plan.ids(.new), closes: progress.phase == .returning && progress.closed > 0)
+    }
+
+    /// Servers that stay belong to the baseline, but aren't drained.
+    fileprivate var oldWatch: ServerWatch {
+        let drains = progress.phase == .draining
+        return ServerWatch(
+            id: ~revision, servers: drains ? plan.ids(.old) : plan.ids(.old, .kept),
+            closes: drains && progress.closed > 0,
+            looksBack: progress.phase == .checking)
+    }
+}
+
+extension Component {
+    /// - Returns: false if the plan is too large to be stored.
+    func propose(_ plan: Deploy.Plan, for ticket: AdminTicket?, _ view: NodeView) -> Bool {
+        let commands = DeployChange.begin(
+            plan, after: view.core.table.deploys[plan.backend], by: view.me, atMs: view.wallMs)
+        for command in commands ?? [] {
+            announce(.propose(command, command == commands?.last ? .deploy(backend: plan.backend, ticket) : .nobody))
+        }
+        return commands != nil
+    }
+
+    func propose(_ progress: Deploy.Progress, of deploy: Deploy, for ticket: AdminTicket?, _ view: NodeView) {
+        var progress = progress
+        progress.atMs = view.wallMs
+        announce(.propose(deploy.command(.advance(progress)), .deploy(backend: deploy.plan.backend, ticket)))
+    }
+}
+
+extension NodeView {
+    func deployPlanner(_ backend: Int) -> DeployPlanner {
+        DeployPlanner(configuration.located(by: names), backend: backend, servers.list, core.table)
+    }
+
+    /// nil if the deploy has ended, or if this node has yet to observe its latest step.
+    func running(_ deploy: Deploy) -> RunningDeploy? {
+        deploys[deploy.plan.backend].flatMap { $0.machine.deploy.revision == deploy.revision ? $0 : nil }
+    }
+
+    func deployStatus(of backend: String) -> DeployStatus? {
+        core.table.deploys[backend].map { deploy in
+            let detail = running(deploy).map {
+                hasQuorum ? $0.machine.detail($0.seen, now: now) : "paused without a quorum"
+            }
+            return DeployStatus(deploy, detail: detail ?? "", wallMs: wallMs)
+        }
+    }
+
+    var nodesWithOtherBackends: [String] {
+        peers.filter { $0.isAlive && configuration.sectionsDiffering(from: $0.sections).contains(.backends) }.map {
+            name($0.member)
+        }
+    }
+}
