@@ -137,6 +137,11 @@ final class SimulatedCluster {
 }
 
 extension AdminRequest {
+    static func deploy(_ backend: String, _ servers: [String], _ options: [String: String] = [:]) throws -> AdminRequest
+    {
+        .deploy(try DeployRequest(.start, of: backend, servers: servers, options: options))
+    }
+
     /// A request about the cluster's configuration, with the fields of its JSON body.
     static func change(_ verb: ChangeRequest.Verb, _ fields: [String: Any] = [:]) -> AdminRequest {
         let body = try? JSONSerialization.data(withJSONObject: fields, options: .sortedKeys)

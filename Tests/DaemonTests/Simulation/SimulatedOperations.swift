@@ -57,6 +57,14 @@ struct SimulatedOperation: Sendable {
             let state: AdminState = $0.toggle(.drained) ? .drain : .ready
             for backend in ["shop", "db"] { try $0.command(.setAdmin(ServerID(backend: backend, server: "a"), state)) }
         },
+        Self(name: "deploy") {
+            $0.toggle(.deployed)
+            try $0.command(.deploy("app", [$0.model.appServer], ["steps": "50%", "stepTime": "1s", "watch": "500ms"]))
+            let cluster = $0.cluster
+            try cluster.run("the end of the deploy") {
+                cluster.nodes.allSatisfy { $0.view.core.table.deploys["app"]?.isRunning == false }
+            }
+        },
         Self(name: "failing server") {
             $0.toggle(.serverDown)
             $0.world.failingServers.formSymmetricDifference(["10.0.0.22"])

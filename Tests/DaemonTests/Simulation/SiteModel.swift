@@ -9,7 +9,7 @@ struct SiteModel {
     enum Switch: CaseIterable {
         /// Settings of the file.
         case rule, newPort, timeout
-        case listed, banned, drained, serverDown, nameMoved
+        case listed, banned, drained, serverDown, nameMoved, deployed
 
         static let settings: [Switch] = [.rule, .newPort, .timeout]
         /// Each guard denies one client.
@@ -35,6 +35,7 @@ struct SiteModel {
 
     var list: String { "198.51.100.0/24\n" + (on.contains(.listed) ? "192.0.2.2\n" : "") }
     var blogHost: String { on.contains(.nameMoved) ? "10.0.0.32" : "10.0.0.31" }
+    var appServer: String { on.contains(.deployed) ? "10.0.0.41:8082" : "10.0.0.41:8081" }
     private var port: Int { on.contains(.newPort) ? 8081 : 8080 }
     private var timeoutMs: Int { on.contains(.timeout) ? 25_000 : 20_000 }
 
@@ -50,7 +51,7 @@ struct SiteModel {
             leadership: {checks: [{name: 'own', type: 'tcp', address: '127.0.0.1:7200'}]},
             timeouts: {server: '\(timeoutMs)ms', drain: '1s'},
             frontends: [
-              {name: 'http', port: 80, backend: 'shop'},
+              {name: 'http', port: 80, backend: 'shop', routes: [{path: '/app', backend: 'app'}]},
               {name: 'blog', port: 81, mode: 'tcp', forward: 'kernel', backend: 'blog'},
               {name: 'db', port: 7000, mode: 'tcp', backend: 'db', rules: \(rules)},
               {name: 'kernel', port: 7001, mode: 'tcp', forward: 'kernel', backend: 'db', rules: \(rules)},
@@ -59,6 +60,7 @@ struct SiteModel {
               {name: 'shop', servers: \(servers(port))},
               {name: 'db', balance: 'single', servers: \(servers(5432))},
               {name: 'blog', discover: {name: 'blog.test.', port: 8085}},
+              {name: 'app', servers: [{id: 'a', address: '10.0.0.41:8081'}]},
             ],
             """)
     }
@@ -74,6 +76,7 @@ struct SiteModel {
                 "10.0.0.23"
             ]
         if node.usable("shop").map(\.description) != hosts.map({ "\($0):\(port)" }) { return "the servers of shop" }
+        if node.usable("app").map(\.description) != [appServer] { return "the deployed server" }
         if node.forwarded(by: "blog").map(\.host) != [blogHost] { return "the kernel's servers" }
         guard node.proxyWriters.count == 1, hosts.contains(node.proxyWriters[0].host),
             node.usable("db") == node.proxyWriters

@@ -34,6 +34,7 @@ CROWD, CROWD_INTERVAL = "10.81.0.128/25", 0.03
 PAGES = [
     *(Request("", "", "shop.test", target) for target in ("/", "/admin/users", "/app/cart", "/?debug=1")),
     Request("", "", "blog.test", "/"),
+    Request("", "", "release.test", "/"),
     *(Request("", "", "wiki.test", path, group) for path in ("/", "/staff/pay") for group in ("", "guests", "staff")),
 ]
 STREAMS = [service for service in PORTS if service not in HTTP]

@@ -13,6 +13,8 @@ ROUTER = "10.80.0.1"
 PORTS = {"http": 80, "https": 443, "tcp": 7000, "kernel": 7001, "db": 7002, "kerneldb": 7003, "udp": 53, "floating": 7100}
 # The servers' ports of the HTTP applications.
 SITES = {"shop": 8080, "shop2": 8081, "app": 8082, "wiki": 8083, "login": 8084, "blog": 8085}
+# The two versions that `deploy` alternates between. They run on the router, which no other operation touches.
+RELEASES = {"blue": 8086, "green": 8087}
 LEADERSHIP_PORT = 7200
 # `apply` and `reload` turn these on and off.
 SETTINGS = ["compress", "guard", "header", "new-port", "backend-rules", "timeout"]
@@ -42,7 +44,7 @@ def sections(facts: Container[str], certificate: Config, blocklist: str) -> Conf
         *[rule | {"host": "wiki.test"} for rule in login if "backend-rules" not in facts],
         {"host": "shop.test", "path": "/app", "stripPath": "/app", "backend": "app"},
     ]
-    routes = [{"host": f"{site}.test", "backend": site} for site in ("wiki", "blog")]
+    routes = [{"host": f"{site}.test", "backend": site} for site in ("wiki", "blog", "release")]
     web: Config = {"backend": "shop", "routes": routes, "rules": rules} | ({"compress": True} if "compress" in facts else {})
     kernel = {"mode": "tcp", "forward": "kernel"}
     streams = {"tcp": {"mode": "tcp"}, "kernel": kernel, "db": {"mode": "tcp"}, "kerneldb": kernel, "udp": {"mode": "udp"}}
@@ -62,6 +64,7 @@ def sections(facts: Container[str], certificate: Config, blocklist: str) -> Conf
             pool("app", SITES["app"]),
             pool("wiki", SITES["wiki"]) | ({"rules": login} if "backend-rules" in facts else {}),
             pool("login", SITES["login"]),
+            {"name": "release", "check": CHECK, "servers": [{"id": "blue", "address": f"{ROUTER}:{RELEASES['blue']}"}]},
             {"name": "blog", "check": CHECK, "discover": {"name": "blog.test.", "port": SITES["blog"]}},
             *(pool(name, PORTS[name], onDown="reset") for name in ("tcp", "kernel")),
             *(pool(name, PORTS[name], onDown="reset", balance="single") for name in ("db", "kerneldb")),

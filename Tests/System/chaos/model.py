@@ -80,6 +80,8 @@ def web(request: Request, facts: Facts) -> set[str]:
         return {"403"}
     if site == "blog":
         servers = discovered(facts)
+    if site == "release":
+        site, servers = "green" if "green" in facts else "blue", {"a"}
     if site == "shop" and path.startswith("/app/"):
         site, path = "app", path.removeprefix("/app")
     if site == "shop" and "new-port" in facts:

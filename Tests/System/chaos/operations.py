@@ -14,7 +14,7 @@ from pathlib import Path
 
 from chaos import model
 from chaos.clients import ADDRESSES
-from chaos.configuration import MISTAKES, NEW_SETTINGS, PORTS, SERVERS, SETTINGS
+from chaos.configuration import MISTAKES, NEW_SETTINGS, PORTS, RELEASES, ROUTER, SERVERS, SETTINGS
 from chaos.history import DELAY, Exchange, Period
 from chaos.invariants import Violation, ViolationError
 from chaos.world import World, replace_file
@@ -222,7 +222,7 @@ def drain(world: World, server: str) -> None:
     switched = model.SINGLE if verb == "drain" else set()
     with world.history.toggling(f"drained {server}"), world.history.excusing(lambda one: one.request.service in switched):
         for backend in world.cluster.config["backends"]:
-            if "servers" in backend:
+            if "servers" in backend and backend["name"] != "release":
                 world.command(verb, f"{backend['name']}/{server}")
         wait_for_switch(world)
 
@@ -268,6 +268,22 @@ def block_udp(world: World) -> None:
         for server in SERVERS:
             world.hosts[server].run("nft", "delete table ip wall").expect()
         world.facts.remove("udp blocked")
+
+
+@operation(3, ["alone", "handover", "kill", "apply"])
+def deploy(world: World, meanwhile: str) -> None:
+    """Deploys the other version. The command is killed, something else happens, and the same command finishes the deploy."""
+    # A first deploy needs to know the version of every node.
+    unless(not world.is_current or world.has("away") or world.has("failing"))
+    address = f"{ROUTER}:{RELEASES['blue' if 'green' in world.facts else 'green']}"
+    words = ["deploy", "release", address, "--steps", "50%", "--step-time", "2s", "--watch", "1s"]
+    with world.history.toggling("green"):
+        command = world.node("standby").spawn_triad(*words)
+        world.expect("the start of the deploy", lambda: "deploy of release" in command.output, lambda: command.output)
+        command.kill()
+        if arguments := {"handover": ["standby"], "kill": ["owner", "all"], "apply": ["timeout"]}.get(meanwhile):
+            OPERATIONS[meanwhile].action(world, *arguments)
+        world.command(*words)
 
 
 # Planned work on nodes.
@@ -353,6 +369,7 @@ def prepare_downgrade(world: World) -> None:
     for client in BLOCKED:
         if f"banned {client} by tool" in world.facts:
             ban(world, client, "tool")
+    world.command("deploy", "release", "--forget")
     # The previous version doesn't follow all changes of names and lists.
     calm(world)
 

@@ -11,7 +11,7 @@ from typing import TypeVar
 
 from chaos import model
 from chaos.clients import ADDRESSES, CROWD, TRANSIT, TRANSIT_PORT, Clients
-from chaos.configuration import LEADERSHIP_PORT, PORTS, ROUTER, SERVERS, SETTINGS, SITES, sections
+from chaos.configuration import LEADERSHIP_PORT, PORTS, RELEASES, ROUTER, SERVERS, SETTINGS, SITES, sections
 from chaos.history import History
 from chaos.invariants import Judge, Violation, ViolationError
 from chaos.servers import Servers
@@ -84,6 +84,8 @@ class World:
             servers.listen(node, PORTS["floating"], partial(servers.echo, node.name))
             self.pass_check(node)
         servers.listen_udp(self.router, TRANSIT_PORT)
+        for site, port in RELEASES.items():
+            servers.listen(self.router, port, partial(servers.web, "a", site))
         self.names.mkdir()
         self.write_names()
         self.router.spawn("names", *program("name_server"), self.names).wait_for("ready")

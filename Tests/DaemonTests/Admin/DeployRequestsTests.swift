@@ -1,0 +1,36 @@
+// DeployRequestsTests: repeated and competing requests start one deploy, and a forgotten one allows a downgrade.
+
+import Testing
+
+@testable import Gossip
+@testable import NodeAdminAPI
+@testable import NodeDaemon
+
+@Suite struct DeployRequestsTests {
+    @Test func oneOfTwoSimultaneousDeploysStarts() throws {
+        let cluster = try SimulatedCluster.settled()
+        // Each plan needs several log entries.
+        let calls = try (1...2).map { number in
+            cluster["n\(number)"].statusPort.post(try .deploy("api", (1...60).map { "10.0.\(number).\($0):80" }))
+        }
+        try cluster.run(to: .watching)
+        let statuses: [Int] = calls.compactMap(\.response?.status).sorted()
+        #expect(statuses == [200, 503])
+        #expect(cluster["n3"].addresses.count == 62)
+    }
+
+    @Test func aRepeatedKeyStartsNothing() throws {
+        let cluster = try SimulatedCluster.settled(nodes: 1)
+        var back = try DeployRequest(.back, of: "api", servers: [], options: [:])
+        back.key = "job-7"
+        for request: AdminRequest in [
+            try .deploy("api", ["10.0.0.31:80"], ["watch": "0s"]), .deploy(back), .deploy(back),
+        ] {
+            try cluster.request(request)
+            try cluster.run(to: .deployed)
+        }
+        try cluster.request(.deploy(DeployRequest(.forget, of: "api")))
+        #expect(cluster["n1"].addresses == ["10.0.0.21:8080", "10.0.0.22:8080"])
+        #expect(cluster["n1"].view.core.table.wireVersion < WireVersion.deploys)
+    }
+}

@@ -1,0 +1,51 @@
+// DeployAnalysisTests: bad versions are found, and chance or one client's requests don't end a deploy.
+
+import Testing
+
+@testable import Gossip
+@testable import NodeRollout
+@testable import Proxy
+
+@Suite struct DeployAnalysisTests {
+    /// How many of 300 deploys find a regression, with a comparison after every ten requests.
+    private func regressions(baseline: Int, _ oldPercent: UInt64, requests: Int, _ newPercent: UInt64) -> Int {
+        var counter: UInt64 = 0
+        func send(_ count: Int, _ percent: UInt64, to traffic: inout ServerTraffic) {
+            for _ in 0..<count {
+                counter += 1
+                traffic.requests += 1
+                if StableHash.mix(counter) % 100 < percent { traffic.failures += 1 }
+            }
+        }
+        return (0..<300).count { _ in
+            var (old, new) = (ServerTraffic(), ServerTraffic())
+            send(baseline, oldPercent, to: &old)
+            return (0..<requests / 10).contains { _ in
+                send(10, newPercent, to: &new)
+                return DeployAnalysis(old: Deploy.Baseline(old), new: new).regression != nil
+            }
+        }
+    }
+
+    @Test(arguments: [0, 40, 200, 3_000]) func anyBaselineTellsBadVersionsFromEqualOnes(size: Int) {
+        #expect(regressions(baseline: size, 2, requests: 1_500, 2) <= 3)
+        #expect(regressions(baseline: size, 2, requests: 400, 30) >= 297)
+    }
+
+    @Test func failuresMustAffectSeveralClientsOrHalfOfThem() {
+        let cases: [(all: UInt32, failed: UInt32)] = [(0xff, 1), (0xff, 3), (0xff, 7), (1, 1), (3, 1), (0, 0)]
+        let found: [Bool] = cases.map { all, failed in
+            var new = ServerTraffic()
+            (new.requests, new.failures, new.clients, new.failedClients) = (100, 60, all, failed)
+            return DeployAnalysis(old: Deploy.Baseline(), new: new).regression != nil
+        }
+        #expect(found == [false, false, true, true, true, true])
+    }
+
+    @Test func longPollsAreNoStall() {
+        var polls = ServerTraffic()
+        (polls.requests, polls.waiting) = (100, 100)
+        #expect(DeployAnalysis(old: Deploy.Baseline(polls), new: polls).stall(isOver: true) == nil)
+        #expect(DeployAnalysis(old: Deploy.Baseline(), new: polls).stall(isOver: false) != nil)
+    }
+}
