@@ -59,8 +59,10 @@ struct SimulatedOperation: Sendable {
         },
         Self(name: "deploy") {
             $0.toggle(.deployed)
-            try $0.command(.deploy("app", [$0.model.appServer], ["steps": "50%", "stepTime": "1s", "watch": "500ms"]))
             let cluster = $0.cluster
+            // Nodes that have just started must first tell their versions.
+            try cluster.run(for: .milliseconds(1_100))
+            try $0.command(.deploy("app", [$0.model.appServer], ["steps": "50%", "stepTime": "1s", "watch": "500ms"]))
             try cluster.run("the end of the deploy") {
                 cluster.nodes.allSatisfy { $0.view.core.table.deploys["app"]?.isRunning == false }
             }

@@ -91,10 +91,13 @@ final class DeployRequests: Component {
 
     private func clusterRefusal(_ view: NodeView) -> (code: Int, text: String)? {
         let prefix = "all nodes must support deploys, but"
-        if let old = view.members.first(where: { view.core.wireVersion(of: $0) ?? .max < WireVersion.deploys }) {
-            return (409, "\(prefix) \(view.name(old)) runs an earlier version; upgrade it")
+        for member in view.otherMembers {
+            // Until the first metrics of a node's run arrive, the core knows only a lower bound of its version.
+            guard let version = view.core.wireVersion(of: member), version < WireVersion.deploys,
+                view.metrics(of: member)?[.wireVersion] == UInt64(version)
+            else { continue }
+            return (409, "\(prefix) \(view.name(member)) runs an earlier version; upgrade it")
         }
-        // A node that has just started announces its version in a moment.
         if let unknown = view.members(before: WireVersion.deploys).first {
             return (
                 view.isAlive(unknown) ? 503 : 409,

@@ -122,7 +122,7 @@ final class Deploys: Component {
         }
         if server.weight == 0 { return .disabled("\(id) has weight 0") }
         switch server.health {
-        case .unknown: return .unchecked("\(server.address) has no agreed health yet")
+        case .unknown: return .pending("\(server.address) has no agreed health yet")
         case .down: return .down("\(server.address) is down (\(server.reason))")
         case .drain: return .disabled("\(server.address) asks to be drained")
         case .up: break
@@ -131,7 +131,7 @@ final class Deploys: Component {
         // The leader serves the clients, so its own checks must pass too.
         for check in [server.name, portChecks[server.name]].compactMap(\.self) where scout.views[check]?.verdict != .up
         {
-            return .unchecked(
+            return .pending(
                 "\(view.node.id) can't reach \(server.address) (\(scout.views[check]?.reason ?? "not checked yet"))")
         }
         return .usable

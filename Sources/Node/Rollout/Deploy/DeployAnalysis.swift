@@ -31,6 +31,7 @@ struct DeployAnalysis {
     }
 
     var verdict: String {
+        if new.requests == 0 { return "not judged: the new servers got no requests" }
         guard new.requests >= Limit.requestsMin else {
             return "not judged: the new servers got only \(StatusText.count(new.requests, "request"))"
         }

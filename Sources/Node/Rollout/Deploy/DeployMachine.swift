@@ -14,15 +14,15 @@ package struct DeployMachine {
     package enum Condition: Equatable {
         case usable
         /// Each with a text that names the server and the cause.
-        case unchecked(String), down(String), disabled(String)
+        case pending(String), down(String), disabled(String)
 
         fileprivate var isDown: Bool { if case .down = self { true } else { false } }
-        fileprivate var isUnchecked: Bool { if case .unchecked = self { true } else { false } }
+        fileprivate var isPending: Bool { if case .pending = self { true } else { false } }
 
         fileprivate var text: String? {
             switch self {
             case .usable: nil
-            case .unchecked(let text), .down(let text), .disabled(let text): text
+            case .pending(let text), .down(let text), .disabled(let text): text
             }
         }
     }
@@ -115,7 +115,7 @@ package struct DeployMachine {
     private func check(_ seen: Observation, isOver: Bool) -> Deploy.Progress? {
         if deploy.plan.origin == .file, seen.canFinish {
             // As in any reload, some servers may be down, and sessions on the former ones may finish.
-            let isDecided = isOver || !seen.conditions(.new, .kept).contains(where: \.isUnchecked)
+            let isDecided = isOver || !seen.conditions(.new, .kept).contains(where: \.isPending)
             return isDecided ? progress.entering(.deployed, percent: 100) : nil
         }
         if let obstacle = obstacle(seen) {
@@ -130,7 +130,7 @@ package struct DeployMachine {
 
     private func obstacle(_ seen: Observation) -> String? {
         // An operator's drain of a server that stays is no reason to wait.
-        let kept = seen.conditions(.kept).filter { $0.isDown || $0.isUnchecked || !seen.canFinish }
+        let kept = seen.conditions(.kept).filter { $0.isDown || $0.isPending || !seen.canFinish }
         let texts = (seen.conditions(.new) + kept).compactMap(\.text)
         return texts.isEmpty ? outage(seen) ?? silence(seen) : texts.listed(atMost: 2)
     }
