@@ -4,10 +4,17 @@ groups:
   - name: triad
     rules:
       - alert: TriadNodeDown
-        expr: up{job="triad"} == 0
+        # An evacuated node may be down. Its name is known for an hour after its last scrape.
+        expr: >-
+          up{job="triad"} == 0 unless on (job, instance)
+          (label_replace(last_over_time(triad_info[1h]), "peer", "$1", "node", "(.*)") and on (job, peer) triad_node_evacuated == 1)
         for: 30s
         labels: { severity: warning }
         annotations: { summary: "{{ $labels.instance }} doesn't respond: the node is down or unreachable" }
+      - alert: TriadEvacuatedTooLong
+        expr: max by (job, machine) (triad_evacuation_seconds) > 3600
+        labels: { severity: warning }
+        annotations: { summary: "{{ $labels.machine }} has been evacuated for more than an hour" }
       - alert: TriadNoQuorum
         expr: triad_quorum == 0
         for: 5s

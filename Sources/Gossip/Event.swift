@@ -72,6 +72,8 @@ public enum Event: Sendable {
     case revision(isUsable: Bool)
     /// The servers whose names have no address. A member that still reaches one uses a stale address, and is no fitter.
     case withoutAddress([ServerID])
+    /// The members and servers on evacuated machines.
+    case evacuated(members: [MemberID], servers: [ServerID])
     /// The members that have more or fewer of the kernel's flows than this node.
     case informed(FlowRanking)
     /// The result of this node's leadership checks, after each run.
@@ -141,6 +143,7 @@ public struct LogEvent: Equatable, Sendable {
         case peerUp = "node-up"
         case peerDown = "node-down"
         case handover = "handover"
+        case evacuation = "evacuation"
         case forced = "leader-forced"
         case scaling = "scaling"
         case names = "names"

@@ -21,7 +21,7 @@ enum Commands {
             ImportCommand.command,
             StatusCommand.command,
             WatchCommand.command,
-        ] + AdminCommands.all + BanCommands.all + ChangeCommands.all + [
+        ] + AdminCommands.all + EvacuateCommands.all + BanCommands.all + ChangeCommands.all + [
             DeployCommand.command,
             CertificatesCommand.command,
             AutoscaleCommand.command,

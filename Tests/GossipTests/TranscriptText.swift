@@ -114,6 +114,7 @@ struct TranscriptText {
         case .establish: "establish"
         case .enlarge: "enlarge"
         case .deploy: "deploy"
+        case .evacuation(let change): change.text
         case .bans(let change): change.text
         case .setAdmin(let id, let state): "\(state.rawValue) \(id)"
         case .setWeight(let id, let weight): "weight \(id) \(weight)"

@@ -15,6 +15,9 @@ struct Fitness: Sendable {
     /// Sorted. These servers don't count for `reach`.
     private(set) var withoutAddress: [ServerID] = []
     var lacksRevision = false
+    private(set) var evacuatedMembers: [MemberID] = []
+    /// Sorted.
+    private(set) var evacuatedServers: [ServerID] = []
     var informed = FlowRanking()
 
     /// - Parameter isGateNeeded: without a gate this member may not own the VIP.
@@ -33,6 +36,10 @@ struct Fitness: Sendable {
     mutating func learn(withoutAddress servers: [ServerID]) {
         let sorted = servers.sorted()
         if sorted != withoutAddress { (withoutAddress, isReachStale) = (sorted, true) }
+    }
+
+    mutating func learn(evacuated members: [MemberID], _ servers: [ServerID]) {
+        (evacuatedMembers, evacuatedServers) = (members, servers.sorted())
     }
 
     /// - Returns: whether the link state changed.

@@ -84,7 +84,7 @@ extension Member {
     /// pre-vote request. A candidate that was cut off doesn't know what it lacks, so it can't defer by itself.
     func goesFirst(before candidate: MemberID, now: Instant) -> Bool {
         guard fitness.informed.worse.contains(candidate), mayCampaign,
-            advertisedCondition.ownerGrade >= peers[candidate.index].summary?.condition.ownerGrade ?? 3
+            advertisedCondition.ownerGrade >= ownerGrade(of: candidate)
         else { return false }
         return role == .follower || role == .preCandidate && ballot.isOpen(candidate)
     }
@@ -113,6 +113,12 @@ extension Member {
         return peer.summaryAt.map { $0.duration(to: now) < timing.summary.times(3) } == true ? peer.summary : nil
     }
 
+    private func ownerGrade(of peer: MemberID) -> Int {
+        var condition = peers[peer.index].summary?.condition
+        condition?.isEvacuated = isEvacuated(peer)
+        return condition?.ownerGrade ?? 4
+    }
+
     /// How long to wait for a reachable member that would serve clients better as the VIP's owner; nil if there is none.
     private func deference(now: Instant) -> Duration? {
         guard configuration.hasVIP else { return nil }
@@ -122,8 +128,8 @@ extension Member {
             guard let summary = peers[peer.index].summary, summary.role != .leader, !summary.isRecovering else {
                 return nil
             }
-            if summary.condition.ownerGrade > mine { return Self.deference }
-            let knowsMore = summary.condition.ownerGrade == mine && fitness.informed.better.contains(peer)
+            if ownerGrade(of: peer) > mine { return Self.deference }
+            let knowsMore = ownerGrade(of: peer) == mine && fitness.informed.better.contains(peer)
             return knowsMore ? timing.electionTimeoutMax : nil
         }.max()
     }
@@ -131,6 +137,8 @@ extension Member {
 
 extension Summary.Condition {
     /// 0: clients couldn't reach the VIP on that member, or wouldn't be served. 1: it fails its checks.
-    /// 2: it can't use the agreed revision. 3: none of these.
-    fileprivate var ownerGrade: Int { !answersClients || isOffLink ? 0 : failsChecks ? 1 : lacksRevision ? 2 : 3 }
+    /// 2: it can't use the agreed revision. 3: it is evacuated. 4: none of these.
+    fileprivate var ownerGrade: Int {
+        !answersClients || isOffLink ? 0 : failsChecks ? 1 : lacksRevision ? 2 : isEvacuated ? 3 : 4
+    }
 }

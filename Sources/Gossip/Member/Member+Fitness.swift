@@ -19,12 +19,16 @@ extension Member {
             ? configuration.leadership.fitnessHold : min(timing.summary, configuration.leadership.fitnessHold)
     }
 
+    /// An evacuated member votes, but leads only while no other member can serve clients as well.
+    public func isEvacuated(_ member: MemberID) -> Bool { fitness.evacuatedMembers.contains(member) }
+
     /// This member's fitness.
     public var condition: Summary.Condition {
         var condition = fitness.condition(
             fence: fence, isGateNeeded: configuration.hasVIP && configuration.fencing == .gate)
         condition.canWrite = storageFault == nil
         condition.failsChecks = !checks.result.isPassing
+        condition.isEvacuated = isEvacuated(me)
         return condition
     }
 
@@ -42,6 +46,7 @@ extension Member {
         guard let summary = peers[peer.index].summary else { return nil }
         var reported = summary.condition
         if summary.role == .leader { reported.isOffLink = condition.isOffLink }
+        reported.isEvacuated = isEvacuated(peer)
         return reported
     }
 
@@ -178,6 +183,7 @@ extension Member {
         if configuration.isAside(me) {
             faults.append(configuration.roster.votes(me) ? "it only votes" : "it is no longer a member")
         }
+        if condition.isEvacuated { faults.append("it is evacuated") }
         if condition.isOffLink { faults.append("it isn't on the VIP's link") }
         if !fitness.hasLink {
             faults.append("the VIP's interface has no link")

@@ -85,7 +85,8 @@ extension Member {
             dueVerdicts.insertAll()
             fitness.reachChanged()
             logEvent(
-                isAlive ? .peerUp : .peerDown, "\(configuration.name(peer)) is \(isAlive ? "reachable" : "unreachable")"
+                isAlive ? .peerUp : isEvacuated(peer) ? .evacuation : .peerDown,
+                "\(configuration.name(peer)) is \(isAlive ? "reachable" : "unreachable")"
             )
         }
     }
@@ -345,7 +346,8 @@ extension Command {
     var changedServer: ServerID? {
         switch self {
         case .setAdmin(let server, _), .setWeight(let server, _), .verdict(let server, _, _, _): server
-        case .establish, .add, .remove, .scale, .locate, .stage, .publish, .discard, .enlarge, .select, .bans, .deploy:
+        case .establish, .add, .remove, .scale, .locate, .stage, .publish, .discard, .enlarge, .select, .bans, .deploy,
+            .evacuation:
             nil
         }
     }

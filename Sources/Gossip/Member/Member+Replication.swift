@@ -252,12 +252,14 @@ extension Member {
         case .add(let id, let address): logEvent(.adminChange, "\(id) added at \(address)")
         case .remove(let id): logEvent(.adminChange, "\(id) removed")
         case .verdict(let id, let health, let reason, let atMs):
-            logEvent(health == .up ? .serverUp : .serverDown, "\(id) is \(health.rawValue): \(reason)", atMs: atMs)
+            let loss: LogEvent.Kind = fitness.evacuatedServers.hasSorted(id) ? .evacuation : .serverDown
+            logEvent(health == .up ? .serverUp : loss, "\(id) is \(health.rawValue): \(reason)", atMs: atMs)
         case .scale(let backend, let scaling?):
             logEvent(.scaling, "\(backend) should have \(scaling.desired) servers: \(scaling.reason)")
         case .scale(let backend, nil):
             logEvent(.scaling, "\(backend) is no longer autoscaled")
         case .select(let backend, let server): describe(server, of: backend)
+        case .evacuation(let change): logEvent(.evacuation, change.text)
         case .locate(let id, let address?): logEvent(.names, "\(id) is at \(address)")
         case .locate(let id, nil): logEvent(.names, "no name resolves to \(id) any more")
         }

@@ -123,7 +123,7 @@ extension Member {
         let roster = configuration.roster
         let members = wanted.map { ($0.name, roster.member(named: $0.name)) }
         let lacking = members.filter { _, member in
-            member.map { !isReady($0, now: now) || self.wanted(by: $0, now: now) != wanted } ?? true
+            member.map { !isReady($0, now: now) || isEvacuated($0) || self.wanted(by: $0, now: now) != wanted } ?? true
         }
         if lacking.count * 2 > wanted.count { return lacking.map(\.0) }
         return members.filter { _, member in

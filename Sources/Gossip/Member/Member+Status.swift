@@ -69,6 +69,11 @@ extension Member {
             }
     }
 
+    /// The member started with an empty disk, and doesn't vote yet.
+    public func isRecovering(_ member: MemberID) -> Bool {
+        member == me ? isRecovering : peers[member.index].summary?.isRecovering ?? true
+    }
+
     /// When the last message came directly from the member; nil if none has.
     public func lastContactAt(_ member: MemberID) -> Instant? { peers[member.index].lastContactAt }
 

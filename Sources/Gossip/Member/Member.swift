@@ -224,6 +224,7 @@ public struct Member: Sendable {
         case .suspect(let server): suspect(server, isOwn: true, now: now)
         case .fence(let report): fenceReported(report, now: now)
         case .withoutAddress(let servers): fitness.learn(withoutAddress: servers)
+        case .evacuated(let members, let servers): fitness.learn(evacuated: members, servers)
         case .revision(let isUsable): fitness.lacksRevision = !isUsable
         case .fitness(let answersClients, let reachesGateway):
             fitness.learn(answersClients: answersClients, reachesGateway: reachesGateway)

@@ -10,9 +10,10 @@ public struct SingleBackend: Equatable, Sendable {
         public let address: String
         /// The configured weight.
         public let weight: Int
+        let isEvacuated: Bool
 
-        public init(name: String, address: String, weight: Int = 1) {
-            (self.name, self.address, self.weight) = (name, address, weight)
+        public init(name: String, address: String, weight: Int = 1, isEvacuated: Bool = false) {
+            (self.name, self.address, self.weight, self.isEvacuated) = (name, address, weight, isEvacuated)
         }
     }
 
@@ -50,6 +51,7 @@ public struct SingleBackend: Equatable, Sendable {
     private func ineligibility(of server: Server, in table: BackendTable) -> String? {
         let record = record(server, table)
         if record.isRemoved { return "was removed" }
+        if server.isEvacuated { return "is evacuated" }
         if record.admin != .ready { return record.admin == .drain ? "is drained" : "is in maintenance" }
         if record.weight ?? server.weight == 0 { return "has weight 0" }
         return switch record.health {

@@ -57,6 +57,7 @@ public struct BackendTable: Equatable, Sendable {
     public private(set) var scalings: [ScalingRecord] = []
     public private(set) var documents = DocumentTable()
     public private(set) var selections = SelectionTable()
+    public private(set) var evacuations = EvacuationTable()
     public private(set) var capacity = TableCapacity.initial
     public private(set) var bans = BanTable()
     public private(set) var deploys = DeployTable()
@@ -64,7 +65,7 @@ public struct BackendTable: Equatable, Sendable {
     private var ownDigest: UInt64 = 0
     /// Equal tables have equal digests.
     public var digest: UInt64 {
-        ownDigest &+ documents.digest &+ deploys.digest &+ selections.digest &+ bans.digest
+        ownDigest &+ documents.digest &+ deploys.digest &+ selections.digest &+ bans.digest &+ evacuations.digest
             &+ (capacity == .large ? 1 : 0)
     }
     /// The last request applied for each origin, so that a repeated proposal changes nothing.
@@ -206,6 +207,7 @@ public struct BackendTable: Equatable, Sendable {
         case .publish(let name, let upload, let replaced):
             return documents.publish(name, upload: upload, replacing: replaced, at: index)
         case .discard(let name, let revision): return documents.discard(name, revision: revision)
+        case .evacuation(let change): return evacuations.apply(change, basis: evacuationBasis, at: index)
         case .enlarge:
             capacity = .large
             return .done
@@ -369,6 +371,7 @@ extension BackendTable {
         if wireVersion >= WireVersion.selections { selections.write(to: &writer) }
         if wireVersion >= WireVersion.bans { bans.write(to: &writer) }
         if wireVersion >= WireVersion.deploys { deploys.write(to: &writer) }
+        if wireVersion >= WireVersion.evacuations { evacuations.write(to: &writer) }
         return writer.bytes
     }
 
@@ -397,6 +400,7 @@ extension BackendTable {
         if version >= WireVersion.selections { table.selections = SelectionTable(from: &reader) }
         if version >= WireVersion.bans { table.bans = BanTable(from: &reader) }
         if version >= WireVersion.deploys { table.deploys = DeployTable(from: &reader) }
+        if version >= WireVersion.evacuations { table.evacuations = EvacuationTable(from: &reader) }
         guard reader.finished, table.records.count <= table.capacity.records, table.documents.fits(table.capacity),
             table.scalings.count <= Limits.scalingsMax,
             table.wireVersion == version

@@ -92,6 +92,8 @@ public enum Command: Equatable, Sendable {
     case bans(BanChange)
     /// Begins, advances or forgets a deploy. Since wire version 8.
     case deploy(DeployChange)
+    /// Takes a machine out of service, or puts it back. Since wire version 8.
+    case evacuation(EvacuationChange)
 }
 
 /// A DNS result for one server; see `Command.locate`.
@@ -320,6 +322,9 @@ extension Command {
             writer.byte(10)
             writer.string(document)
             writer.varint(revision)
+        case .evacuation(let change):
+            writer.byte(17)
+            change.write(to: &writer)
         case .enlarge: writer.byte(20)
         case .select(let backend, let server):
             writer.byte(11)
@@ -362,6 +367,7 @@ extension Command {
         case 10:
             let document = reader.name()
             self = .discard(document: document, revision: reader.ordinal())
+        case 17: self = .evacuation(EvacuationChange(from: &reader))
         case 20: self = .enlarge
         case 11:
             let backend = reader.name()

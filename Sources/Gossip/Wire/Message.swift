@@ -89,8 +89,7 @@ public struct Summary: Equatable, Sendable {
         public var reach: Int
         /// The member's fence has a gate. This doesn't affect fitness.
         public var hasGate: Bool
-        /// The VIP's subnet isn't on the member's interface, so clients couldn't reach the VIP there. A leader sends
-        /// false.
+        /// The VIP's subnet isn't on the member's interface, so clients couldn't reach it. A leader sends false.
         public var isOffLink = false
         /// The member's disk is writable. A leader always sends true.
         public var canWrite = true
@@ -98,6 +97,8 @@ public struct Summary: Equatable, Sendable {
         public var failsChecks = false
         /// The member can't use the agreed revision, so it serves an outdated configuration. Older versions aren't told.
         public var lacksRevision = false
+        /// This isn't sent, because every member knows it from the log.
+        var isEvacuated = false
 
         /// The member can serve clients, passes its checks and reaches at least one server.
         public var serves: Bool { answersClients && !failsChecks && reach > 0 }
@@ -107,7 +108,7 @@ public struct Summary: Equatable, Sendable {
         private var rank: Int {
             let owning = (answersClients ? 4 : 0) | (isOffLink ? 0 : 2) | (failsChecks ? 0 : 1)
             let serving = (reach > 0 ? 4 : 0) | (reachesGateway ? 2 : 0) | (lacksRevision ? 0 : 1)
-            return owning << 6 | serving << 3 | reach << 1 | (canWrite ? 1 : 0)
+            return owning << 7 | serving << 4 | (isEvacuated ? 0 : 8) | reach << 1 | (canWrite ? 1 : 0)
         }
     }
 

@@ -9,13 +9,15 @@
 //   6   a larger table (Command.enlarge), more than 16 VIPs, selected servers (Command.select), bans (Command.bans),
 //       and leadership checks (Message.checkRequest)
 //   7   several bans of one network (BanChange.sparesOthers), and Summary.Condition.lacksRevision
-//   8   deploys (Command.deploy)
+//   8   deploys (Command.deploy), and evacuated machines (Command.evacuation)
 
 public enum WireVersion {
     /// The newest version that this code writes, once all members can read it.
     public static let current = 8
     /// The first version with deploys.
     public static let deploys = 8
+    /// The first version with evacuated machines.
+    public static let evacuations = 8
     /// The first version in which a network has one ban for each owner.
     public static let banOwners = 7
     /// The first version whose summaries tell that a member can't use the agreed revision.
@@ -44,6 +46,7 @@ extension Command {
         case .locate: 3
         case .stage, .publish, .discard: WireVersion.documents
         case .enlarge: WireVersion.largeTables
+        case .evacuation: WireVersion.evacuations
         case .select: WireVersion.selections
         case .deploy: WireVersion.deploys
         case .bans(let change): change.sparesOthers ? WireVersion.banOwners : WireVersion.bans
@@ -56,6 +59,7 @@ extension BackendTable {
     /// The first version that can read a snapshot of this table.
     package var wireVersion: Int {
         if !deploys.all.isEmpty { return WireVersion.deploys }
+        if !evacuations.isEmpty { return WireVersion.evacuations }
         if bans.extraCount > 0 { return WireVersion.banOwners }
         if !bans.isEmpty { return WireVersion.bans }
         if capacity == .large { return WireVersion.largeTables }
@@ -82,6 +86,7 @@ extension RecoveredState {
         let shared = table.bans.sharedNetworks
         let names = shared.prefix(5).joined(separator: ", ") + (shared.count > 5 ? " and \(shared.count - 5) more" : "")
         let features: [(version: Int, isUsed: Bool, text: String)] = [
+            (WireVersion.evacuations, !table.evacuations.isEmpty, "evacuated machines (`triad restore` each)"),
             (
                 WireVersion.deploys, !deployed.isEmpty,
                 "the deploys of \(deployed) (`triad deploy BACKEND --forget` keeps the servers)"

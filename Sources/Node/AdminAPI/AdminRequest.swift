@@ -14,6 +14,8 @@ package enum AdminRequest: Sendable, Equatable {
     case remove(ServerID)
     /// nil: to the most suitable node.
     case handover(to: String?)
+    case evacuate(EvacuationRequest)
+    case restore(machine: String)
     /// Reloads this node's configuration file.
     case reload
     /// Makes this node own the VIP without a quorum. The operator must have accepted the risk of two owners.
@@ -31,6 +33,7 @@ package enum AdminRequest: Sendable, Equatable {
         [
             "drain", "ready", "maint", "weight", "add", "remove", "handover", "reload", "force-leader",
             "certificate-add", "certificate-remove", "certificate-renew", "retry", "ban", "unban", "deploy",
+            "evacuate", "restore",
         ], ChangeRequest.Verb.admin,
     ].flatMap(\.self)
 
@@ -67,6 +70,8 @@ package enum AdminRequest: Sendable, Equatable {
         case "add": self = .add(try fields.server(), try fields.address())
         case "remove": self = .remove(try fields.server())
         case "handover": self = .handover(to: try fields.node("to"))
+        case "evacuate": self = .evacuate(try EvacuationRequest(&fields))
+        case "restore": self = .restore(machine: try EvacuationRequest.machine(fields.requiredText("machine")))
         case "reload": self = .reload
         case "deploy": self = .deploy(try DeployRequest(&fields))
         case "ban", "unban": self = .bans(try BanRequest(&fields, isBan: verb == "ban"))
@@ -93,6 +98,8 @@ package enum AdminRequest: Sendable, Equatable {
         case .add: "/admin/add"
         case .remove: "/admin/remove"
         case .handover: "/admin/handover"
+        case .evacuate: "/admin/evacuate"
+        case .restore: "/admin/restore"
         case .reload: "/admin/reload"
         case .deploy: "/admin/deploy"
         case .bans(let request): request.action == .unban ? "/admin/unban" : "/admin/ban"
@@ -118,6 +125,8 @@ package enum AdminRequest: Sendable, Equatable {
             case .add(let id, let address):
                 writer.field("server", id.description)
                 writer.field("address", address.description)
+            case .evacuate(let request): request.write(to: &writer)
+            case .restore(let machine): writer.field("machine", machine)
             case .handover(let node):
                 if let node { writer.field("to", node) }
             case .reload, .configuration: break

@@ -59,7 +59,7 @@ final class DaemonSimulation {
             let (id, start) = (pickNode().id, world.time(withinMs: world.pick([10, 300, 2_000])))
             (isDisturbed, healsAt) = (true, start.advanced(by: .milliseconds(world.pick([100, 500, 3_000]))))
             world.schedule(at: start) { [unowned self] in inject(fault, on: cluster[id]) }
-            world.schedule(at: healsAt) { [unowned self] in heal() }
+            world.schedule(at: healsAt) { [unowned self] in cluster.heal() }
         }
         try operation.run(self)
         try cluster.run { world.now >= healsAt }
@@ -82,7 +82,7 @@ final class DaemonSimulation {
                 }
             }
         }
-        heal()
+        cluster.heal()
         try converge()
     }
 
@@ -157,17 +157,6 @@ final class DaemonSimulation {
     private func inject(_ fault: SimulatedFault, on node: SimulatedNode) {
         world.log("fault: \(fault.name), \(node.id)")
         fault.inject(node, world)
-    }
-
-    private func heal() {
-        world.log("fault: healed")
-        (world.cuts, world.lossPercent) = ([], 0)
-        for node in cluster.nodes {
-            (node.process.isFrozen, node.scout.failing, node.machine.linkFaults) = (false, [], [:])
-            do { if !node.isRunning { try cluster.start(node.id) } } catch {
-                world.fail("restart: \(node.id): \(error)")
-            }
-        }
     }
 
     // MARK: Invariants

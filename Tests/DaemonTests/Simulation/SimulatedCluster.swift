@@ -79,6 +79,16 @@ final class SimulatedCluster {
         return node
     }
 
+    /// Ends all faults, and starts the nodes that are down.
+    func heal(except off: [String] = []) {
+        world.log("fault: healed")
+        (world.cuts, world.lossPercent) = ([], 0)
+        for node in nodes where !off.contains(node.id) {
+            (node.process.isFrozen, node.scout.failing, node.machine.linkFaults) = (false, [], [:])
+            do { if !node.isRunning { try start(node.id) } } catch { world.fail("restart: \(node.id): \(error)") }
+        }
+    }
+
     // MARK: Time
 
     func run(for span: Duration) throws {

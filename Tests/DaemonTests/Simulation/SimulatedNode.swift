@@ -50,6 +50,7 @@ final class SimulatedNode {
         scout = SimulatedScout(process)
         scout.failing = world.node(id)?.scout.failing ?? []
         machine = SimulatedMachine(process, host: try #require(SocketAddress(address: entry.address, port: 0)))
+        machine.boot = world.node(id)?.machine.boot ?? UInt64(start.me.index + 1) << 20
         connections = SimulatedConnections(dataPlane)
         installation = SimulatedInstallation(folder: "\(world.folder)/\(id)")
         let peers = SimulatedPeers(process)
@@ -103,6 +104,7 @@ final class SimulatedNode {
     /// - Parameter withFence: the machine loses power, so the fence can't tell the peers.
     func kill(withFence: Bool = false) {
         process.end()
+        if withFence { machine.boot += 1 }
         if withFence { fence?.finish() } else { fence?.orphan() }
     }
 

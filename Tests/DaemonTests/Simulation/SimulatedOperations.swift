@@ -79,6 +79,7 @@ struct SimulatedOperation: Sendable {
             $0.connectClient()
             try $0.command(.handover(to: nil))
         },
+        Self(name: "evacuate") { try $0.evacuate() },
         Self(name: "restart") {
             let node = $0.pickNode()
             $0.connectClient()
@@ -138,6 +139,22 @@ extension DaemonSimulation {
         if !isDisturbed, !response.contains("canary passed") {
             throw cluster.failure("commands succeed: the canary didn't pass")
         }
+    }
+
+    fileprivate func evacuate() throws {
+        let id = pickNode().id
+        var grant: UInt64?
+        connectClient()
+        try cluster.run(within: .seconds(60), "the evacuation of \(id)") {
+            let response = try send(.evacuate(id, grant: grant))
+            grant = response?.grant
+            return response?.status == 200
+        }
+        cluster[id].kill(withFence: true)
+        try cluster.run(for: .milliseconds(500))
+        if !cluster[id].isRunning { try cluster.start(id) }
+        try cluster.run(for: .seconds(2))
+        try command(.restore(machine: id))
     }
 
     fileprivate func reloadAll(_ file: String, _ text: String) throws {

@@ -113,9 +113,9 @@ enum PageDiagram {
     private static func write(
         _ node: StatusReport.Peer, _ state: String?, _ kind: String, to page: inout HTMLWriter
     ) {
-        let mark = !node.alive || node.isIsolated ? "bad" : node.unfit.isEmpty ? "" : "odd"
+        let mark = node.isLost ? "bad" : node.unfit.isEmpty ? "" : "odd"
         let role = node.isIsolated ? "isolated" : !node.unfit.isEmpty ? "unfit" : node.votesOnly ? "witness" : "standby"
-        let what = node.alive ? state ?? role : "unreachable"
+        let what = node.isEvacuated ? state ?? "evacuated" : node.alive ? state ?? role : "unreachable"
         hop(node.id, what, "\(mark) \(kind)", "node-\(node.id)", to: &page)
     }
 
@@ -130,7 +130,7 @@ enum PageDiagram {
             page.open("li", ["id": "way-backend-\(backend.name)", "class": kind.isEmpty ? "well" : "ill"])
             let rate = backend.servers.reduce(0) { $0 + $1.work.requestsPerSecond }
             write(Flow(perSecond: rate, failed: backend.lately.failedShare, isCut: !isReached), to: &page)
-            let needed = backend.servers.count { $0.idle == nil }
+            let needed = backend.servers.count { $0.idle == nil && !$0.isEvacuated }
             let serving =
                 backend.serving >= needed && needed > 0 ? "" : "\(backend.serving) of \(backend.servers.count) usable"
             hop(backend.name, serving, kind, "backend-\(backend.name)", hosts: backend.hosts, to: &page)
@@ -170,7 +170,7 @@ enum PageDiagram {
 
     /// A short label for the server. Its table row has the details.
     private static func state(of server: StatusReport.Server) -> String {
-        if server.admin != "ready" { return server.admin }
+        if server.serviceState != "ready" { return server.serviceState }
         if server.health != "up" { return server.health == "unknown" ? "not checked yet" : server.healthText }
         if server.isAside { return "set aside" }
         guard let median = server.work.p50Seconds else { return "up" }
@@ -181,7 +181,7 @@ enum PageDiagram {
 /// `mark` is the CSS class for the diagram and the tables: `bad`, `odd` (a warning), or empty.
 extension StatusReport.Server {
     var mark: String {
-        if admin != "ready" || idle != nil { return "" }
+        if serviceState != "ready" || idle != nil { return "" }
         if health == "down" || work.lately.isFailing(minute: work.minute) { return "bad" }
         return health != "up" || isSlow || isAside ? "odd" : ""
     }

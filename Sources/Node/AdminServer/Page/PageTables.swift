@@ -22,7 +22,7 @@ enum PageTables {
 
     private static func writeNode(_ node: StatusReport.Peer, _ report: StatusReport, to page: inout HTMLWriter) {
         let isSelf = node.id == report.node
-        page.open("tr", ["id": "node-\(node.id)", "role": "row", "class": node.alive && !node.isIsolated ? "" : "bad"])
+        page.open("tr", ["id": "node-\(node.id)", "role": "row", "class": node.isLost ? "bad" : ""])
         page.open("th", ["role": "rowheader", "scope": "row"])
         if let url = node.url, !isSelf {
             page.element("a", node.id, ["href": url])
@@ -33,7 +33,8 @@ enum PageTables {
         page.cell("state") { page in
             page.mark(
                 node.isIsolated ? "isolated" : node.alive ? "alive" : "unreachable",
-                node.alive && !node.isIsolated ? "up" : "down")
+                node.isLost ? "down" : node.alive ? "up" : "")
+            if node.isEvacuated { page.mark("evacuated", "odd") }
             if node.votesOnly { page.mark("witness", "") }
             if node.alive, node.role != "follower" { page.mark(node.role, "") }
             if node.draining { page.mark("draining", "odd") }
@@ -59,7 +60,9 @@ enum PageTables {
             page.cell("stats age", age, (node.sample?.ageMs ?? .max) > 3000 ? "n bad" : "n")
         }
         page.cell("", "acts") { page in
-            guard node.alive, !node.isIsolated, node.id != report.leader, node.unfit.isEmpty, !node.votesOnly else {
+            guard node.alive, !node.isIsolated, node.id != report.leader, node.unfit.isEmpty, !node.votesOnly,
+                !node.isEvacuated
+            else {
                 return
             }
             page.raw("<span class=\"act\">")
@@ -222,6 +225,7 @@ enum PageTables {
         }
         page.cell("state", "acts-state") { page in
             if server.admin != "ready" { page.mark(server.admin, "odd") }
+            if server.isEvacuated { page.mark("evacuated", "odd") }
             if server.isBackup { page.element("small", "backup") }
             // The id lets the script match this element when a badge is inserted before it.
             page.open(

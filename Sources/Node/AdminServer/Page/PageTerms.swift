@@ -49,6 +49,8 @@ enum PageTerms {
         "leader": "The elected node. It owns the VIP and orders changes.",
         "candidate": "The node is asking for votes to become the leader.",
         "witness": "The node votes, but never owns the VIP.",
+        "evacuated": "The machine was taken out of service with triad evacuate, and gets no clients.",
+        "maintenance": "The server is down while its machine is evacuated.",
         "draining": "The node has handed over the VIP and still serves its old connections.",
         "no gate":
             "The node lacks the nftables rules that expire with the lease, so a failover after its crash is slower.",

@@ -48,6 +48,12 @@ enum StatusPage {
         page.open("main", ["data-title": title(report)])
         writeHead(report, to: &page)
         PageRevisions.writeChange(report, to: &page)
+        for machine in report.evacuations {
+            page.open("div", ["id": "evacuation-\(machine.machine)", "class": "lead odd"])
+            page.raw("<p>")
+            page.sentence(machine.text)
+            page.raw("</p></div>")
+        }
         PageDiagram.write(report, to: &page)
         writeFacts(report, to: &page)
         let rules = report.traffic.frontends.reduce(0) { $0 + $1.rules.count + $1.routes.count }

@@ -259,7 +259,8 @@ extension ScalingPlan.Server {
     init(_ server: StatusReport.Server) {
         self.init(
             id: server.id, isUp: server.health == "up", isUnknown: server.health != "up" && server.health != "down",
-            admin: AdminState(rawValue: server.admin) ?? .maint, sessions: Int(clamping: server.work[.sessions]),
+            admin: server.isEvacuated ? .maint : AdminState(rawValue: server.admin) ?? .maint,
+            sessions: Int(clamping: server.work[.sessions]),
             isBackup: server.isBackup)
     }
 }

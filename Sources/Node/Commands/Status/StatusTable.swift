@@ -36,6 +36,7 @@ struct StatusTable {
         let problems = Self.abridged(report.problems)
         let first = problems.filter { $0.level == .outage || $0 == report.worst }
         rows += first.flatMap(problem) + heading(report) + change(report)
+        rows += report.evacuations.map { [Cell($0.text, .odd, isNeverTruncated: true)] }
         rows += problems.filter { !first.contains($0) }.flatMap(problem)
         rows.append([])
         rows += aligned(
@@ -78,7 +79,7 @@ struct StatusTable {
         let room = max(0, height - used - 2)
         let all = report.backends.flatMap(\.servers)
         let isWell = all.map {
-            ($0.health == "up" || $0.idle != nil) && $0.admin == "ready" && !$0.isSeenDifferently && !$0.isAside
+            ($0.health == "up" || $0.idle != nil) && $0.serviceState == "ready" && !$0.isSeenDifferently && !$0.isAside
                 && !$0.isSlow
         }
         let shown = (all.indices.filter { !isWell[$0] } + all.indices.filter { isWell[$0] }).prefix(room)
@@ -211,17 +212,19 @@ struct StatusTable {
         return lines.map { [Cell($0, mark)] }
     }
 
+    private func state(of node: StatusReport.Peer) -> Cell {
+        if node.isLost { return Cell(node.alive ? "isolated" : "unreachable", .bad) }
+        if node.alive, node.draining { return Cell("draining" + (node.vipConnections.map { " (\($0))" } ?? ""), .odd) }
+        return node.isEvacuated ? Cell(node.alive ? "evacuated" : "evacuated, down", .odd) : Cell("alive", .good)
+    }
+
     private func node(_ node: StatusReport.Peer, _ report: StatusReport) -> [Cell] {
         let isSelf = node.id == report.node
         let agrees = node.configDigest == report.state.configDigest
         let differs = node.configDiffers.isEmpty ? "differs" : "differs: \(node.configDiffers.joined(separator: ", "))"
-        let kept = node.vipConnections.map { " (\($0))" } ?? ""
         return [
             Cell(isSelf ? "\(node.id) *" : node.id),
-            !node.alive
-                ? Cell("unreachable", .bad)
-                : node.isIsolated
-                    ? Cell("isolated", .bad) : node.draining ? Cell("draining\(kept)", .odd) : Cell("alive", .good),
+            state(of: node),
             Cell(
                 node.votesOnly && node.role == "follower" ? "witness" : node.role,
                 node.role == "leader" ? .strong : .none),
@@ -255,8 +258,8 @@ struct StatusTable {
                     Cell("\(backend.name)/\(server.id)"), Cell(server.address), Cell(server.healthText, mark),
                     Cell(StatusText.shortSpan(server.sinceSeconds)),
                     Cell(
-                        server.isBackup ? "\(server.admin), backup" : server.admin,
-                        server.admin == "ready" ? .none : .odd), Cell(String(server.weight)),
+                        server.isBackup ? "\(server.serviceState), backup" : server.serviceState,
+                        server.serviceState == "ready" ? .none : .odd), Cell(String(server.weight)),
                     views(server), Cell(String(server.work[.sessions])),
                     Cell(StatusText.short(server.work[.requests])),
                     Cell(StatusText.short(server.work[.errors]), server.work[.errors] > 0 ? .odd : .none),

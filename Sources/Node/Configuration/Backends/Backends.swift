@@ -20,6 +20,7 @@ extension Configuration {
         package var maxConnections: Int?
         /// Health checks are ignored while fewer than this percentage of servers are up; nil disables panic mode.
         var panicThreshold: Int?
+        package var minServers = 1
         /// nil without autoscaling.
         package var autoscale: ScalingRules?
         var timeouts: OwnTimeouts = [:]
@@ -136,6 +137,10 @@ extension Configuration {
                 onChange: .canary
             ) { .number($0 ?? 0) }.unless { needsSeveralServers($0, "panicThreshold") }
             Key(
+                "minServers", \.minServers, .number(0...Limits.serversMax, "a number of servers"),
+                "`triad evacuate` refuses a machine if fewer usable servers would be left, including backups. With 0 the backend may go down.",
+                onChange: .harmless)
+            Key(
                 "autoscale", optionalObject: \.autoscale, ScalingRules.keyTable,
                 "Adjusts the number of servers to the load. Off by default.", onChange: .canary,
                 read: { $1.scaling($0) }
@@ -178,6 +183,7 @@ extension Configuration {
         package var isBackup: Bool
         /// Being down is no problem.
         var isSpare = false
+        var machine: String?
         /// Overrides the backend's limit.
         var maxConnections: Int?
         /// The name in the server's certificate, overriding the backend's `tls.name` and `hostName`.
@@ -210,6 +216,10 @@ extension Configuration {
             Key(
                 "backup", \.isBackup, .flag, "The server gets requests only while no regular server is available.",
                 onChange: .canary.consent(if: .removed, Impact.addsWriter))
+            Key(
+                "machine", optional: \.machine, .machine,
+                "The node or hypervisor that this server's address goes down with, for `triad evacuate`.",
+                onChange: .harmless)
             Key(
                 "spare", \.isSpare, .flag,
                 "The server is started only when needed, so no problem is reported while it is down.",

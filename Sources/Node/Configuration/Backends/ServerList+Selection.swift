@@ -15,7 +15,9 @@ extension ServerList {
             return SingleBackend(
                 name: names[index],
                 servers: ordered.filter { !$0.deploy.isWithheld }.map {
-                    .init(name: $0.id.server, address: $0.address.description, weight: $0.ownWeight)
+                    .init(
+                        name: $0.id.server, address: $0.address.description, weight: $0.ownWeight,
+                        isEvacuated: $0.evacuatedWith != nil)
                 })
         }
     }

@@ -19,13 +19,21 @@ package struct ActiveServer: Sendable, Equatable {
     package let isSpare: Bool
     /// The limit for this node; 0 is unlimited.
     package let connectionsMax: Int
-    /// A ready server that a deploy withholds counts as drained.
+    /// A ready server that is evacuated, or that a deploy withholds, counts as drained.
     package internal(set) var admin: AdminState
+    package let operatorState: AdminState
     /// The agreed health, its reason, and when it was set (ms since 1970; 0 for never).
     package let health: Health
     package let reason: String
     package let sinceMs: Int64
     var deploy = DeployPart()
+    /// The evacuated machine that the server is on.
+    package fileprivate(set) var evacuatedWith: String?
+
+    fileprivate mutating func evacuate(with machine: String?) {
+        evacuatedWith = machine
+        if machine != nil, admin == .ready { admin = .drain }
+    }
 }
 
 extension ActiveServer {
@@ -76,8 +84,12 @@ package struct ServerList: Sendable, Equatable {
     /// The configured servers that have a host name, with or without an address.
     private(set) var withHostName: Set<ServerID> = []
     /// The `panicThreshold` of each backend.
-    private let thresholds: [Int?]
+    let thresholds: [Int?]
     private var positions: [ServerID: Position] = [:]
+    package private(set) var machines = MachineMap([])
+    /// The evacuated machine of each address. Both tables have addresses with port 0.
+    package private(set) var evacuatedHosts: [SocketAddress: String] = [:]
+    private var byHost: [SocketAddress: [Position]] = [:]
 
     package init(configuration: Configuration, table: BackendTable) {
         names = configuration.backends.map(\.name)
@@ -86,6 +98,7 @@ package struct ServerList: Sendable, Equatable {
         thresholds = configuration.backends.map(\.panicThreshold)
         let added = Dictionary(grouping: table.added, by: \.id.backend)
         var withHostName: Set<ServerID> = []
+        var machines = MachineMap(configuration.nodes)
         backends = configuration.backends.map { backend in
             var servers: [ActiveServer] = []
             for server in backend.servers {
@@ -96,6 +109,7 @@ package struct ServerList: Sendable, Equatable {
                 let address = record?.address.flatMap { SocketAddress($0) } ?? server.address
                 // The host name isn't resolved yet.
                 if address.unusableKind != nil { continue }
+                machines.place(address, on: server.machine)
                 servers.append(
                     Self.server(
                         id, address, server.names, weight: server.weight, isBackup: server.isBackup,
@@ -115,12 +129,19 @@ package struct ServerList: Sendable, Equatable {
             return table.deploys[backend.name]?.applied(to: servers) ?? servers
         }
         self.withHostName = withHostName
-        panics = zip(thresholds, backends).map { Panic($1, threshold: $0) }
+        self.machines = machines
+        for record in table.evacuations.records {
+            for host in machines.hosts(of: record) { evacuatedHosts[host] = record.machine }
+        }
         for (backend, servers) in backends.enumerated() {
             for (number, server) in servers.enumerated() {
-                positions[server.id] = Position(backend: backend, number: number)
+                let (position, host) = (Position(backend: backend, number: number), server.address.at(0))
+                positions[server.id] = position
+                byHost[host, default: []].append(position)
+                if let machine = evacuatedHosts[host] { backends[backend][number].evacuate(with: machine) }
             }
         }
+        panics = zip(thresholds, backends).map { Panic($1, threshold: $0) }
     }
 
     private static func server(
@@ -132,12 +153,18 @@ package struct ServerList: Sendable, Equatable {
             id: id, name: id.description, address: address, names: names, weight: record?.weight ?? weight,
             ownWeight: weight,
             isBackup: isBackup, isSpare: isSpare, connectionsMax: connectionsMax ?? 0, admin: record?.admin ?? .ready,
+            operatorState: record?.admin ?? .ready,
             health: record?.health ?? .unknown,
             reason: record?.reason ?? "",
             sinceMs: record?.sinceMs ?? 0)
     }
 
     package func position(of id: ServerID) -> Position? { positions[id] }
+
+    /// The servers at these IP addresses, sorted by id.
+    package func servers(at hosts: Set<SocketAddress>) -> [ActiveServer] {
+        hosts.flatMap { byHost[$0] ?? [] }.map { backends[$0.backend][$0.number] }.sorted { $0.id < $1.id }
+    }
 
     /// Applies a changed record to one existing server.
     /// - Returns: the server's position, and whether its backend's panic state changed; nil if the server isn't in use.
@@ -148,6 +175,7 @@ package struct ServerList: Sendable, Equatable {
             id, old.address, old.names, weight: old.ownWeight, isBackup: old.isBackup, isSpare: old.isSpare,
             connectionsMax: old.connectionsMax, record
         ).with(old.deploy)
+        backends[position.backend][position.number].evacuate(with: old.evacuatedWith)
         let panic = Panic(backends[position.backend], threshold: thresholds[position.backend])
         defer { panics[position.backend] = panic }
         return (position, panic != panics[position.backend])

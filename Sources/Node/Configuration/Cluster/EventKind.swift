@@ -12,6 +12,7 @@ package enum EventKind: String, Sendable, CaseIterable {
     case leaderForced = "leader-forced"
     case handover
     case drain
+    case evacuation
     case vipAcquired = "vip-acquired"
     case vipReleased = "vip-released"
     case vipMoved = "vip-moved"
@@ -63,6 +64,8 @@ package enum EventKind: String, Sendable, CaseIterable {
         case .leaderForced: "`triad force-leader` made this node own the VIP without a quorum, or that has ended."
         case .handover: "A planned transfer of leadership began, or can't begin."
         case .drain: "This node is stopping or handing over, and finishes the requests in flight."
+        case .evacuation:
+            "A machine was evacuated or restored. On such a machine, this also replaces `node-down` and `server-down`."
         case .vipAcquired: "This node added the VIP."
         case .vipReleased: "This node removed the VIP."
         case .vipMoved: "The new owner reports the time from the old owner's last message until it had the VIP."
@@ -126,7 +129,7 @@ package enum EventKind: String, Sendable, CaseIterable {
         case .serverUp, .nodeUp, .leaderElected, .vipAcquired, .vipRecovered, .problemOver, .checkPassed: .good
         case .admin, .members, .scaling, .names, .handover, .vipMoved, .vipReleased, .serverOutlier, .storage, .refusal,
             .denied, .serverSelected, .deploy,
-            .shortage, .network:
+            .shortage, .network, .evacuation:
             .odd
         case .election, .drain, .vipRestored, .vipSwept, .panicOver, .reload, .certificate, .listener, .accept,
             .accessLog, .stopped, .ban:
@@ -151,6 +154,7 @@ package enum EventKind: String, Sendable, CaseIterable {
             case .peerUp: .nodeUp
             case .peerDown: .nodeDown
             case .handover: .handover
+            case .evacuation: .evacuation
             case .forced: .leaderForced
             case .scaling: .scaling
             case .names: .names

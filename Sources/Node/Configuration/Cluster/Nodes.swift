@@ -18,6 +18,7 @@ extension Configuration {
         package var interfaces: [String: String] = [:]
         /// The node counts toward the quorum but never becomes leader.
         package var votesOnly = false
+        var machine: String?
 
         /// The address that peers send gossip to. Never nil in a validated configuration.
         package var gossipAddress: SocketAddress? { SocketAddress(address: address, port: gossipPort) }
@@ -74,6 +75,9 @@ extension Configuration {
                 Makes the node a witness: it counts toward the quorum but never owns the VIP. In a cluster with a VIP, a
                 node that starts as a witness opens no frontends and needs no capabilities.
                 """, onChange: .trial)
+            Key(
+                "machine", optional: \.machine, .machine,
+                "The hypervisor that this node goes down with, for `triad evacuate`.", onChange: .harmless)
         }
     }
 }

@@ -75,6 +75,11 @@ final class DeployRequests: Component {
         }
         let planner = view.deployPlanner(backend)
         if let refusal = planner.refusal(targets, request.options) { return respond(ticket, 409, refusal) }
+        for target in targets where !view.servers.list.backends[backend].contains(where: { $0.address == target }) {
+            guard let machine = view.servers.list.evacuatedHosts[target.at(0)] else { continue }
+            return respond(
+                ticket, 409, "\(target) is evacuated with \(machine); leave it out, or deploy after its return")
+        }
         if let (code, text) = clusterRefusal(view) { return respond(ticket, code, text) }
         guard view.servers.list.backends.joined().count + targets.count <= Limits.serversMax else {
             return respond(

@@ -17,6 +17,7 @@ final class Proposals: Component {
             case (.nobody, _): break
             case (.deploy(let backend, let ticket), _): announce(.deployDecided(backend: backend, ticket, outcome))
             case (.documents, _): announce(.documentStepDecided(outcome))
+            case (.request(let ticket), _): announce(.proposalDecided(ticket, outcome))
             case (.client(let ticket, let code, let text), .done): respond(ticket, code, text)
             case (.client(let ticket, _, _), .refused(let reason)): respond(ticket, 409, reason)
             case (.client(let ticket, _, _), .unacknowledged(let reason)): respond(ticket, 503, reason)

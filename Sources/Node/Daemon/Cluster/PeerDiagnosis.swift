@@ -45,17 +45,12 @@ final class PeerDiagnosis: Component {
         }
     }
 
-    /// The code that `receiver` has lately reported about `sender`.
-    private func code(of sender: MemberID, at receiver: MemberID, _ view: NodeView) -> UInt64 {
-        (view.freshMetrics(of: receiver)?[.notReceivingFrom] ?? 0) >> UInt64(sender.index * PeerFact.deafnessBits) & 15
-    }
-
     override func addStatus(to report: inout StatusReport, _ view: NodeView) {
         report.updateNodes(view) { node, member in
             let others = view.members.filter { $0 != member }
             let reachesAny = others.contains {
                 member == view.me
-                    ? view.isAlive($0) : [0, DropReason.oldBoot.code].contains(code(of: $0, at: member, view))
+                    ? view.isAlive($0) : [0, DropReason.oldBoot.code].contains(view.code(of: $0, at: member))
             }
             node.isIsolated = node.alive && !others.isEmpty && !reachesAny
         }
@@ -103,7 +98,7 @@ final class PeerDiagnosis: Component {
         }
         if let later = gossip.duplicates.later(now: view.now.nanoseconds) {
             facts.append(DuplicateNodeFact(node: view.node.id, boots: [view.boot, later], own: view.boot))
-        } else if view.otherMembers.contains(where: { code(of: view.me, at: $0, view) == DropReason.oldBoot.code }) {
+        } else if view.otherMembers.contains(where: { view.code(of: view.me, at: $0) == DropReason.oldBoot.code }) {
             facts.append(DuplicateNodeFact(node: view.node.id, boots: [formerBoot, view.boot], own: view.boot))
         }
         return facts
@@ -141,13 +136,24 @@ final class PeerDiagnosis: Component {
         if let reason = gossip.faults.refusal(of: member, now: now), reason.charge != nil { return .refused(reason) }
         if gossip.faults.isNotReceiving(member, now: now) { return .notReceivingUnexplained }
         guard peer.isAlive else { return .silent }
-        let code = view.uptime > PeerFact.settlingTime ? code(of: view.me, at: member, view) : 0
+        let code = view.uptime > PeerFact.settlingTime ? view.code(of: view.me, at: member) : 0
         // The peer hears this node and also a duplicate of it (DuplicateNodeFact).
         if code == DropReason.oldBoot.code { return .good }
         if code > 0 { return .notReceiving(DropReason(rawValue: Int(code) - 1)) }
         if let heard = peer.sinceLastContact, heard < PeerFact.hearingPause { return .good }
         // With long timeouts, a node that has crashed still counts as alive, but the others don't hear it either.
         return peer.lastAlive.map { $0 < PeerFact.hearingPause / 2 } ?? false ? .onlyByOthers : .silent
+    }
+}
+
+extension NodeView {
+    func hearEachOther(_ one: MemberID, _ other: MemberID) -> Bool {
+        code(of: one, at: other) == 0 && code(of: other, at: one) == 0
+    }
+
+    /// The code that `receiver` has lately reported about `sender`.
+    fileprivate func code(of sender: MemberID, at receiver: MemberID) -> UInt64 {
+        (freshMetrics(of: receiver)?[.notReceivingFrom] ?? 0) >> UInt64(sender.index * PeerFact.deafnessBits) & 15
     }
 }
 

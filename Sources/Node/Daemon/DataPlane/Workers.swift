@@ -44,7 +44,7 @@ final class Workers: Component {
         case .tick, .acquiringVIP:
             // HTTP clients are asked to reconnect for as long as new connections go to another node.
             let isLeft = view.canaryPath.serving.map { $0.drain != nil } ?? (view.formerOwner.drain != nil)
-            if exchange(&isDraining, with: isLeft || view.move.isDraining) != isDraining {
+            if exchange(&isDraining, with: isLeft || view.move.isDraining || view.turnsClientsAway) != isDraining {
                 dataPlane.setDraining(isDraining)
             }
         case .secondElapsed:

@@ -201,6 +201,7 @@ extension NodeView {
             return !members.isEmpty
         }
         if !isMet(isAlive) { return ([], "no other node is reachable") }
+        if !isMet({ !isEvacuated($0) }) { return ([], "the other nodes are evacuated") }
         if !isMet({ core.movesKeepFlows(to: $0, now: now) }) {
             return ([], "no other node with a gate is on the VIP's link")
         }

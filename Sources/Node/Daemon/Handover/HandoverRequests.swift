@@ -87,6 +87,7 @@ final class HandoverRequests: Component {
         let candidates = view.possibleOwners.filter { $0 != leader && $0 == target ?? $0 }
         let isLeaderCurrent = revisionProblem(of: leader, view) == nil
         let reasons = candidates.compactMap { member -> String? in
+            if view.isEvacuated(member) { return "\(view.name(member)) can't take over: it is evacuated" }
             let check = view.failedCheck(of: member).map { "it fails the check \($0.summary)" }
             let reason = check ?? (isLeaderCurrent ? revisionProblem(of: member, view) : nil)
             return reason.map { "\(view.name(member)) can't take over: \($0)" }

@@ -32,6 +32,7 @@ final class Inputs {
 }
 
 final class LinuxMachine: Machine {
+    let boot: UInt64
     let statusPort: StatusServer
     let dataPlane: DataPlane
     let scout: ScoutLink
@@ -48,9 +49,9 @@ final class LinuxMachine: Machine {
     private var reapAt = Instant(nanoseconds: 0)
 
     /// Binds the status port and the frontends' ports.
-    init(_ start: NodeStart, _ inputs: Inputs) throws {
+    init(_ start: NodeStart, _ inputs: Inputs, boot: UInt64) throws {
         let (configuration, node) = (start.configuration, start.configuration.nodes[start.me.index])
-        self.inputs = inputs
+        (self.inputs, self.boot) = (inputs, boot)
         statusPort = StatusServer(
             listenerKind: InputSource.statusListener.rawValue, connectionKind: InputSource.statusConnection.rawValue,
             access: configuration.statusAccess)

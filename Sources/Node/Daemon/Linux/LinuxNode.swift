@@ -22,6 +22,7 @@ final class LinuxNode {
     let loop: ControlLoop
     private let machine: LinuxMachine
     private let signals: Int32
+    private let boot: MachineBoot
 
     /// - Parameters:
     ///   - former: the previous run of this process, if it crashed.
@@ -44,7 +45,8 @@ final class LinuxNode {
         var start = try NodeStart(
             file, node: node, storage, GossipPorts(inputs), SystemClock(), promises: former?.promises)
         start.fileError = fileError
-        machine = try LinuxMachine(start, inputs)
+        boot = MachineBoot(data: file.data, isAfterCrash: former != nil)
+        machine = try LinuxMachine(start, inputs, boot: boot.number)
         try inputs.add(signals, as: .signals)
         try inputs.add(storage.eventDescriptor, as: .storage)
         try inputs.add(reporter.descriptor, as: .reporter)
@@ -53,6 +55,7 @@ final class LinuxNode {
         let dataPlane = machine.dataPlane
         try dataPlane.start()
         try reporter.start { dataPlane.metrics }
+        boot.record(isRunning: true)
         _ = clinux_raise_priority()
         let tasks = ThreadRunner(waking: inputs.finishedTasks)
         let drivers = Drivers(
@@ -87,6 +90,7 @@ final class LinuxNode {
 
     private func finish(_ exit: NodeExit) -> Int32 {
         loop.shutDown(exit)
+        boot.record(isRunning: false)
         switch exit {
         case .stop: return 0
         case .renumber: PreviousRun.startAgain()

@@ -51,6 +51,8 @@ func makeComponents(_ start: NodeStart, _ drivers: Drivers, _ outputs: Outputs) 
         DeployRequests(machine),
         Names(scout, outputs.names),
         Autoscaling(),
+        Evacuations(drivers),
+        EvacuationRequests(),
         // These two combine the outputs above.
         Workers(dataPlane, outputs.workers),
         Fitness(),

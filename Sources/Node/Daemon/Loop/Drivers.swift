@@ -171,6 +171,8 @@ protocol SynDriver {
 
 /// The kernel's network state, and the drivers that exist only for some configurations.
 protocol Machine: AnyObject {
+    /// Changes when the machine reboots.
+    var boot: UInt64 { get }
     var fence: (any FenceDriver)? { get }
     var forwarder: (any ForwarderDriver)? { get }
     var outbound: any OutboundDriver { get }

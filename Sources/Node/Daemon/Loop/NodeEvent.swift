@@ -76,6 +76,7 @@ indirect enum NodeEvent {
     /// The outcome of a proposal by `Proposer.documents`.
     case documentStepDecided(Outcome)
     case deployDecided(backend: String, AdminTicket?, Outcome)
+    case proposalDecided(AdminTicket, Outcome)
     case documentWritten(DocumentChange, DocumentWriter, DocumentResult)
     case procedureFinished(UInt64, ChangeOutcome)
     case answer(Query, PeerResult)
@@ -158,6 +159,8 @@ enum Proposer {
     case nobody, documents
     /// The result is `deployDecided`. The leader's own steps have no ticket.
     case deploy(backend: String, AdminTicket?)
+    /// The component that is handling this request. It gets `proposalDecided`.
+    case request(AdminTicket)
     /// An operator, with the response to a success.
     case client(AdminTicket, code: Int, text: String)
 }

@@ -56,7 +56,8 @@ final class Reporting: Component {
         // A new event stream starts with all events so far, and must get each only once.
         if !unpublished.isEmpty { port.publish(exchange(&unpublished, with: []), now: view.now.nanoseconds) }
         for brief in port.drainViews(where: \.isBrief) {
-            let response = brief == .ready ? StatusView.ready(view.unready) : brief.start(with: view.log.events)
+            let unready = view.turnsClientsAway ? "this node is evacuated" : view.unready
+            let response = brief == .ready ? StatusView.ready(unready) : brief.start(with: view.log.events)
             port.respond(brief, response, now: view.now.nanoseconds)
         }
         guard !reporter.isBusy else { return }

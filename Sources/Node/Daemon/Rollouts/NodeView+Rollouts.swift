@@ -24,6 +24,7 @@ extension NodeView {
         (view.hasQuorum, view.leads, view.owner) = (hasQuorum, leads, owner.map(name))
         (view.log, view.version, view.undoneAlone) = (revisions.log, revisions.version, revisions.follower.undoneAlone)
         view.unready = members(before: WireVersion.documents).filter { $0 != me }.map(name)
+        view.evacuated = members.filter(isEvacuated).map(name)
         (view.reloads, view.canary, view.peerTimeout) = (
             reload.requested, canaryProgress, core.configuration.timing.silence
         )

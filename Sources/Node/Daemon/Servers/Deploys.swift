@@ -120,6 +120,7 @@ final class Deploys: Component {
         if let admin = view.core.table[id]?.admin, admin != .ready {
             return .disabled("\(id) is set to \(admin.rawValue)")
         }
+        if let machine = server.evacuatedWith { return .disabled("\(id) is evacuated with \(machine)") }
         if server.weight == 0 { return .disabled("\(id) has weight 0") }
         switch server.health {
         case .unknown: return .pending("\(server.address) has no agreed health yet")

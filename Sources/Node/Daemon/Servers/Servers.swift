@@ -63,10 +63,10 @@ final class Servers: Component {
         case .healthChanged(let changes):
             if state.candidate != nil { stale = nil }
             stale?.formUnion(changes.compactMap { ServerID($0.id).flatMap(state.list.position) })
-        case .namesResolved:
+        case .namesResolved, .configurationChanged(.members):
             (state.list, stale) = (list(of: view.configuration, view), nil)
             reconfigureCore(view)
-        case .configurationChanged(.members), .configurationChanged(.certificates): reconfigureCore(view)
+        case .configurationChanged(.certificates): reconfigureCore(view)
         case .install(let prepared, let file):
             do { try install(prepared, file: file, view) } catch { announce(.installFailed("\(error)")) }
         case .canary(let demand, _) where demand.session != state.canary.session:

@@ -88,6 +88,10 @@ struct RestartProcedure: ChangeProcedure {
             let text = "a change by \(pending.author) is in progress. Wait for it, or stop it with `triad cancel`"
             return ChangeError(description: "nothing was restarted: \(text)")
         }
+        if let other = view.evacuated.first, !view.evacuated.contains(node) {
+            let text = "\(other) is evacuated and may go down at any moment. Wait until it is restored"
+            return ChangeError(description: "nothing was restarted: \(text)")
+        }
         let unreachable = members.filter { $0 != node && !view.reachable.contains($0) }
         let text = "\(unreachable.listed) can't be reached, so restarting \(node) could leave the VIP without an owner"
         return unreachable.isEmpty ? nil : ChangeError(description: "nothing was restarted: \(text). Fix that first")

@@ -22,7 +22,8 @@ package enum MetricsReference {
     private static let labelsByPrefix: [(prefix: String, labels: String)] = [
         ("triad_deploy_phase", "backend, phase"), ("triad_deploy_", "backend"),
         ("triad_node_", "peer"), ("triad_backend_", "backend"), ("triad_server_", "backend, server"),
-        ("triad_certificate_", "name"), ("triad_vip_leads_", "address, to (here, elsewhere, nowhere, unknown)"),
+        ("triad_evacuation_", "machine"), ("triad_certificate_", "name"),
+        ("triad_vip_leads_", "address, to (here, elsewhere, nowhere, unknown)"),
     ]
 
     /// The names of the labels in `samples`, each with its values if it has a fixed set of them.

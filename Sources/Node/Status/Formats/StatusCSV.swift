@@ -100,7 +100,7 @@ package enum StatusCSV {
     }
 
     private static func metrics(_ backend: StatusReport.Backend) -> [String: String] {
-        let up = backend.servers.filter { $0.health == "up" && $0.admin == "ready" }
+        let up = backend.servers.filter { $0.health == "up" && $0.serviceState == "ready" }
         var values = sums(MetricTables.server, of: backend.servers.map(\.metrics))
         values.merge(cells(MetricTables.backend, of: backend)) { _, own in own }
         values["status"] = up.isEmpty ? "DOWN" : "UP"
@@ -111,8 +111,8 @@ package enum StatusCSV {
     }
 
     private static func status(_ server: StatusReport.Server) -> String {
-        switch (server.admin, server.health) {
-        case ("maint", _): "MAINT"
+        switch (server.serviceState, server.health) {
+        case ("maint", _), ("evacuated", _): "MAINT"
         case ("drain", "up"): "DRAIN"
         case (_, "up"): "UP"
         case (_, "down"): "DOWN"

@@ -67,6 +67,7 @@ extension StatusReport {
         writer.array("revisions") { writer in for revision in revisions { revision.write(to: &writer) } }
         if let change { writer.object("change") { change.write(to: &$0) } } else { writer.null("change") }
         denials.write(to: &writer)
+        writer.array("evacuations") { writer in for machine in evacuations { machine.write(to: &writer) } }
     }
 }
 
@@ -107,6 +108,7 @@ extension StatusReport.Peer {
             writer.field("wireVersion", wireVersion)
             writer.field("url", url)
             writer.field("votesOnly", votesOnly)
+            writer.field("evacuated", isEvacuated)
             writer.field("isolated", isIsolated)
             writer.array("checks") { writer in for check in checks { check.write(to: &writer) } }
         }
@@ -152,6 +154,7 @@ extension StatusReport.Server {
             work.write(to: &writer)
             writer.field("slow", isSlow)
             writer.field("idle", idle?.rawValue)
+            writer.field("evacuated", isEvacuated)
         }
     }
 }

@@ -14,6 +14,7 @@ package enum StatusMetrics {
         writeProcessors(report, to: &writer)
         report.writeKernelMetrics(to: &writer)
         report.writeChecks(to: &writer)
+        report.writeEvacuations(to: &writer)
         if !report.isVIPOnly {
             writeServers(report, to: &writer)
             writeShares(report, to: &writer)
@@ -115,7 +116,9 @@ package enum StatusMetrics {
         let servers = labelled(report)
         writer.family("server_up", .gauge, "1 when the server's agreed health is up.")
         for (server, labels) in servers { writer.sample(server.health == "up", labels) }
-        writer.family("server_idle", .gauge, "1 when the server gets no requests by design: a standby or a spare.")
+        writer.family(
+            "server_idle", .gauge,
+            "1 when the server gets no requests by design: a standby, a spare, or down on an evacuated machine.")
         for (server, labels) in servers { writer.sample(server.idle != nil, labels) }
         writer.selections(of: report.backends)
         writer.deploys(of: report.backends)

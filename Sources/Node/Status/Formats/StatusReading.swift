@@ -60,6 +60,7 @@ extension StatusReport {
         quarantined = root["leftOut"].elements.compactMap(\.text)
         (revision, revisions) = (Int(clamping: root["revision"].count), root["revisions"].elements.map(Revision.init))
         change = Change(root["change"])
+        evacuations = root["evacuations"].elements.map { EvacuatedMachine($0) }
         let work = root["clusterTraffic"]
         self.work.metrics = NodeRow(sums: MetricTables.traffic, in: work)
         self.work.requestsPerSecond = work["requestsPerSecond"].number
@@ -96,6 +97,7 @@ extension StatusReport.Peer {
             wireVersion: json["wireVersion"].isMissing ? nil : Int(clamping: json["wireVersion"].count))
         checks = json["checks"].elements.map(CheckReport.init)
         (votesOnly, isIsolated) = (json["votesOnly"].flag, json["isolated"].flag)
+        isEvacuated = json["evacuated"].flag
         kernelFlows = StatusReport.KernelFlows(json["kernelFlows"])
         vipConnections = json["vipConnections"].isMissing ? nil : Int(clamping: json["vipConnections"].count)
     }
@@ -124,6 +126,7 @@ extension StatusReport.Server {
             metrics: metrics, slowStart: StatusReport.SlowStart(json["slowStart"]),
             setAsideBy: json["setAsideBy"].isMissing ? nil : json["setAsideBy"].elements.compactMap(\.text), work: work,
             isSlow: json["slow"].flag, idle: json["idle"].text.flatMap(StatusReport.Idleness.init))
+        isEvacuated = json["evacuated"].flag
     }
 }
 

@@ -54,6 +54,9 @@ package enum NodeField: Int, RowField, CaseIterable {
     case readsProblems
     /// 1 from a node that accepts `Bulletin.flows`, and the connections that it serves at the VIPs.
     case sharesFlows, vipConnections
+    /// For evacuations: a number that changes at a reboot; the applied index once an evacuated node has no clients; and 1
+    /// from a node that is shutting down.
+    case machineBoot, vacatedIndex, isStopping
 
     package static let count = allCases.count
 

@@ -17,7 +17,9 @@ extension ActiveServer {
 
     /// Why the server is down by design; nil if it isn't down, or has failed.
     func idleness(reason: String) -> StatusReport.Idleness? {
-        health != .down ? nil : ProbeView.isStandby(reason) ? .standby : isSpare ? .spare : nil
+        health != .down
+            ? nil
+            : evacuatedWith != nil ? .maintenance : ProbeView.isStandby(reason) ? .standby : isSpare ? .spare : nil
     }
 }
 
@@ -28,6 +30,8 @@ extension StatusReport {
         case standby
         /// The server is started only when it is needed.
         case spare
+        /// The server's machine is evacuated.
+        case maintenance
     }
 }
 
@@ -37,7 +41,7 @@ extension StatusReport.Server {
 
     /// Like `ActiveServer.canServe`, but from a status report.
     package func canServe(isPanicking: Bool) -> Bool {
-        weight > 0 && admin == "ready" && (health == "up" || isPanicking && health == "down")
+        weight > 0 && serviceState == "ready" && (health == "up" || isPanicking && health == "down")
     }
 }
 
@@ -75,6 +79,7 @@ extension ServerList {
             return count == 0 ? nil : "\(count) \(word)"
         }
         let why = [
+            tally("evacuated") { $0.evacuatedWith != nil },
             tally("in maintenance") { $0.admin == .maint },
             tally("drained") { $0.admin == .drain || $0.health == .drain },
             tally("standby or spare") { $0.idleness(reason: $0.lastReason(checks)) != nil },
@@ -85,7 +90,8 @@ extension ServerList {
             .subtracting([""])
         let reasons = said.isEmpty ? "" : "; health checks report: \(said.sorted().listed(atMost: 2))"
         let idle = servers.first { $0.admin != .ready && $0.health == .up && $0.weight > 0 }
-        let remedy = idle.map { "; `triad ready \($0.name)` puts one back into service" } ?? ""
+        let command = idle.map { server in server.evacuatedWith.map { "restore \($0)" } ?? "ready \(server.name)" }
+        let remedy = command.map { "; `triad \($0)` puts one back into service" } ?? ""
         return "no server can serve (\(why.compactMap(\.self).joined(separator: ", ")))\(reasons)\(remedy)"
     }
 }

@@ -84,6 +84,7 @@ package struct StatusReport: Sendable, Equatable {
     package var revisions: [Revision] = []
     package var change: Change?
     package var denials = Denials()
+    package var evacuations: [EvacuatedMachine] = []
 
     package init(
         node: String, cluster: String, version: String, uptimeSeconds: Double, role: String, term: UInt64,
@@ -166,6 +167,7 @@ package struct StatusReport: Sendable, Equatable {
         package var wireVersion: Int?
         /// The node never owns the VIP.
         package var votesOnly = false
+        package var isEvacuated = false
         /// The node gets no gossip from any other node, so it can't take over.
         package var isIsolated = false
         /// The client connections that the node serves at the VIPs; nil if unknown.
@@ -254,6 +256,8 @@ package struct StatusReport: Sendable, Equatable {
         package var isSlow = false
         /// Why the server gets no requests by design; nil if it does, or has failed.
         package var idle: Idleness?
+        /// The server's machine is evacuated, so it gets no requests whatever `admin` says.
+        package var isEvacuated = false
     }
 
     package struct View: Sendable, Equatable {

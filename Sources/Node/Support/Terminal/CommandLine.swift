@@ -212,6 +212,14 @@ package struct Arguments: Equatable, Sendable {
         throw UsageError("\(name) must be \(limits), not \"\(text)\"")
     }
 
+    /// A duration within `range`; nil when it wasn't given.
+    package func duration(_ name: String, in range: ClosedRange<Duration>) throws(UsageError) -> Duration? {
+        guard let text = values[name] else { return nil }
+        if let span = Quantity.duration(text), range.contains(span) { return span }
+        let limits = "from \(Quantity.text(range.lowerBound)) to \(Quantity.text(range.upperBound))"
+        throw UsageError("--\(name) must be a duration with one unit, \(limits), such as 30s or 5m, not \"\(text)\"")
+    }
+
     /// A number within `range`; nil when it wasn't given.
     package func number(_ name: String, in range: ClosedRange<Double>) throws(UsageError) -> Double? {
         guard let text = values[name] else { return nil }

@@ -15,6 +15,7 @@
 final class SimulatedMachine: Machine {
     private let process: SimulatedProcess
     let routing = SimulatedRouting()
+    var boot: UInt64 = 1
     /// Without the VIPs, and with port 0.
     var hosts: [SocketAddress]
     /// These hosts are behind a router.

@@ -1,0 +1,81 @@
+// Machines: which nodes and servers go down together, and what the backends lose with them (`triad evacuate`). Pure.
+//
+// A machine is a set of IP addresses: its own, and those of the nodes and servers whose `machine` key names it. So a
+// server that is added later, in whatever way, belongs to it too.
+
+package import Gossip
+import NodeSupport
+package import Proxy
+
+package struct MachineMap: Sendable, Equatable {
+    /// By node id. All addresses here have port 0.
+    private var nodes: [String: SocketAddress] = [:]
+    /// The addresses that `machine` keys put on each machine. A node appears under its address.
+    private var guests: [String: Set<SocketAddress>] = [:]
+
+    init(_ entries: [Configuration.NodeEntry]) {
+        for node in entries { nodes[node.id] = node.gossipAddress?.at(0) }
+        for node in entries { if let host = nodes[node.id] { place(host, on: node.machine) } }
+    }
+
+    /// The normal spelling of a machine's name or address; nil if the text is neither.
+    package static func name(_ text: String) -> String? {
+        SocketAddress(address: text, port: 0)?.host ?? (Limits.isName(text) ? text : nil)
+    }
+
+    mutating func place(_ address: SocketAddress, on machine: String?) {
+        if let machine { guests[nodes[machine]?.host ?? machine, default: []].insert(address.at(0)) }
+    }
+
+    /// A new record for the machine. A node's address stands for the node.
+    package func evacuation(of machine: String) -> Evacuation {
+        let given = SocketAddress(address: machine, port: 0)
+        var record = Evacuation(machine: nodes.filter { $0.value == given }.keys.min() ?? machine)
+        record.address = (nodes[machine] ?? given)?.host ?? ""
+        return record
+    }
+
+    package func hosts(of record: Evacuation) -> Set<SocketAddress> {
+        let own = nodes[record.machine] ?? SocketAddress(address: record.address, port: 0)
+        var open = Array(guests[record.machine] ?? []) + [own].compactMap(\.self)
+        var found: Set<SocketAddress> = []
+        while let host = open.popLast() { if found.insert(host).inserted { open += guests[host.host] ?? [] } }
+        return found
+    }
+}
+
+extension Form where Value == String {
+    static var machine: Form {
+        Form("NAME | IP", digested: { .text($0) }) { setting, reader in
+            if case .string(let text) = setting.value.content, let name = MachineMap.name(text) { return name }
+            return setting.name("a machine", &reader.report)
+        }
+    }
+}
+
+extension ServerList {
+    /// Why a backend can't do without the servers at these addresses; nil if it can.
+    package func shortage(in index: Int, without hosts: Set<SocketAddress>, minimum: Int) -> String? {
+        let others = backends[index].filter { !hosts.contains($0.address.at(0)) }
+        let usable = others.count(where: \.isUsable)
+        let panics = Panic(others, threshold: thresholds[index]) != nil
+        guard usable < minimum || panics else { return nil }
+        let missing = others.filter { !$0.isUsable }.map { server in
+            let state =
+                server.evacuatedWith.map { "out with \($0)" }
+                ?? (server.admin != .ready
+                    ? "set to \(server.admin.rawValue)" : server.weight == 0 ? "at weight 0" : server.health.rawValue)
+            return "\(server.id.server) at \(server.address.host) is \(state)"
+        }
+        let result =
+            usable < minimum
+            ? "have \(usable) of \(StatusText.count(minimum, "server"))" : "fall below its panicThreshold"
+        let cause = missing.isEmpty ? "`--accept \(names[index])` accepts that" : missing.listed(atMost: 3)
+        return "\(names[index]) would \(result) (\(cause))"
+    }
+}
+
+extension ActiveServer {
+    /// The server gets requests by the agreed state, even without panic mode.
+    package var isUsable: Bool { health == .up && admin == .ready && weight > 0 }
+}

@@ -1,0 +1,221 @@
+// EvacuationRequests: responds to `triad evacuate` and `triad restore`. It proposes grants, and checks once more before
+// it says that a machine may go down. `Evacuations` does the rest, whether or not the command still runs.
+
+import Gossip
+import NodeAdminAPI
+import NodeConfiguration
+import NodeStatus
+import NodeSupport
+import Proxy
+
+final class EvacuationRequests: Component {
+    /// How long a request waits for a sign of life from each node, or for the end of the drain.
+    private static let holdTime = Duration.seconds(2)
+    private static let interval = Duration.milliseconds(100)
+    /// A datagram that arrives within this time may have been sent before the request.
+    private static let transitTime = Duration.milliseconds(50)
+    private static let reasonsMax = 8
+
+    private struct Call {
+        let ticket: AdminTicket
+        let request: EvacuationRequest
+        /// The record that a grant would write.
+        let record: Evacuation
+        let arrivedAt: Instant
+        var isProposing = false
+        /// The response, if the proposal withdraws the grant.
+        var withdrawal: String?
+        /// The machine was dispensable at some time during the call, so a hazard may be a brief one.
+        var wasSafe = false
+    }
+
+    private var calls: [Call] = []
+    private var reviewAt = Instant(nanoseconds: 0)
+
+    override var deadline: Instant? { calls.isEmpty ? nil : reviewAt }
+
+    override func step(_ event: NodeEvent, _ view: NodeView) {
+        switch event {
+        case .request(.evacuate(let request), let ticket):
+            guard let record = find(request.machine, ticket, view) else { return }
+            let backends = view.servers.list.names
+            if request.grant == nil, let unknown = request.accepted.first(where: { !backends.contains($0) }) {
+                return respond(ticket, 404, "there is no backend \(unknown) to accept; `triad status` lists them")
+            }
+            calls.append(Call(ticket: ticket, request: request, record: record, arrivedAt: view.now))
+        case .request(.restore(let machine), let ticket):
+            if let record = find(machine, ticket, view) { restore(record, ticket, view) }
+        case .proposalDecided(let ticket, let outcome):
+            calls = calls.compactMap { $0.ticket == ticket ? resume($0, after: outcome, view) : $0 }
+        case .tick where !calls.isEmpty && view.now >= reviewAt:
+            reviewAt = view.now.advanced(by: Self.interval)
+            calls = calls.compactMap { $0.isProposing ? $0 : review($0, view) }
+        default: break
+        }
+    }
+
+    /// The machine's record, or a new one. Responds if the machine is unknown or outside the token's scope.
+    private func find(_ machine: String, _ ticket: AdminTicket, _ view: NodeView) -> Evacuation? {
+        let fresh = view.servers.list.machines.evacuation(of: machine)
+        let table = view.core.table.evacuations
+        let agreed = table[machine] ?? table.records.first { !$0.address.isEmpty && $0.address == fresh.address }
+        let record = agreed ?? fresh
+        let (contents, address) = (MachineContents(record, view), SocketAddress(address: record.address, port: 0))
+        let hosts = address.map { [$0] } ?? Array(contents.hosts)
+        if let scope = ticket.scope, hosts.isEmpty || !hosts.allSatisfy(scope.covers) {
+            respond(ticket, 403, "the token \(scope.name) isn't valid for \(machine); see its entry in status.tokens")
+        } else if agreed == nil, contents.isEmpty {
+            let text =
+                "no node or server is on \(machine); give a server's IP address, or one of the nodes \(view.configuration.memberNames)"
+            // A node that has just started knows only the servers in its file.
+            respond(ticket, view.hasQuorum ? 404 : 503, view.hasQuorum ? text : lackOfQuorum(view))
+        } else {
+            return record
+        }
+        return nil
+    }
+
+    private func lackOfQuorum(_ view: NodeView) -> String {
+        let missing = view.otherMembers.filter { !view.isAlive($0) }.map(view.name)
+        return "\(view.node.id) has no quorum" + (missing.isEmpty ? "" : ": it can't reach \(missing.listed)")
+    }
+
+    private func restore(_ record: Evacuation, _ ticket: AdminTicket, _ view: NodeView) {
+        let (machine, table) = (record.machine, view.core.table.evacuations)
+        guard view.hasQuorum else { return respond(ticket, 503, lackOfQuorum(view)) }
+        let hosts = view.servers.list.machines.hosts(of: record)
+        let outer = table.records.first {
+            $0.machine != machine && !hosts.isEmpty && hosts.isSubset(of: view.servers.list.machines.hosts(of: $0))
+        }
+        let text = outer.map { "\(machine) stays out with \($0.machine); run `triad restore \($0.machine)`" }
+        if view.core.wireVersion < WireVersion.evacuations {
+            let isBehind = view.peers.contains { $0.isAlive && $0.applied ?? .max > view.core.appliedIndex }
+            return respond(
+                ticket, isBehind ? 503 : 200, isBehind ? "\(view.node.id) is catching up" : "\(machine) is in service")
+        }
+        // The entry is needed even without a record, because this node may not have applied the grant yet.
+        let reason = "restored by \(ticket.scope.map { "token \($0.name)" } ?? "an operator")"
+        announce(
+            .propose(
+                .evacuation(.end(machine: machine, grant: 0, reason: reason)),
+                .client(ticket, code: text == nil ? 200 : 409, text: text ?? "\(machine) is in service")))
+    }
+
+    // MARK: Calls. Each function returns nil when the call has its response.
+
+    private func review(_ call: Call, _ view: NodeView) -> Call? {
+        let age = call.arrivedAt.duration(to: view.now)
+        let isDue = age >= max(Self.holdTime, min(view.configuration.gossip.heartbeat * 6, .seconds(8)))
+        guard view.hasQuorum, view.core.appliedIndex >= call.request.grant ?? 0 else {
+            if isDue {
+                respond(call.ticket, 503, view.hasQuorum ? "\(view.node.id) is catching up" : lackOfQuorum(view))
+            }
+            return isDue ? nil : call
+        }
+        // A node that has just crashed still counts as alive, so each must be heard after the request.
+        let present =
+            view.peers.filter { $0.isAlive && $0.lastAlive ?? age < age - Self.transitTime }.map(\.member) + [view.me]
+        let unsettled = view.members.filter {
+            view.isAlive($0)
+                && (!present.contains($0) || view.freshMetrics(of: $0) == nil || view.core.wireVersion(of: $0) == nil)
+        }
+        guard isDue || unsettled.isEmpty else { return call }
+        let machine = MachineContents(call.record, view)
+        let hazards = view.hazards(without: machine, present: present, accepting: call.request.accepted)
+        if let grant = call.request.grant { return follow(call, grant, machine, hazards, isDue: isDue, view) }
+        let old = view.members(before: WireVersion.evacuations).map(view.name)
+        let obstacle =
+            !old.isEmpty
+            ? "every node needs a version with `triad evacuate`; upgrade or start \(old.listed)"
+            : machine.nodes.first { present.contains($0) && unsettled.contains($0) }.map {
+                "\(view.name($0)) has sent no metrics yet"
+            } ?? view.change(affecting: machine)
+        let reasons = hazards.isEmpty ? [obstacle].compactMap(\.self) : hazards
+        if !reasons.isEmpty { return finish(call, .refused, refusal(call, reasons)) }
+        if call.request.isDryRun {
+            let parts = machine.nodes.map { "node \(view.name($0))" } + machine.servers.map(\.name)
+            let effect = parts.isEmpty ? "" : ": that takes out \(parts.listed(atMost: Self.reasonsMax))"
+            return finish(call, .safe, "\(call.record.machine) can be evacuated now\(effect)")
+        }
+        return propose(.grant(record(for: call, machine, view), basis: view.core.table.evacuationBasis), for: call)
+    }
+
+    private func record(for call: Call, _ machine: MachineContents, _ view: NodeView) -> Evacuation {
+        var record = call.record
+        if !call.request.note.isEmpty { record.note = call.request.note }
+        (record.token, record.atMs) = (call.ticket.scope?.name ?? "", view.wallMs)
+        record.drainTimeout = call.request.drainTimeout
+        record.boots = machine.nodes.compactMap { view.metrics(of: $0)?[.machineBoot] }
+        record.isConfigured =
+            !machine.nodes.isEmpty || machine.servers.contains { view.core.table[$0.id]?.origin ?? .file == .file }
+        return record
+    }
+
+    private func follow(
+        _ before: Call, _ grant: UInt64, _ machine: MachineContents, _ hazards: [String], isDue: Bool, _ view: NodeView
+    ) -> Call? {
+        var call = before
+        let name = call.record.machine
+        guard let record = view.core.table.evacuations[name], record.firstGrant <= grant else {
+            return finish(call, .restored, "\(name) was restored meanwhile, and must not go down")
+        }
+        call.wasSafe = call.wasSafe || hazards.isEmpty
+        if record.phase == .out, hazards.isEmpty, view.leader.map(machine.nodes.contains) == false {
+            let closed = " (\(StatusText.count(record.closed, "connection")) closed at the drain timeout)"
+            let next = machine.nodes.isEmpty ? "Afterwards run" : "It returns by itself after a reboot, or with"
+            let text =
+                "\(name) is out and may go down\(record.closed > 0 ? closed : ""). \(next) `triad restore \(name)`"
+            return finish(call, .out, text, grant: grant)
+        }
+        guard isDue else { return call }
+        if call.wasSafe {
+            let obstacle = view.drainObstacle(of: record, machine) ?? "the leader"
+            return finish(call, .draining, "waiting for \(obstacle)", grant: grant)
+        }
+        // After a second grant, another command may have been told that the machine may go down.
+        guard record.firstGrant == record.grant else { return finish(call, .refused, refusal(call, hazards)) }
+        call.withdrawal = refusal(call, hazards, isWithdrawn: true)
+        return propose(.end(machine: name, grant: record.grant, reason: "the cluster needs it again"), for: call)
+    }
+
+    private func propose(_ change: EvacuationChange, for before: Call) -> Call {
+        var call = before
+        call.isProposing = true
+        announce(.propose(.evacuation(change), .request(call.ticket)))
+        return call
+    }
+
+    private func resume(_ before: Call, after outcome: Outcome, _ view: NodeView) -> Call? {
+        var call = before
+        let (name, withdrawal) = (call.record.machine, call.withdrawal.take())
+        call.isProposing = false
+        switch outcome {
+        case .done:
+            if let withdrawal { return finish(call, .refused, withdrawal) }
+            let text = "\(name) is being evacuated; `triad restore \(name)` undoes that"
+            return finish(call, .draining, text, grant: view.core.appliedIndex)
+        case .refused where call.arrivedAt.duration(to: view.now) < Self.holdTime * 3: return call
+        case .refused(let reason): return finish(call, .refused, refusal(call, [reason]))
+        case .unacknowledged(let reason):
+            respond(call.ticket, 503, reason)
+            return nil
+        }
+    }
+
+    private func refusal(_ call: Call, _ reasons: [String], isWithdrawn: Bool = false) -> String {
+        let name = call.record.machine
+        let more = reasons.count > Self.reasonsMax ? ["and \(reasons.count - Self.reasonsMax) more"] : []
+        let state =
+            isWithdrawn
+            ? ". It is back in service"
+            : call.record.grant > 0 ? ". It stays evacuated until `triad restore \(name)`" : ""
+        return "\(name) must not go down now: " + (reasons.prefix(Self.reasonsMax) + more).joined(separator: "; ")
+            + state
+    }
+
+    private func finish(_ call: Call, _ result: EvacuationRequest.Result, _ text: String, grant: UInt64? = nil) -> Call?
+    {
+        emit(.respond(call.ticket, result.response(text, grant: grant)))
+        return nil
+    }
+}

@@ -1,0 +1,193 @@
+// Evacuations: carries out the agreed evacuations. Every node drains its own part and keeps the timers, so that any of
+// them can continue as the leader. Only the leader proposes the next step. `EvacuationTable` has the phases.
+
+import Gossip
+import NodeConfiguration
+import NodePlatform
+import NodeStatus
+import NodeSupport
+import Proxy
+
+final class Evacuations: Component {
+    /// How long a rebooted machine must work before it returns.
+    private static let probation = Duration.seconds(30)
+    /// Without a VIP, the time for a balancer in front to notice that `/ready` fails.
+    private static let probeTime = Duration.seconds(5)
+    private static let interval = Duration.milliseconds(250)
+
+    private struct Timers {
+        let grantedAt: Instant
+        var healthySince: Instant?
+        var proposedAt: Instant?
+    }
+
+    private let dataPlane: any DataPlaneDriver
+    private let scout: any ScoutDriver
+    private let machineBoot: UInt64
+    /// By grant.
+    private var timers: [UInt64: Timers] = [:]
+    private var reviewAt = Instant(nanoseconds: 0)
+
+    init(_ drivers: Drivers) {
+        (dataPlane, scout, machineBoot) = (drivers.dataPlane, drivers.scout, drivers.machine.boot)
+    }
+
+    override var deadline: Instant? { timers.isEmpty ? nil : reviewAt }
+
+    override func step(_ event: NodeEvent, _ view: NodeView) {
+        guard !timers.isEmpty || !view.core.table.evacuations.isEmpty else { return }
+        switch event {
+        case .serversPublished(isRebuilt: true): adopt(view)
+        case .tick where view.now >= reviewAt:
+            reviewAt = view.now.advanced(by: Self.interval)
+            for record in view.core.table.evacuations.records { review(record, view) }
+        default: break
+        }
+    }
+
+    /// Tells the core and the drain what is on the machines.
+    private func adopt(_ view: NodeView) {
+        let records = view.core.table.evacuations.records
+        let machines = records.map { MachineContents($0, view) }
+        let before = exchange(&timers, with: [:])
+        for record in records { timers[record.grant] = before[record.grant] ?? Timers(grantedAt: view.now) }
+        feed(.evacuated(members: machines.flatMap(\.nodes), servers: machines.flatMap(\.servers).map(\.id)))
+        let watches = zip(records, machines).map {
+            ServerWatch(id: $0.grant, servers: $1.servers.map(\.id), closes: $0.phase != .draining)
+        }
+        announce(.watchServers(watches, for: .evacuations))
+    }
+
+    private func review(_ record: Evacuation, _ view: NodeView) {
+        guard var timer = timers[record.grant] else { return }
+        defer { timers[record.grant] = timer }
+        let machine = MachineContents(record, view)
+        if machine.nodes.contains(view.me) { vacate(isClosing: record.phase == .closing, view) }
+        timer.healthySince = returnObstacle(of: record, machine, view) == nil ? timer.healthySince ?? view.now : nil
+        guard view.core.hasAppliedOwnTerm, view.hasQuorum,
+            timer.proposedAt.map({ $0.duration(to: view.now) >= .seconds(1) }) ?? true,
+            let change = nextStep(of: record, machine, timer, view)
+        else { return }
+        timer.proposedAt = view.now
+        announce(.propose(.evacuation(change), .nobody))
+    }
+
+    private func nextStep(of record: Evacuation, _ machine: MachineContents, _ timer: Timers, _ view: NodeView)
+        -> EvacuationChange?
+    {
+        let (name, grant) = (record.machine, record.grant)
+        if record.isConfigured, machine.isEmpty, view.differingNodes.isEmpty {
+            return .end(machine: name, grant: grant, reason: "it was removed from the configuration")
+        }
+        if let since = timer.healthySince, since.duration(to: view.now) >= Self.probation {
+            return .end(machine: name, grant: grant, reason: "it has rebooted and is healthy")
+        }
+        if record.phase == .out { return nil }
+        if view.drainObstacle(of: record, machine) == nil {
+            return .advance(machine: name, grant: grant, to: .out, closed: 0)
+        }
+        // The connections of a leader that no node can replace are the site's only ones.
+        guard record.phase == .draining, timer.grantedAt.duration(to: view.now) >= record.drainTimeout,
+            view.usage(of: grant).isComplete, !machine.nodes.contains(view.me) || view.move.isActive
+        else { return nil }
+        return .advance(machine: name, grant: grant, to: .closing, closed: view.connections(of: record, machine))
+    }
+
+    /// Gives up leadership, and at the drain timeout this node's clients.
+    private func vacate(isClosing: Bool, _ view: NodeView) {
+        if view.leads, !view.move.isActive, view.fitOwners.contains(where: { !view.isEvacuated($0) }) {
+            feed(.requestHandover(to: nil))
+        }
+        guard isClosing else { return }
+        announce(.abortDrain)
+        if view.turnsClientsAway, let host = view.host(of: view.me) { dataPlane.abandon([host]) }
+    }
+
+    private func hasVacated(_ view: NodeView) -> Bool {
+        guard view.isEvacuated(view.me), view.core.isIdle, !view.core.keepsFlows, view.canaryPath.serving == nil,
+            !view.kernel.report.own.isSending
+        else { return false }
+        guard view.turnsClientsAway else { return true }
+        return view.core.table.evacuations.records.allSatisfy { record in
+            let age = timers[record.grant]?.grantedAt.duration(to: view.now) ?? .zero
+            return record.phase != .draining || age >= Self.probeTime && dataPlane.connections == 0
+        }
+    }
+
+    /// What the machine's automatic return waits for; nil if it has rebooted and works.
+    private func returnObstacle(of record: Evacuation, _ machine: MachineContents, _ view: NodeView) -> String? {
+        let command = "`triad restore \(record.machine)`"
+        if machine.nodes.isEmpty { return command }
+        for member in machine.nodes {
+            let id = view.name(member)
+            guard view.isAlive(member), let row = view.freshMetrics(of: member) else { return "\(id) to come back" }
+            if record.boots.contains(row[.machineBoot]) { return "a reboot of \(id), or \(command)" }
+            if row[.stateIndex] < record.grant || view.core.isRecovering(member) || view.differingNodes.contains(id) {
+                return "\(id) to catch up"
+            }
+        }
+        let missing = machine.servers.filter { server in
+            if server.health == .up || server.operatorState != .ready || server.isSpare { return false }
+            // A replica always counts as down, so only the latest check shows that it is back.
+            if ProbeView.isStandby(scout.views[server.name]?.reason ?? "") { return false }
+            return server.health != .down || server.sinceMs >= record.atMs || ProbeView.isStandby(server.reason)
+        }
+        return missing.isEmpty ? nil : "\(missing.map(\.name).listed(atMost: 3)) to be up"
+    }
+
+    // MARK: Reports
+
+    override func addMetrics(to row: inout NodeRow, _ view: NodeView) {
+        (row[.machineBoot], row[.isStopping]) = (machineBoot, view.move.exit == nil ? 0 : 1)
+        row[.vacatedIndex] = hasVacated(view) ? view.core.appliedIndex : 0
+    }
+
+    override func addFacts(to situation: inout Situation, _ view: NodeView) {
+        let machines = reports(view)
+        situation.facts += machines as [any Fact]
+        situation.inMaintenance = machines.filter { !$0.isOverdue }.flatMap(\.nodes)
+    }
+
+    override func addStatus(to report: inout StatusReport, _ view: NodeView) {
+        report.evacuations = reports(view)
+        report.updateNodes(view) { $0.isEvacuated = view.isEvacuated($1) }
+    }
+
+    private func reports(_ view: NodeView) -> [StatusReport.EvacuatedMachine] {
+        view.core.table.evacuations.records.map { record in
+            let machine = MachineContents(record, view)
+            var report = StatusReport.EvacuatedMachine(record, wallMs: view.wallMs)
+            report.nodes = machine.nodes.map(view.name)
+            report.waitsFor =
+                record.phase == .out
+                ? returnObstacle(of: record, machine, view) ?? "it to stay healthy for \(Quantity.text(Self.probation))"
+                : view.drainObstacle(of: record, machine) ?? "the leader"
+            return report
+        }
+    }
+}
+
+extension NodeView {
+    /// What the drain waits for; nil if it is complete.
+    func drainObstacle(of record: Evacuation, _ machine: MachineContents) -> String? {
+        guard let leader, !machine.nodes.contains(leader), configuration.vips.isEmpty || owner == leader else {
+            return "another node to take over"
+        }
+        if leads, !machine.nodes.isEmpty, platforms.contains(where: { $0 != nil && $0?.destination != .here }) {
+            return "the cloud to route the VIP to \(node.id)"
+        }
+        let usage = usage(of: record.grant)
+        let busy = machine.nodes.filter { isAlive($0) && freshMetrics(of: $0)?[.vacatedIndex] ?? 0 < record.grant }
+        if usage.isDrained, busy.isEmpty { return nil }
+        let (open, awaited) = (connections(of: record, machine), Set(usage.awaited + busy.map(name)).sorted())
+        if open > 0 { return "\(StatusText.count(open, "connection")) to end" }
+        return awaited.isEmpty ? "a quorum" : "\(awaited.listed) to confirm the drain"
+    }
+
+    /// A lower bound, because one connection may use both the machine's node and one of its servers.
+    fileprivate func connections(of record: Evacuation, _ machine: MachineContents) -> UInt64 {
+        let field: NodeField = configuration.vips.isEmpty ? .connections : .vipConnections
+        let clients = machine.nodes.reduce(0) { $0 + (freshMetrics(of: $1)?[field] ?? 0) }
+        return max(clients, UInt64(clamping: usage(of: record.grant).sessions))
+    }
+}

@@ -1,0 +1,42 @@
+// MachineBoot: a number that changes when this machine reboots, but not when Triad restarts, as in a package upgrade.
+//
+// Under systemd it follows the kernel's boot id. Otherwise the node may be in a container that shares the kernel, so a
+// start after the node was killed counts as a boot too. The file `boot` in the data directory tells those starts apart.
+// It matters only within one boot of the kernel, so it is never synced.
+
+import Gossip
+import NodeSupport
+
+struct MachineBoot {
+    /// The number must fit into a row of metrics.
+    private static let largest: UInt64 = 1 << 48
+
+    let number: UInt64
+    private let kernel: UInt64
+    private let path: String?
+
+    /// - Parameter isAfterCrash: this process has restarted itself.
+    init(data: String, isAfterCrash: Bool) {
+        var id = ByteReader(SHA256.digest((try? Disk().read("/proc/sys/kernel/random/boot_id", limit: 64)) ?? []))
+        kernel = id.fixed64() % Self.largest + 1
+        path = Environment.variable("NOTIFY_SOCKET") == nil ? "\(data)/boot" : nil
+        var saved = ByteReader(path.flatMap { try? Disk().read($0, limit: 64) } ?? [])
+        let (savedKernel, former, wasRunning) = (saved.fixed64(), saved.fixed64(), saved.flag())
+        if saved.failed || savedKernel != kernel {
+            number = kernel
+        } else {
+            number = wasRunning && !isAfterCrash ? former % Self.largest + 1 : former
+        }
+    }
+
+    /// Without the file, only the kernel's boot id counts.
+    func record(isRunning: Bool) {
+        guard let path, let file = try? Disk().open(path, .create) else { return }
+        defer { Disk().close(file) }
+        var writer = ByteWriter()
+        writer.fixed64(kernel)
+        writer.fixed64(number)
+        writer.flag(isRunning)
+        try? Disk().write(file, writer.bytes, at: 0)
+    }
+}

@@ -1,0 +1,103 @@
+// EvacuationsTests: an evacuated machine stays unused until it has rebooted and works, whatever interrupts it.
+
+import Foundation
+import Testing
+
+@testable import Gossip
+@testable import NodeAdminAPI
+@testable import NodeDaemon
+@testable import NodeStatus
+@testable import Proxy
+
+@Suite struct EvacuationsTests {
+    @Test func invariantsHoldAtEveryStep() throws {
+        func setting(_ name: String) -> Int? { ProcessInfo.processInfo.environment[name].flatMap { Int($0) } }
+        let all = EvacuationSimulation.steps * EvacuationSimulation.Companion.allCases.count
+        let seeds = setting("TRIAD_SEEDS").map { Array(0..<$0) } ?? Array(stride(from: 0, to: all, by: 23))
+        for seed in setting("TRIAD_SEED").map({ [$0] }) ?? seeds {
+            do { try EvacuationSimulation(seed: seed).run() } catch {
+                Issue.record("TRIAD_SEED=\(seed) Tests/run --filter EvacuationsTests/invariants\n\(error)")
+            }
+        }
+    }
+
+    @Test func onlyAHealthyRebootRestoresANode() throws {
+        let cluster = try SimulatedCluster.settled(EvacuationSimulation.site)
+        try cluster.request(.setAdmin(ServerID(backend: "web", server: "s2"), .drain))
+        try cluster.evacuate("n2")
+        func state(after seconds: Int) throws -> String {
+            try cluster.run(for: .seconds(seconds))
+            let status = try cluster.status()
+            return "\(status.evacuations.first?.waitsFor ?? "nothing"), \(status.problems.count) problems"
+        }
+        cluster["n2"].kill()
+        try cluster.start("n2")
+        var seen = [try state(after: 3)]
+        cluster["n2"].kill(withFence: true)
+        cluster.world.failingServers = ["10.0.0.12"]
+        seen.append(try state(after: 6))
+        try cluster.start("n2")
+        seen.append(try state(after: 3))
+        cluster.world.failingServers = []
+        seen += [try state(after: 29), try state(after: 6)]
+        let expected = [
+            "a reboot of n2, or `triad restore n2`", "n2 to come back", "api/s2 to be up", "it to stay healthy for 30s",
+            "nothing",
+        ]
+        #expect(seen == expected.map { "\($0), 0 problems" })
+        #expect(["api", "web"].map { cluster["n1"].usable($0).count } == [3, 2])
+        #expect(cluster["n1"].events(.nodeDown) + cluster["n1"].events(.serverDown) == [])
+    }
+
+    @Test func anEvacuatedNodeOwnsTheVIPOnlyIfNoOtherCan() throws {
+        let cluster = try SimulatedCluster(
+            SimulatedCluster.text().replacing("id: 'n1',", with: "id: 'n1', priority: 9,"))
+        try cluster.run { cluster["n1"].ownsVIP }
+        try cluster.settle()
+        try cluster.evacuate("n1")
+        let terms = cluster["n1"].events(.vipAcquired).count
+        try cluster.run(for: cluster["n1"].view.core.configuration.leadership.preemptHold + .seconds(2))
+        let refusals = try [.handover(to: "n1"), .change(.restart, ["node": "n2"])].map {
+            try cluster.request($0).bodyText
+        }
+        #expect(refusals.allSatisfy { $0.contains("is evacuated") })
+        cluster.owner?.kill(withFence: true)
+        try cluster.run(for: .seconds(1))
+        #expect(cluster.owner != nil && cluster["n1"].events(.vipAcquired).count == terms)
+        cluster.owner?.machine.linkFaults = ["eth0": .noCarrier]
+        try cluster.run("the last resort") { cluster["n1"].ownsVIP }
+        cluster.heal()
+        try cluster.run("the next handover") { cluster.owner.map { $0.id != "n1" } ?? false }
+    }
+
+    @Test func removingAMachineEndsItsEvacuationAndAllowsADowngrade() throws {
+        let cluster = try SimulatedCluster.settled()
+        try cluster.evacuate("10.0.0.22")
+        let table = cluster["n1"].view.core.table
+        #expect(BackendTable.decode(table.encode()) == table && table.wireVersion == WireVersion.evacuations)
+        for node in cluster.nodes {
+            try cluster.reload(SimulatedCluster.site.replacing(".22:", with: ".23:"), on: node.id)
+        }
+        try cluster.run { cluster["n1"].view.core.table.wireVersion < WireVersion.evacuations }
+    }
+
+    @Test func aDeploySendsNoClientToAnEvacuatedMachine() throws {
+        let cluster = try SimulatedCluster.settled()
+        try cluster.evacuate("10.0.0.22")
+        let refusal = try cluster.request(.deploy("api", ["10.0.0.22:81"])).bodyText
+        #expect(refusal.contains("is evacuated with 10.0.0.22"))
+        // The first deploy would leave only the evacuated server.
+        for (added, usable) in [([], "10.0.0.21"), (["10.0.0.23:80"], "10.0.0.23")] {
+            try cluster.request(.deploy("api", ["10.0.0.22:8080"] + added, ["watch": "0s", "startTimeout": "5s"]))
+            try cluster.run { cluster["n1"].view.core.table.deploys["api"]?.isRunning == false }
+            #expect(cluster["n1"].usable("api").map(\.host) == [usable])
+        }
+    }
+
+    @Test func maintenanceBecomesAWarningAfterAnHour() {
+        let reports = [3_599_000, 3_600_000].map {
+            StatusReport.EvacuatedMachine(Evacuation(machine: "n2"), wallMs: $0)
+        }
+        #expect(reports.map(\.problems.count) == [0, 1])
+    }
+}
