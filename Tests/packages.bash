@@ -11,7 +11,7 @@ forSystemTests=(haproxy nginx wrk jq nghttp=nghttp2-client hey pebble ab=apache2
     /usr/share/doc/libisal2=libisal2 dnsmasq=dnsmasq-base bird=bird2 conntrack iptables
     named=bind9 nsupdate=bind9-dnsutils lexicon /usr/share/doc/python3-dnspython=python3-dnspython)
 forSlowTests=(lintian rpmbuild=rpm rpmlint logrotate setfacl=acl prometheus prometheus-haproxy-exporter slapd
-    postfix dovecot=dovecot-imapd
+    postfix dovecot=dovecot-imapd ansible-playbook=ansible-core
     pg_ctlcluster=postgresql etcd=etcd-server mariadbd=mariadb-server rsync lsof socat sshd=openssh-server ssh=openssh-client)
 
 venv=.build/venv

@@ -2,6 +2,28 @@
 rule_files: [../../cluster/alerts.yml]
 evaluation_interval: 15s
 tests:
+  - name: an evacuated node may be down for an hour, and another node may not
+    interval: 1m
+    input_series:
+      - { series: 'up{job="triad", instance="b"}', values: 1 0x70 }
+      - { series: 'up{job="triad", instance="c"}', values: 1 0x70 }
+      - { series: 'triad_info{job="triad", instance="b", node="n2"}', values: 1 stale }
+      - { series: 'triad_info{job="triad", instance="c", node="n3"}', values: 1 stale }
+      - { series: 'triad_node_evacuated{job="triad", instance="a", peer="n2"}', values: 1x70 }
+      - { series: 'triad_node_evacuated{job="triad", instance="a", peer="n3"}', values: 0x70 }
+      - { series: 'triad_evacuation_seconds{job="triad", instance="a", machine="n2"}', values: 0+60x70 }
+    alert_rule_test:
+      - eval_time: 59m
+        alertname: TriadNodeDown
+        exp_alerts:
+          - exp_labels: { job: triad, instance: c, severity: warning }
+            exp_annotations: { summary: "c doesn't respond: the node is down or unreachable" }
+      - { eval_time: 59m, alertname: TriadEvacuatedTooLong, exp_alerts: [] }
+      - eval_time: 62m
+        alertname: TriadEvacuatedTooLong
+        exp_alerts:
+          - exp_labels: { job: triad, machine: n2, severity: warning }
+            exp_annotations: { summary: n2 has been evacuated for more than an hour }
   - name: more servers are wanted than serve, from the fifth minute on; all that there may be are wanted
     interval: 15s
     input_series:

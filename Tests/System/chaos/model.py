@@ -59,12 +59,16 @@ def is_banned(client: str, facts: Facts) -> bool:
     return any(f"banned {client} by {owner}" in facts for owner in BAN_OWNERS)
 
 
+def is_available(server: str, facts: Facts) -> bool:
+    return f"down {server}" not in facts and f"evacuated {server}" not in facts
+
+
 def usable(facts: Facts) -> set[str]:
-    return {server for server in SERVERS if f"down {server}" not in facts and f"drained {server}" not in facts}
+    return {server for server in SERVERS if is_available(server, facts) and f"drained {server}" not in facts}
 
 
 def discovered(facts: Facts) -> set[str]:
-    return {server for server in SERVERS if f"named {server}" in facts and f"down {server}" not in facts}
+    return {server for server in SERVERS if f"named {server}" in facts and is_available(server, facts)}
 
 
 def web(request: Request, facts: Facts) -> set[str]:
@@ -92,7 +96,7 @@ def web(request: Request, facts: Facts) -> set[str]:
 
 def session(request: Request, facts: Facts) -> set[str]:
     """An open connection outlives new rules and drains, except that `single` has only one server."""
-    causes = ["down", "drained"] if request.service in SINGLE else ["down", "failing"]
+    causes = ["down", "drained"] if request.service in SINGLE else ["down", "failing", "evacuated"]
     return {FAILED if any(f"{cause} {request.server}" in facts for cause in causes) else request.server}
 
 

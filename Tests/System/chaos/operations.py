@@ -337,6 +337,45 @@ def restart(world: World, role: str, means: str) -> None:
     restart_nodes(world, [node], stop_and_start if means == "signal" else lambda: world.command("restart", node.name))
 
 
+@operation(2, ROLES)
+def evacuate_node(world: World, role: str) -> None:
+    """Evacuates a node, kills it the moment that it may go down, and brings it back."""
+    unless(not can_evacuate(world))
+    node = victim(world, role)
+
+    def reboot() -> None:
+        world.command("evacuate", node.name, "--wait", "1m", "--drain-timeout", "10s")
+        node.process.kill()
+        world.expect("the end of the node's processes", lambda: not node.pids())
+        world.launch(node)
+        world.command("restore", node.name, "--wait", "1m")
+
+    restart_nodes(world, [node], reboot)
+
+
+@operation(2, list(SERVERS))
+def evacuate_server(world: World, server: str) -> None:
+    """Evacuates a server's machine for a while. The cluster must refuse the machine of a selected or a last server."""
+    unless(not can_evacuate(world) or world.has("away"))
+    calm(world)
+    words = ["evacuate", SERVERS[server], "--drain-timeout", "5s", "--accept", "blog"]
+    selected = {one["selected"]["server"] for one in world.owner().status()["backends"] if one["name"] in model.SINGLE}
+    if server in selected or not model.usable(world.facts) - {server}:
+        if "must not go down" not in (text := world.node("standby").triad(*words).text):
+            raise ViolationError(Violation("a harmful change needed no consent", "evacuate", text))
+        return
+    with world.history.toggling(f"evacuated {server}"):
+        world.command(*words, "--wait", "1m")
+    calm(world)
+    time.sleep(2)
+    with world.history.toggling(f"evacuated {server}"):
+        world.command("restore", SERVERS[server])
+
+
+def can_evacuate(world: World) -> bool:
+    return "evacuations" in world.owner().status()
+
+
 @operation(1.5, ["one", "all"])
 def downgrade_and_upgrade(world: World, extent: str) -> None:
     """Installs the previous binary, moves the VIP to it, and installs the current one again."""

@@ -88,7 +88,7 @@ SECTIONS: dict[str, tuple[str, dict[str, Any], dict[str, Any]]] = {
         "notify": {"command": TRUE}}),
     "nodes[]": ("nodes/0", {}, {
         "id": With([PEERS[0], PEERS[1] | {"id": "n4"}, PEERS[2]], {}), "address": "127.0.0.9", "gossipPort": 7947,
-        "statusPort": 8085, "interface": With("eth1", {"/vip": VIP}),
+        "statusPort": 8085, "machine": "pve1", "interface": With("eth1", {"/vip": VIP}),
         "votesOnly": With([*PEERS[:2], PEERS[2] | {"votesOnly": True}], {})}),
     "vip": ("vip", VIP, {
         "address": "10.80.0.101/32", "interface": "eth1", "routes": [{"to": "10.9.0.0/16"}], "platform": "/bin/true"}),
@@ -176,7 +176,7 @@ SECTIONS: dict[str, tuple[str, dict[str, Any], dict[str, Any]]] = {
         "send": "GET /denied HTTP/1.0\r\n\r\n", "receive": "404", "sendHex": With("00", {"send": None}),
         "receiveHex": With("48", {"receive": None})}),
     "backends[].servers[]": ("backends/0/servers/0", {}, {
-        "id": "b", "address": f"127.0.0.1:{OTHER}", "maxConnections": 50, "check": False,
+        "id": "b", "address": f"127.0.0.1:{OTHER}", "maxConnections": 50, "check": False, "machine": "pve1",
         "tls": With({"name": "shop.example"}, {"address": f"127.0.0.1:{SECURE}", "/backends/0/tls": {"caFile": SHOP["file"]}})}),
     "backends[].servers[].check": ("backends/0/servers/0/check", {}, {"port": 1, "address": "127.0.0.2"}),
     "backends[].discover": ("backends/0/discover", {"name": "web.example"}, {"name": "www.example", "port": 80}),
