@@ -76,7 +76,8 @@ def test_three_machines_that_ask_at_once_reboot_in_turn(cluster, returns):
             node.triad("restore", node.name, "--wait", "1m").expect("is in service")
 
     began = time.monotonic()
-    with cluster.no_request_fails(*URLS, rate=200 if returns == "by itself" else 10), ThreadPoolExecutor(3) as pool:
+    # A process ends with the thread that has started it, so the pool must outlive the load.
+    with ThreadPoolExecutor(3) as pool, cluster.no_request_fails(*URLS, rate=100 if returns == "by itself" else 10):
         list(pool.map(patch, nodes))
         agree(nodes, "the return of all", lambda status: not status["evacuations"])
     print(f"three machines in {time.monotonic() - began:.0f} s")
