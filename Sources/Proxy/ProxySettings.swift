@@ -197,6 +197,8 @@ public struct BackendRules: Sendable, Equatable, BitwiseCopyable {
     public var resetsWhenDown = false
     /// Abort a request by closing its server connection when the client disconnects.
     public var abortsOnClose = false
+    /// While no server accepts connections, requests wait for `ProxyTimeouts.queueMs` instead of failing.
+    public var waitsForServers = false
     /// Only the first usable backup serves, not all of them together.
     public var usesOneBackup = false
     /// `Balance.hash` skips a server whose load exceeds this percentage of the mean load (above 100).

@@ -53,7 +53,7 @@ public struct RequestRule: Sendable, Equatable {
                     $0 == .value(.clientCertificate) || $0 == .value(.clientCertificateChain)
                 }
         }
-        return (forwardAuth?.copiedHeaders ?? []) + certified.map(\.name)
+        return (forwardAuth.flatMap { $0.reservesHeaders ? $0.copiedHeaders : nil } ?? []) + certified.map(\.name)
     }
     /// The indexes of the backends that the rule sends requests to.
     public var backends: [Int] { [backend, forwardAuth?.backend].compactMap(\.self) }

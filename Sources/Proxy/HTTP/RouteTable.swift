@@ -14,12 +14,15 @@ public struct RouteRule: Sendable, Equatable {
     public var host: String?
     /// Begins with `/`. nil: any.
     public var path: String?
+    /// `segments`, `beginning` or `exact`.
+    public var fit: TextPattern.Fit
     /// An index into `ProxySettings.backends`.
     public var backend: Int
 
-    public init(host: String? = nil, path: String? = nil, backend: Int) {
+    public init(host: String? = nil, path: String? = nil, fit: TextPattern.Fit = .segments, backend: Int) {
         self.host = host
         self.path = path
+        self.fit = fit
         self.backend = backend
     }
 }
@@ -32,6 +35,7 @@ struct RouteTable {
         var hostCount: Int32
         /// The host is a wildcard's suffix, including its leading dot. An empty suffix matches any host.
         var isSuffix: Bool
+        var fit: TextPattern.Fit
         /// 0: any path.
         var pathCount: Int32
         var normalPathCount: Int32
@@ -65,6 +69,7 @@ struct RouteTable {
             entries.append(
                 Entry(
                     start: Int32(clamping: text.count), hostCount: Int32(clamping: host.count), isSuffix: isSuffix,
+                    fit: route.fit,
                     pathCount: Int32(clamping: path.count), normalPathCount: Int32(clamping: normalPath.count),
                     backend: Int32(clamping: backend)))
             text.append(contentsOf: host)
@@ -193,8 +198,9 @@ struct RouteTable {
         }
         guard path.count >= count else { return false }
         for offset in 0..<count where bytes[path.lowerBound &+ offset] != text[from &+ offset] { return false }
-        if path.count == count || text[from &+ count - 1] == UInt8(ascii: "/") { return true }
+        if path.count == count || entry.fit == .beginning { return true }
         let next = bytes[path.lowerBound &+ count]
-        return next == UInt8(ascii: "/") || next == UInt8(ascii: "?")
+        if next == UInt8(ascii: "?") { return true }
+        return entry.fit == .segments && (next == UInt8(ascii: "/") || text[from &+ count - 1] == UInt8(ascii: "/"))
     }
 }

@@ -17,6 +17,8 @@ public struct ForwardAuth: Sendable, Equatable {
     public var path: String
     /// The headers that are copied from the service's 2xx response to the request.
     public var copiedHeaders: [String]
+    /// These headers are also removed from the frontend's other requests.
+    public var reservesHeaders = true
 
     public init(backend: Int, path: String, copiedHeaders: [String] = []) {
         (self.backend, self.path, self.copiedHeaders) = (backend, path, copiedHeaders)

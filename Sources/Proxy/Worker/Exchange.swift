@@ -116,6 +116,8 @@ struct Exchange: BitwiseCopyable {
     var chosenUs: UInt64 = 0
     /// The end of the latest wait in the queue; 0 if the exchange hasn't been queued.
     var queueEndMs: UInt64 = 0
+    /// When a waiting exchange may try the same servers again; 0 if it has servers left to try.
+    var nextRoundMs: UInt64 = 0
     /// Attempts after the first.
     var retries: UInt8 = 0
     /// The last failure was a timeout (504) rather than a broken connection (502).

@@ -17,8 +17,8 @@ public struct SessionLease: Sendable, Equatable {
 }
 
 extension Worker {
-    /// The pause after the selected server has refused a connection, in milliseconds.
-    private static var reconnectMs: UInt64 { 200 }
+    /// The pause after the last usable server has refused a connection, in milliseconds.
+    static var reconnectMs: UInt64 { 200 }
 
     private var hasSessionLease: Bool { sessionLeaseEndMs != .max }
 
@@ -104,10 +104,10 @@ extension Worker {
         return true
     }
 
-    /// The end of the exchange's wait in the queue. With a single server, repeated waits share one timeout.
+    /// The end of the exchange's wait in the queue. Repeated waits for an unavailable server share one timeout.
     mutating func queueDeadline(_ slot: ExchangeSlot) -> UInt64 {
         let backend = Int(exchanges[slot].backend)
-        if exchanges[slot].queueEndMs == 0 || !backends[backend].isSingle {
+        if exchanges[slot].queueEndMs == 0 || !(backends[backend].isSingle || backends[backend].rules.waitsForServers) {
             exchanges[slot].queueEndMs = nowMs + UInt64(backends[backend].timeouts.queueMs)
         }
         return exchanges[slot].queueEndMs

@@ -35,7 +35,7 @@ extension Worker {
     enum Choice {
         /// If the server has a connection limit, the exchange now counts against it.
         case server(Int)
-        /// Every server is full, or the backend waits for its selected server.
+        /// Every server is full, or the backend waits for a server.
         case full
         case none
     }
@@ -66,6 +66,8 @@ extension Worker {
                 // A lost SYN is retransmitted only after a second (RFC 6298, 2), when `timeouts.connect` has expired.
                 // So if no other server is left, try the same servers again with a new connection.
                 exchanges[slot].tried = TriedServers()
+            } else if backends[backend].rules.waitsForServers {
+                guard beginNextRound(slot) else { return .full }
             } else {
                 return .none
             }
@@ -85,7 +87,7 @@ extension Worker {
         }
         if connect(slot, server) || awaitSelectedServer(slot) { return true }
         exchanges[slot].tried.insert(Int32(server))
-        if spendRetry(slot, server) { return false }
+        if mayReconnect(slot) || spendRetry(slot, server) { return false }
         giveUp(slot)
         return true
     }
@@ -101,12 +103,29 @@ extension Worker {
         self.answer(slot, answer, keepingAlive: true)
     }
 
+    /// In a backend that waits for servers, failed connections cost no retry until the queue timeout.
+    private mutating func mayReconnect(_ slot: ExchangeSlot) -> Bool {
+        backends[Int(exchanges[slot].backend)].rules.waitsForServers && nowMs < queueDeadline(slot)
+            && exchanges[slot].tried.count < ProxyLimits.attemptsMax
+    }
+
+    /// Lets an exchange that has tried all servers try them again after a pause. Returns false while it has to wait.
+    private mutating func beginNextRound(_ slot: ExchangeSlot) -> Bool {
+        if exchanges[slot].tried.isEmpty { return false }
+        if exchanges[slot].nextRoundMs == 0 { exchanges[slot].nextRoundMs = nowMs + Self.reconnectMs }
+        guard nowMs >= exchanges[slot].nextRoundMs else { return false }
+        exchanges[slot].tried = TriedServers()
+        exchanges[slot].nextRoundMs = 0
+        return true
+    }
+
     /// Whether a retry is allowed after an attempt on `server` failed. If so, the retry is counted.
     private mutating func spendRetry(_ slot: ExchangeSlot, _ server: Int) -> Bool {
         let made = Int(exchanges[slot].retries)
         let backend = Int(exchanges[slot].backend)
         let most = backends[backend].rules.retries.max ?? limits.retriesMax
-        guard made < min(most, ProxyLimits.attemptsMax - 1) else { return false }
+        guard made < min(most, ProxyLimits.attemptsMax - 1), exchanges[slot].tried.count < ProxyLimits.attemptsMax
+        else { return false }
         guard backends[backend].budget.spend(nowMs: nowMs) else {
             counters.add(.retriesDenied)
             return false
@@ -225,7 +244,7 @@ extension Worker {
         recordFailure(server, isLocal: isLocal)
         if awaitSelectedServer(slot) { return }
         exchanges[slot].tried.insert(Int32(server))
-        if spendRetry(slot, server) { findServer(slot) } else { giveUp(slot) }
+        if mayReconnect(slot) || spendRetry(slot, server) { findServer(slot) } else { giveUp(slot) }
     }
 
     private mutating func recordFailure(_ server: Int, isLocal: Bool) {
