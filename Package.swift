@@ -56,8 +56,10 @@ let nodeModules = [
     node("Status", on: ["NodeCertificates"]),
     node("Platform", on: ["NodeStatus"]),
     node("AdminServer", on: ["NodeAdminAPI", "NodeStatus"]),
-    node("Daemon", on: ["NodeAdminServer", "NodeFirewall", "NodePlatform", "NodeRollout"]),
+    node("Containers", on: ["NodeAdminAPI", "NodeStatus"]),
+    node("Daemon", on: ["NodeAdminServer", "NodeContainers", "NodeFirewall", "NodePlatform", "NodeRollout"]),
     node("Commands", on: ["NodeFirewall", "NodePlatform", "NodeRollout"]),
+    node("DockerAgent", on: ["NodeCommands", "NodeContainers"]),
     node("Import", on: ["NodeConfiguration"], level: tool),
     node("Demo", on: ["NodeStatus"], level: tool),
 ]
@@ -98,6 +100,8 @@ let unitTests = [
         "Daemon", on: ["NodeDaemon", "NodeDemo", "FenceTestSupport", "StatusTestSupport"],
         exclude: ["Fixtures", "Simulation/DESIGN.md"]),
     tests("Commands", on: ["NodeCommands", "StatusTestSupport"]),
+    tests("Containers", on: ["NodeContainers", "ConfigurationTestSupport"]),
+    tests("DockerAgent", on: ["NodeDockerAgent"]),
     tests("Import", on: ["NodeImport", "ConfigurationTestSupport"]),
     tests("Demo", on: ["NodeDemo", "Triad"]),
     tests("Triad", on: ["Triad", "StatusTestSupport"]),
@@ -119,7 +123,7 @@ let package = Package(
             swiftSettings: strict),
         .plugin(name: "Commits", capability: .buildTool(), path: "Sources/Commits"),
         .executableTarget(
-            name: "Triad", dependencies: ["NodeCommands", "NodeDaemon", "NodeDemo", "NodeImport"],
+            name: "Triad", dependencies: ["NodeCommands", "NodeDaemon", "NodeDemo", "NodeDockerAgent", "NodeImport"],
             swiftSettings: strict + [compact], plugins: ["Commits"]),
         .target(
             name: "Simulation", dependencies: ["Gossip"], path: "Tests/Simulation", exclude: ["DESIGN.md"],
@@ -132,7 +136,7 @@ let package = Package(
         .testTarget(
             name: "ProxyTests", dependencies: ["COpenSSL", "Proxy"], exclude: ["Fixtures"], swiftSettings: strict),
         .testTarget(
-            name: "FuzzTests", dependencies: ["NodeCommands", "NodeDaemon", "NodeImport"],
+            name: "FuzzTests", dependencies: ["NodeCommands", "NodeDaemon", "NodeDockerAgent", "NodeImport"],
             path: "Tests/Fuzz",
             exclude: ["Driver", "corpus", "dictionaries", "run"], swiftSettings: strict),
         .testTarget(name: "TidyTests", swiftSettings: strict),

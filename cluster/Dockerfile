@@ -26,6 +26,9 @@ RUN command -v nft >/dev/null \
 RUN [ -n "$(find /usr/lib -name libssl.so.3)" ] \
     || { apt-get update && apt-get install -y --no-install-recommends libssl3 && rm -rf /var/lib/apt/lists/*; } \
     || echo "no OpenSSL in this image: frontends can't have tls"
+# The roots that verify an ACME server.
+RUN [ -s /etc/ssl/certs/ca-certificates.crt ] \
+    || { apt-get update && apt-get install -y --no-install-recommends ca-certificates && rm -rf /var/lib/apt/lists/*; }
 # Brotli and the faster gzip, for frontends with `compress`. The base image has zstd and zlib.
 RUN { apt-get update && apt-get install -y --no-install-recommends libbrotli1 libisal2 && rm -rf /var/lib/apt/lists/*; } \
     || echo "no Brotli in this image: frontends compress with zstd and gzip only"

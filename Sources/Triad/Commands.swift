@@ -4,6 +4,7 @@ import NodeCommands
 import NodeConfiguration
 import NodeDaemon
 import NodeDemo
+import NodeDockerAgent
 import NodeFence
 import NodeFirewall
 import NodeImport
@@ -25,6 +26,7 @@ enum Commands {
             DeployCommand.command,
             CertificatesCommand.command,
             AutoscaleCommand.command,
+            DockerCommand.command, ContainersCommand.command, RelayProcess.command,
             Demo.command, Load.command, API.command,
             FenceProcess.command, ScoutProcess.command, ServiceCheck.command, Observer.command, Streams.command,
             KeygenCommand.command,

@@ -25,11 +25,13 @@ enum Rules {
         "NodeStatus": ["NodeCertificates"],
         "NodePlatform": ["NodeStatus"],
         "NodeAdminServer": ["NodeAdminAPI", "NodeStatus"],
-        "NodeDaemon": ["NodeAdminServer", "NodeFirewall", "NodePlatform", "NodeRollout"],
+        "NodeContainers": ["NodeAdminAPI", "NodeStatus"],
+        "NodeDaemon": ["NodeAdminServer", "NodeContainers", "NodeFirewall", "NodePlatform", "NodeRollout"],
         "NodeCommands": ["NodeFirewall", "NodePlatform", "NodeRollout"],
+        "NodeDockerAgent": ["NodeCommands", "NodeContainers"],
         "NodeImport": ["NodeConfiguration"],
         "NodeDemo": ["NodeStatus"],
-        "Triad": ["NodeCommands", "NodeDaemon", "NodeDemo", "NodeImport"],
+        "Triad": ["NodeCommands", "NodeDaemon", "NodeDemo", "NodeDockerAgent", "NodeImport"],
         "Commits": ["Foundation", "PackagePlugin"],
     ]
 
@@ -69,6 +71,8 @@ enum Rules {
         "Sources/Node/Support/Files/Disk.swift",  // file reads and writes to and from arrays
         "Sources/Node/Support/Processes/Subprocess.swift",  // child processes, the kill timer
         "Sources/Node/Support/Processes/SignalDescriptor.swift",  // signalfd's records
+        "Sources/Node/DockerAgent/UnixSocket.swift",  // sockaddr_un
+        "Sources/Node/DockerAgent/Relay/RelayedConnection.swift",  // one buffer for all connections
         "Sources/Proxy/System/ArrayTransfers.swift",  // sockets to and from arrays
         "Sources/Proxy/Counters.swift",  // a block of atomic words, read by another thread
         "Sources/Proxy/Text/Words.swift",  // checked loads of up to sixteen bytes

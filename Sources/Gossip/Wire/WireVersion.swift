@@ -18,6 +18,8 @@ public enum WireVersion {
     public static let deploys = 8
     /// The first version with evacuated machines.
     public static let evacuations = 8
+    /// The first version that serves containers. Older ones store their documents, but ignore them.
+    public static let containers = 8
     /// The first version in which a network has one ban for each owner.
     public static let banOwners = 7
     /// The first version whose summaries tell that a member can't use the agreed revision.
@@ -78,10 +80,16 @@ extension RecoveredState {
         entries.reduce(Int(snapshot?.bytes.first ?? 1)) { max($0, $1.command.wireVersion) }
     }
 
+    /// The table after all entries, including those that may not be committed.
+    public var latestTable: BackendTable {
+        var latest = snapshot.flatMap { BackendTable.decode($0.bytes) } ?? BackendTable()
+        for entry in entries { _ = latest.apply(entry) }
+        return latest
+    }
+
     /// The stored features that a version can't read, each with the way to remove it.
     public func features(after version: Int) -> [String] {
-        var table = snapshot.flatMap { BackendTable.decode($0.bytes) } ?? BackendTable()
-        for entry in entries { _ = table.apply(entry) }
+        let table = latestTable
         let deployed = table.deploys.all.map(\.plan.backend).joined(separator: ", ")
         let shared = table.bans.sharedNetworks
         let names = shared.prefix(5).joined(separator: ", ") + (shared.count > 5 ? " and \(shared.count - 5) more" : "")

@@ -23,6 +23,9 @@ package enum AdminRequest: Sendable, Equatable {
     case certificate(CertificateOperation)
     case bans(BanRequest)
     case deploy(DeployRequest)
+    /// The report of a Docker host. It may be large, so a background task parses it.
+    case docker([UInt8])
+    case forgetContainers(String)
     /// Re-enables work that this node has quarantined.
     case retry(String)
     /// A request about the configuration of the whole cluster.
@@ -34,6 +37,7 @@ package enum AdminRequest: Sendable, Equatable {
             "drain", "ready", "maint", "weight", "add", "remove", "handover", "reload", "force-leader",
             "certificate-add", "certificate-remove", "certificate-renew", "retry", "ban", "unban", "deploy",
             "evacuate", "restore",
+            "docker", "containers-forget",
         ], ChangeRequest.Verb.admin,
     ].flatMap(\.self)
 
@@ -61,6 +65,10 @@ package enum AdminRequest: Sendable, Equatable {
             self = .configuration(ChangeRequest(verb: verb, body: body))
             return
         }
+        if verb == "docker" {
+            self = .docker(body)
+            return
+        }
         var fields = try AdminFields(body)
         switch verb {
         case "drain": self = .setAdmin(try fields.server(), .drain)
@@ -81,6 +89,7 @@ package enum AdminRequest: Sendable, Equatable {
                 throw ParseError(text: "\"acceptTwoOwners\" must be true: \(Self.forceMeaning)")
             }
             self = .forceLeader(node: node)
+        case "containers-forget": self = .forgetContainers(try fields.requiredText("name"))
         case "retry": self = .retry(try fields.requiredText("what"))
         case "certificate-add": self = .certificate(.add(pem: try fields.requiredText("pem")))
         case "certificate-remove": self = .certificate(.remove(name: try fields.requiredText("name").lowercased()))
@@ -104,6 +113,8 @@ package enum AdminRequest: Sendable, Equatable {
         case .deploy: "/admin/deploy"
         case .bans(let request): request.action == .unban ? "/admin/unban" : "/admin/ban"
         case .forceLeader: "/admin/force-leader"
+        case .docker: "/admin/docker"
+        case .forgetContainers: "/admin/containers-forget"
         case .retry: "/admin/retry"
         case .configuration(let request): "/admin/\(request.verb.rawValue)"
         case .certificate(.add): "/admin/certificate-add"
@@ -115,6 +126,7 @@ package enum AdminRequest: Sendable, Equatable {
     /// The body that `init(verb:body:)` reads back.
     package var body: [UInt8] {
         if case .configuration(let request) = self { return request.body }
+        if case .docker(let report) = self { return report }
         var writer = JSONWriter()
         writer.object { writer in
             switch self {
@@ -129,8 +141,9 @@ package enum AdminRequest: Sendable, Equatable {
             case .restore(let machine): writer.field("machine", machine)
             case .handover(let node):
                 if let node { writer.field("to", node) }
-            case .reload, .configuration: break
             case .deploy(let request): request.write(to: &writer)
+            case .reload, .configuration, .docker: break
+            case .forgetContainers(let name): writer.field("name", name)
             case .bans(let request): request.write(to: &writer)
             case .forceLeader(let node):
                 writer.field("node", node)

@@ -43,7 +43,7 @@ package struct StatusRequest: Sendable, Equatable {
         case refused(status: Int, text: String)
     }
 
-    static let uploadPaths = [ChangeRequest.Verb.apply, .plan].map { "/admin/\($0.rawValue)" }
+    static let uploadPaths = ["/admin/apply", "/admin/plan", "/admin/docker"]
 
     /// Looks for a request at the start of `bytes`.
     /// - Parameter searched: bytes that earlier calls have searched for the head's end, so that a head that comes byte by

@@ -44,7 +44,9 @@ extension DocumentChange {
     /// For this node to decode a write that the cluster has committed.
     package static let applyTimeout = Duration.seconds(5)
 
-    init(_ name: String, _ bytes: [UInt8]?, replacing revision: UInt64, sealedBy vault: Vault) throws(DocumentError) {
+    package init(_ name: String, _ bytes: [UInt8]?, replacing revision: UInt64, sealedBy vault: Vault)
+        throws(DocumentError)
+    {
         let sealed = bytes.flatMap { vault.seal($0, as: name) }
         if bytes != nil, sealed == nil {
             throw DocumentError(

@@ -31,6 +31,9 @@ package struct Configuration: Sendable, Equatable {
     package var source = ConfigurationSource()
     package var frontends: [Frontend] = []
     package var backends: [Backend] = []
+    package var docker: DockerSection?
+    /// The sites of containers, which are also in `backends`, `orderedSites` and the frontends' routes.
+    package var discovery = Discovery()
     package var resolvers = ResolversSection()
     package var leadership = LeadershipSection()
     /// Data-plane threads; nil: one for each core.
@@ -103,7 +106,12 @@ extension Configuration {
         )
         Key(
             "backends", \.backends, Form("[ BACKEND… ]", digested: { .objects(Backend.keyTable, $0) }),
-            "The pools of servers that traffic is forwarded to. Required with `frontends`.", onChange: .canary)
+            "The pools of servers that traffic is forwarded to. Required with `frontends`, unless `docker` is set.",
+            onChange: .canary)
+        Key(
+            "docker", optionalObject: \.docker, DockerSection.keyTable,
+            "Serves Docker containers by their Traefik labels. Off by default.", onChange: .sample
+        ).privileged
         Key(
             "resolvers", object: \.resolvers, ResolversSection.keyTable,
             "DNS servers for resolving the host names of servers.", onChange: .canary

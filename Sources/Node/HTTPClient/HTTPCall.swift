@@ -77,6 +77,14 @@ package struct HTTPCall {
         }
     }
 
+    /// The same over a socket that is connected or connecting. It closes the socket.
+    package func send(_ request: [UInt8], on descriptor: Int32, deadline: UInt64) throws(HTTPError) -> HTTPAnswer {
+        var channel = Channel(descriptor)
+        defer { channel.close() }
+        try write(&channel, request, deadline)
+        return try read(&channel, deadline)
+    }
+
     private func connect(_ address: SocketAddress, _ deadline: UInt64) throws(HTTPError) -> Channel {
         let channel: Channel
         do { channel = Channel(try System.socket(address.family, SOCK_STREAM.rawValue)) } catch {

@@ -71,6 +71,7 @@ enum StatusPage {
             room = max(0, room - backend.servers.count)
         }
         page.raw("</div>")
+        PageContainers.write(report, to: &page)
         PageFrontends.write(report, to: &page)
         if !report.isVIPOnly { report.denials.bans.write(to: &page, canChange: report.canChange) }
         PageTables.writeNodes(report, to: &page)

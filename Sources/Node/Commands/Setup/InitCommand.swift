@@ -28,6 +28,9 @@ package enum InitCommand {
                     "vip", "ADDRESS[/N]",
                     "the virtual IP for clients: an unused address in this machine's network (required; see below)"),
                 .value("servers", "A:P,B:P", "the backend servers; you can also add them to the file later"),
+                .value(
+                    "docker", "NAME,NAME", "serve labelled containers under these host names, such as '*.example.com'"),
+                .value("email", "ADDRESS", "with --docker: the contact address for the CA"),
                 .flag("vip-only", "create no frontend: only float the VIP for a service on these machines"),
                 .value("interface", "NAME", "the interface that gets the VIP (default: the one in the VIP's network)"),
                 .value("address", "OWN", "the address at which other nodes reach this machine, if it has several"),
@@ -37,8 +40,9 @@ package enum InitCommand {
             details: [
                 "  triad init --vip 10.0.0.100/24 --servers 10.0.0.21:8080,10.0.0.22:8080",
                 "  triad init --vip 10.0.0.53/24 --vip-only",
+                "  triad init --vip 10.0.0.100/24 --docker '*.apps.example.com'",
                 "Writes keys and a short configuration, and starts the systemd service if the package installed one. An existing",
-                "configuration is never overwritten. You can omit --vip only with --example, or with --run on an existing node.",
+                "configuration is never overwritten. You can omit --vip only with --docker, --example, or --run on an existing node.",
             ],
             run: { (arguments) throws(UsageError) in
                 if arguments.has("example") {
@@ -46,31 +50,22 @@ package enum InitCommand {
                     return 0
                 }
                 let folder = NodeFolder(arguments["directory"])
-                if arguments.has("run"), folder.node != nil { return runNode(folder) }
-                guard let vip = arguments["vip"] else {
-                    throw UsageError("--vip ADDRESS[/N] is missing, as in --vip 10.0.0.100/24")
+                if arguments.has("run"), folder.node != nil {
+                    warnOfUnusedNames(arguments, folder)
+                    return runNode(folder)
                 }
-                guard let host = vip.split(separator: "/").first,
-                    let address = SocketAddress(address: String(host), port: 0)
-                else { throw UsageError("--vip \(vip): expected an address, as in 10.0.0.100/24") }
-                let isVIPOnly = arguments.has("vip-only")
-                if isVIPOnly, arguments["servers"] != nil {
-                    throw UsageError("--vip-only creates no frontend for --servers; remove one of the two options")
-                }
+                let vip = try validate(arguments)
                 do {
                     try folder.requireFree()
-                    let placement = try MachineAddresses.found().placement(
-                        for: address, interface: arguments["interface"], own: arguments["address"])
-                    let servers = (arguments["servers"] ?? "").split(separator: ",").map { String($0.trimmed) }
-                    let file = FirstFile(
-                        nodes: [Newcomer(id: "n1", address: placement.address)], vip: vip,
-                        interface: placement.interface,
-                        servers: isVIPOnly ? nil : servers)
+                    let file = try file(arguments, vip: vip)
                     let configuration = try make(folder, file, advice)
-                    Console.error(
-                        "this machine is node n1 (\(placement.address)); \(placement.interface) gets the VIP \(vip)")
-                    if servers.isEmpty {
-                        let missing = isVIPOnly ? "a check of your service" : "your servers"
+                    let role = arguments["vip"].map { "\(file.interface) gets the VIP \($0)" } ?? "it has no VIP"
+                    Console.error("this machine is node n1 (\(configuration.nodes[0].address)); \(role)")
+                    if file.docker != nil {
+                        Console.error(
+                            "start the agent on each machine with containers: systemctl enable --now triad-docker")
+                    } else if list("servers", arguments).isEmpty {
+                        let missing = arguments.has("vip-only") ? "a check of your service" : "your servers"
                         Console.error("add \(missing) to \(folder.file), then run: triad apply \(folder.file)")
                     }
                     return try begin(folder, configuration, isRun: arguments.has("run"), runNode)
@@ -79,6 +74,53 @@ package enum InitCommand {
                     return 1
                 }
             })
+    }
+
+    /// - Returns: the VIP, which only `--docker` can do without.
+    private static func validate(_ arguments: Arguments) throws(UsageError) -> SocketAddress? {
+        let (hasServers, hasDocker) = (arguments["servers"] != nil, arguments["docker"] != nil)
+        if arguments.has("vip-only"), hasServers || hasDocker {
+            throw UsageError(
+                "--vip-only creates no frontend for --\(hasServers ? "servers" : "docker"); remove one of the two options"
+            )
+        }
+        if hasServers, hasDocker {
+            throw UsageError("--docker can't be combined with --servers; add them to the file later")
+        }
+        if arguments["email"] != nil, !hasDocker { throw UsageError("--email needs --docker") }
+        guard let vip = arguments["vip"] else {
+            if hasDocker, arguments["interface"] == nil { return nil }
+            throw UsageError("--vip ADDRESS[/N] is missing, as in --vip 10.0.0.100/24")
+        }
+        guard let host = vip.split(separator: "/").first, let address = SocketAddress(address: String(host), port: 0)
+        else { throw UsageError("--vip \(vip): expected an address, as in 10.0.0.100/24") }
+        return address
+    }
+
+    private static func list(_ option: String, _ arguments: Arguments) -> [String] {
+        (arguments[option] ?? "").split(separator: ",").map { String($0.trimmed) }
+    }
+
+    private static func file(_ arguments: Arguments, vip: SocketAddress?) throws -> FirstFile {
+        let placement = try vip.map {
+            try MachineAddresses.found().placement(
+                for: $0, interface: arguments["interface"], own: arguments["address"])
+        }
+        var file = FirstFile(
+            nodes: [Newcomer(id: "n1", address: placement?.address ?? arguments["address"] ?? "127.0.0.1")],
+            vip: arguments["vip"], interface: placement?.interface ?? "",
+            servers: arguments.has("vip-only") ? nil : list("servers", arguments))
+        if arguments["docker"] != nil { file.docker = (list("docker", arguments), arguments["email"]) }
+        return file
+    }
+
+    /// A compose file repeats the command at each start, and its owner may expect an edit to take effect.
+    private static func warnOfUnusedNames(_ arguments: Arguments, _ folder: NodeFolder) {
+        guard arguments["docker"] != nil, let file = try? Configuration.load(folder.file).get() else { return }
+        for name in list("docker", arguments) where file.docker?.names.contains(name.lowercased()) != true {
+            Console.error(
+                "warning: --docker doesn't change an existing node; add \(name) to docker.names with `triad apply`")
+        }
     }
 
     /// Validates the configuration on this machine, then writes it and the keys.
@@ -92,7 +134,9 @@ package enum InitCommand {
         case .success(let read): configuration = read
         case .failure(let problems):
             // The operator typed options and never saw the file, so name the option instead of the key.
-            let options = ["backends": "--servers", "vip.address": "--vip"]
+            let options = [
+                "backends": "--servers", "vip.address": "--vip", "docker.names": "--docker", "docker.acme": "--email",
+            ]
             let lines = problems.all.map { problem in
                 "\(options.first { problem.path.hasPrefix($0.key) }?.value ?? problem.path): \(problem.text)"
             }
@@ -125,7 +169,9 @@ package enum InitCommand {
             Console.error("to start the node: \(folder.command)")
         }
         let own = configuration.nodes[0]
-        if let problem = TLSLibrary.problem {
+        if configuration.vips.isEmpty, own.gossipAddress?.isLoopback == true {
+            Console.error("no other machine can join, because this node has no --vip or --address")
+        } else if let problem = TLSLibrary.problem {
             Console.error("no other machine can join yet: \(problem); then: triad invite")
         } else if let address = SocketAddress(address: own.address, port: own.statusPort),
             let key = configuration.gossip.keys.first

@@ -24,7 +24,7 @@ package enum StatusCommand {
         })
 
     /// A client for reading. It sends the admin token only to a loopback address, or if `--token-file` is given.
-    static func client(_ arguments: Arguments, timeoutMs: Int = 5000) throws(UsageError) -> HTTPClient {
+    package static func client(_ arguments: Arguments, timeoutMs: Int = 5000) throws(UsageError) -> HTTPClient {
         let url = try StatusURL(arguments["url"] ?? LocalNode.url)
         let isOwn = url.authorization == nil && url.addresses.allSatisfy(\.isLoopback)
         let file = arguments["token-file"]

@@ -26,6 +26,8 @@ extension Configuration {
         var timeouts: OwnTimeouts = [:]
         var checkTLS = CheckTLS.automatic
         package var requestRules: [RequestRule] = []
+        /// The labels that define the backend, in words; nil for a backend of the file.
+        package var origin: String?
 
         package subscript<Value>(dynamicMember path: KeyPath<BackendSettings, Value>) -> Value {
             settings[keyPath: path]

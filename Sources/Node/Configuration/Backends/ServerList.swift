@@ -261,7 +261,8 @@ extension Configuration {
         return ProxySettings(
             workers: workers,
             frontends: frontends.compactMap { $0.proxySettings(timeouts, agreed: agreedCertificates) },
-            backends: backends.map { $0.proxySettings(timeouts, stickKeys: keys) },
+            backends: backends.isEmpty && !frontends.isEmpty
+                ? [.placeholder] : backends.map { $0.proxySettings(timeouts, stickKeys: keys) },
             timeouts: timeouts.proxy, limits: limits, accessLog: access)
     }
 

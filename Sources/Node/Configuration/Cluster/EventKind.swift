@@ -41,6 +41,7 @@ package enum EventKind: String, Sendable, CaseIterable {
     case problemOver = "problem-over"
     case admin
     case ban
+    case containers
     case scaling
     case names
     case reload
@@ -96,6 +97,7 @@ package enum EventKind: String, Sendable, CaseIterable {
         case .problem: "A problem began that has no event of its own. The text has the cause and the remedy."
         case .problemOver: "A problem ended. The text has its duration."
         case .admin: "An operator changed a server: drain, ready, maint, weight, add or remove."
+        case .containers: "Labelled containers are served, or are no longer served."
         case .ban: "Clients were banned or unbanned. Beyond 10 changes a minute, the others are only log lines."
         case .scaling: "The cluster wants a different number of servers."
         case .names: "A server's host name resolves to another address, or can't be resolved."
@@ -132,7 +134,7 @@ package enum EventKind: String, Sendable, CaseIterable {
             .shortage, .network, .evacuation:
             .odd
         case .election, .drain, .vipRestored, .vipSwept, .panicOver, .reload, .certificate, .listener, .accept,
-            .accessLog, .stopped, .ban:
+            .accessLog, .stopped, .ban, .containers:
             .plain
         }
     }

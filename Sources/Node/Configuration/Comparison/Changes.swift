@@ -105,6 +105,7 @@ extension Configuration {
         var after = self
         after.adopt(fresh, connectionsMax: connectionsMax)
         after.keepCertificates(of: self)
+        after.discover(from: discovery.source)
         // Sticky cookies are derived from the gossip keys too.
         if canAdoptKeys(of: fresh) { after.gossip.keys = fresh.gossip.keys }
         return after

@@ -152,7 +152,8 @@ extension Configuration {
     /// The sections of the file that must be the same on every node, as the file calls them. Nodes send their digests in
     /// this order: add new ones at the end.
     package enum Section: String, CaseIterable, Sendable {
-        case cluster, nodes, vip, gossip, status, frontends, backends, leadership, timeouts, limits, notify, acme
+        case cluster, nodes, vip, gossip, status, frontends, backends, leadership, timeouts, limits, notify, acme,
+            docker
     }
 
     mutating func setDigests() {
@@ -191,9 +192,9 @@ extension Configuration {
     }
 
     private mutating func setTotalDigest() {
-        // Older versions don't know the `acme` section, so an empty one is omitted.
-        let isEmptyACME = sectionDigests.last == Self.digest(ofSection: [])
-        let bytes = sectionDigests.dropLast(isEmptyACME ? 1 : 0).flatMap { (word: UInt32) -> [UInt8] in
+        // Older versions don't know the last two sections, so empty ones are omitted.
+        let empty = sectionDigests.suffix(2).reversed().prefix { $0 == Self.digest(ofSection: []) }
+        let bytes = sectionDigests.dropLast(empty.count).flatMap { (word: UInt32) -> [UInt8] in
             [24, 16, 8, 0].map { (shift: UInt32) in UInt8(truncatingIfNeeded: word >> shift) }
         }
         digest = SHA256.digest(bytes).prefix(8).hexadecimal()

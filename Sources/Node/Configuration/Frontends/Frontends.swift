@@ -225,7 +225,7 @@ extension ConfigurationReader {
                 || frontend.connectionRules.contains(where: \.isCommon)
             let choosesBackends =
                 frontend.mode == .http
-                && (fields.optional("routes").map { $0.value.content != .array([]) } == true
+                && (docker != nil || fields.optional("routes").map { $0.value.content != .array([]) } == true
                     || frontend.requestRules.contains { $0.backend != nil })
             frontend.settings.hasDefaultBackend = fields.optional("backend") != nil
             if !frontend.hasDefaultBackend, !isDecided, !choosesBackends {

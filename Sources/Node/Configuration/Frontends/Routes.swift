@@ -1,6 +1,6 @@
 // Routes: selects a backend (`frontends[].routes`) by host and path or, for TCP connections, by SNI.
 
-import Proxy
+package import Proxy
 
 extension Configuration {
     /// Requests for this host and path go to this backend.
@@ -14,12 +14,15 @@ extension Configuration {
         /// Index into `backends`. It changes with the file's order.
         package var backend: Int
         var backendName = ""
+        /// Only labels have paths that aren't whole segments.
+        package var fit = TextPattern.Fit.segments
 
         package static func == (left: Route, right: Route) -> Bool {
             (left.host, left.path, left.sni, left.backendName) == (right.host, right.path, right.sni, right.backendName)
+                && left.fit == right.fit
         }
 
-        var rule: RouteRule { RouteRule(host: sni ?? host, path: path, backend: backend) }
+        var rule: RouteRule { RouteRule(host: sni ?? host, path: path, fit: fit, backend: backend) }
 
         /// Whether every request that matches `other` also matches this route.
         func covers(_ other: Route) -> Bool {

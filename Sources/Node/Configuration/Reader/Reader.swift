@@ -25,6 +25,8 @@ package struct ConfigurationReader {
     /// The certificates that the cluster orders through ACME.
     var orderedSites: [OrderedSite] = []
     var orderedNames: Set<[String]> = []
+    /// Known before the frontends are read. Containers may supply their backends and certificates.
+    var docker: Configuration.DockerSection?
     /// The certificate and key files and directories that a running node polls for changes.
     var watchedFiles: [FileState] = []
     package internal(set) var namedFiles: [NamedFile] = []
@@ -145,6 +147,7 @@ package struct ConfigurationReader {
         configuration.certificates = certificates
         checkStatusTLS(&configuration, fields.optional("status"))
 
+        docker = configuration.docker
         requireWork(fields)
         bufferBytes = configuration.limits.bufferBytes
         let backends = backends(fields.optional("backends"), hasKey: hasKey)
@@ -159,6 +162,7 @@ package struct ConfigurationReader {
         configuration.orderedSites = orderedSites
         configuration.backends = backends.map(\.backend)
         configuration.frontends = frontends.map(\.frontend)
+        completeDocker(fields.optional("docker"), of: &configuration, backends, hasKey: hasKey)
         checkScopedTokens(fields.optional("status")?.member("tokens"), of: configuration)
         configuration.source.files = watchedFiles
         configuration.source.namedFiles = namedFiles
@@ -174,7 +178,7 @@ package struct ConfigurationReader {
         func lacks(_ key: String) -> Bool { fields.optional(key).map { $0.value.content == .array([]) } ?? true }
         if lacks("frontends"), lacks("backends"), !lacks("vip") { return }
         for (key, example) in [("frontends", Self.frontendsExample), ("backends", Self.backendsExample)]
-        where lacks(key) {
+        where lacks(key) && (key == "frontends" || docker == nil) {
             if let setting = fields.optional(key) {
                 report.add(setting, "is empty; add \(example)")
             } else {

@@ -42,6 +42,7 @@ extension Configuration {
         package var backendName = ""
         var path = ""
         var copiedHeaders: [String] = []
+        var isFromLabels = false
 
         static let keyTable = KeyTable(
             "frontends[].rules[].forwardAuth",

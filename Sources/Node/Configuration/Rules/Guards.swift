@@ -11,7 +11,7 @@ extension ConfigurationReader {
         // The rules and their positions correspond only if all were read.
         guard report.count == 0 else { return }
         let served = frontends.filter { $0.frontend.mode == .http }
-        let settings = backends.map(\.backend.settings)
+        let settings = backends.isEmpty ? [.placeholder] : backends.map(\.backend.settings)
         let entrances = Entrance.byBackend(served.map(\.frontend), settings)
         for (index, backend) in backends.enumerated() where !backend.backend.requestRules.isEmpty {
             let origins = elements(backend.rules)
@@ -34,6 +34,12 @@ extension ConfigurationReader {
                         + "\"\(bypass.frontend)\" without it; move the rule to that backend's rules")
             }
         }
+    }
+
+    mutating func checkGuards(ofPolicy rules: [RequestRule], _ setting: Setting) {
+        guard report.count == 0 else { return }
+        checkRules(rules, elements(setting))
+        checkRewrites(rules, elements(setting))
     }
 
     private mutating func elements(_ list: Setting?) -> [Setting] { list?.elements("a list", &report) ?? [] }

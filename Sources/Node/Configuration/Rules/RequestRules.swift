@@ -171,7 +171,7 @@ extension Configuration {
         var changesPath: Bool { strippedPath != nil || newPath != nil }
 
         /// The rule for the data plane.
-        var settings: Proxy.RequestRule {
+        package var settings: Proxy.RequestRule {
             var rule = Proxy.RequestRule()
             rule.conditions = conditions.settings
             rule.exceptions = conditions.exceptions + unless.map(\.settings)

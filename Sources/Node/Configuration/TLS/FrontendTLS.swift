@@ -206,7 +206,7 @@ extension ConfigurationReader {
         }
         let mistakes = report.count
         let certificates = options.certificates ?? self.certificates
-        let isOrdered = options.orderedNames.map { !$0.isEmpty } ?? !orderedSites.isEmpty
+        let isOrdered = options.orderedNames.map { !$0.isEmpty } ?? (!orderedSites.isEmpty || docker?.acme != nil)
         if certificates.isEmpty, !isOrdered, !hasBadCertificates, report.count == mistakes {
             report.add(
                 setting,

@@ -35,6 +35,7 @@ final class Proposals: Component {
 
     private func changeServer(_ request: AdminRequest, _ ticket: AdminTicket, _ view: NodeView) {
         let backends = view.configuration.backends
+        func isDiscovered(_ id: ServerID) -> Bool { backends.contains { $0.name == id.backend && $0.isDiscovered } }
         let command: Command
         switch request {
         case .setAdmin where backends.isEmpty, .setWeight where backends.isEmpty, .add where backends.isEmpty:
@@ -42,6 +43,9 @@ final class Proposals: Component {
         case .add(let id, _) where !backends.contains { $0.name == id.backend }:
             let known = backends.map(\.name).joined(separator: ", ")
             return respond(ticket, 404, "there is no backend \(id.backend); the backends are \(known)")
+        case .add(let id, _) where isDiscovered(id), .remove(let id) where isDiscovered(id):
+            return respond(
+                ticket, 409, "the servers of \(id.backend) come from labels; start or stop a container instead")
         case .add(let id, let address): command = .add(id, address: address.description)
         case .setAdmin(let id, let state): command = .setAdmin(id, state)
         case .setWeight(let id, let weight): command = .setWeight(id, weight: weight)

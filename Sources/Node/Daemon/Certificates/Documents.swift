@@ -10,7 +10,7 @@ import NodeCertificates
 
 /// The recipient of a write's result.
 enum DocumentWriter: Equatable {
-    case scout
+    case scout, containers
     case procedure(UInt64)
     /// The component that is handling this request.
     case request(AdminTicket)

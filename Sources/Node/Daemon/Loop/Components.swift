@@ -39,6 +39,8 @@ func makeComponents(_ start: NodeStart, _ drivers: Drivers, _ outputs: Outputs) 
         PeerCalls(drivers),
         AgreedCertificates(drivers, outputs.certificates),
         CertificateRequests(tasks),
+        Containers(start, drivers, outputs.containers),
+        ContainerReports(drivers),
         SessionTickets(now: start.now),
         Bans(dataPlane, tasks),
 

@@ -54,7 +54,7 @@ indirect enum NodeEvent {
     /// Reads the file again. The next `reloadFinished` is the result of a read that began after this event.
     case reloadFile
     /// Gives the data plane new settings. The result is `configurationChanged` or `installFailed`.
-    /// - Parameter file: nil if only certificates have changed.
+    /// - Parameter file: nil if only certificates or containers have changed.
     case install(PreparedConfiguration, file: FileProposal?)
     /// - Parameter text: returns the configuration with this hash. It may block.
     case canary(CanaryDemand, text: @Sendable (String) throws -> [UInt8])
@@ -96,6 +96,8 @@ indirect enum NodeEvent {
     case certificateFilesChanged
     /// `NodeView.certificates` has changed.
     case agreedCertificatesChanged
+    /// `NodeView.containers` has changed.
+    case containersChanged
     case problemsFound(Findings)
     /// The load of each backend with `autoscale`, once a second.
     case loadsMeasured([String: Double])
@@ -135,7 +137,9 @@ enum InputSource: UInt8 {
 enum ConfigurationPart {
     /// A reload. `members` and `vips` follow.
     case file
-    case certificates, members, vips
+    /// Certificates, or the sites of containers.
+    case certificates
+    case members, vips
 }
 
 enum ConfigurationUpdate {

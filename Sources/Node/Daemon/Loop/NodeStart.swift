@@ -3,6 +3,7 @@
 import Gossip
 import NodeCertificates
 import NodeConfiguration
+import NodeContainers
 import NodeRollout
 import NodeStorage
 
@@ -20,6 +21,7 @@ struct NodeStart {
     let core: Member
     let gossip: GossipSocket
     let keyring = Keyring()
+    let inventory: Inventory
     /// Why the node starts with its last good configuration instead of the file.
     var fileError: String?
 
@@ -41,6 +43,10 @@ struct NodeStart {
         }
         (configuration, self.file, self.me, now) = (file, FileProposal(file), me, clock.now)
         configuration.nodes = file.nodes.seated(roster)
+        // The first clients must not get 404 for the sites of containers.
+        inventory = Inventory(
+            recovered.latestTable.documents.published, Vault(gossipKeys: keyring.documentKeys(file.gossip.keys)))
+        configuration.discover(from: inventory)
         core = Member(
             configuration.clusterConfiguration(roster, me: me, wanted: file.wantedNodes), recovered: storage.recovered,
             boot: storage.boot, seed: storage.boot ^ UInt64(me.index) << 56, now: now, kept: promises)

@@ -3,6 +3,7 @@
 import Gossip
 import NodeCertificates
 import NodeConfiguration
+import NodeContainers
 import NodeFence
 import NodePlatform
 import NodeScout
@@ -33,6 +34,7 @@ final class Outputs {
     let reload = Output(ReloadState())
     let revisions = Output(RevisionState())
     let certificates = Output(AgreedState())
+    let containers = Output(Inventory())
     let telemetry = Output(TelemetryState())
 
     init(servers: ServerList) { self.servers = Output(ServerState(list: servers)) }
@@ -87,6 +89,7 @@ struct NodeView {
     var reload: ReloadState { outputs.reload.wrappedValue }
     var revisions: RevisionState { outputs.revisions.wrappedValue }
     var certificates: AgreedState { outputs.certificates.wrappedValue }
+    var containers: Inventory { outputs.containers.wrappedValue }
     var telemetry: TelemetryState { outputs.telemetry.wrappedValue }
 
     // MARK: The cluster

@@ -14,6 +14,7 @@ final class ConfigurationLoader: Sendable {
         case invalidFile(String)
         /// The configuration in use with new certificates, from the cluster or from files.
         case certificates(PreparedConfiguration, areAgreed: Bool)
+        case containers(PreparedConfiguration)
         case unchangedCertificates(error: String?)
         case candidate(session: UInt64, Result<Candidate, ChangeError>)
     }
@@ -90,6 +91,15 @@ final class ConfigurationLoader: Sendable {
         return certificates(of: after, areAgreed: true)
     }
 
+    /// - Parameter candidate: that of a canary, whose clients need the current containers too.
+    func prepare(_ containers: any SiteSource, beside candidate: Candidate?) -> Outcome {
+        var (after, proposed) = (used, candidate?.configuration)
+        after.discover(from: containers)
+        proposed?.discover(from: containers)
+        let candidate = proposed.map { Candidate($0, agreed: after, workers: workers) }
+        return .containers(PreparedConfiguration(after, workers: workers, candidate: candidate))
+    }
+
     private func certificates(of after: Configuration, areAgreed: Bool) -> Outcome {
         let changes = String(after.certificateChanges(after: used).cut(toBytes: EventLog.textBytesMax))
         return .certificates(PreparedConfiguration(after, workers: workers, changes: changes), areAgreed: areAgreed)
@@ -108,9 +118,11 @@ final class PreparedConfiguration: Sendable {
     let statusTLS: TLSServer?
     /// How it differs from the configuration in use, for an event.
     let changes: String
+    /// Replaces the candidate of a canary that is still running.
+    let candidate: Candidate?
 
-    init(_ configuration: Configuration, workers: Int, changes: String = "") {
-        (self.configuration, self.changes) = (configuration, changes)
+    init(_ configuration: Configuration, workers: Int, changes: String = "", candidate: Candidate? = nil) {
+        (self.configuration, self.changes, self.candidate) = (configuration, changes, candidate)
         (proxy, statusTLS) = (configuration.ownProxySettings(workers: workers), configuration.statusTLS)
     }
 }

@@ -1,4 +1,4 @@
-// Reload: prepares new settings in the background, from the file, from changed certificates or for a canary, and has
+// Reload: prepares new settings in the background, from the file, from certificates, from containers or for a canary, and has
 // `Servers` install them. One job runs at a time, so each starts from the result of the previous one.
 //
 //   waiting ──▶ running (`ConfigurationLoader`) ──▶ `install` ──▶ `configurationChanged`
@@ -22,7 +22,7 @@ struct ReloadState {
 
 final class Reload: Component {
     /// In order of priority.
-    private enum Job: CaseIterable { case file, candidate, certificateFiles, agreedCertificates }
+    private enum Job: CaseIterable { case file, candidate, certificateFiles, agreedCertificates, containers }
 
     /// Rejected certificates are reread, since one may have become valid, or the one in use may expire.
     private static let certificateRetry = Duration.seconds(300)
@@ -72,6 +72,7 @@ final class Reload: Component {
         case .reloadFile: waiting.insert(.file)
         case .certificateFilesChanged: waiting.insert(.certificateFiles)
         case .agreedCertificatesChanged: waiting.insert(.agreedCertificates)
+        case .containersChanged: waiting.insert(.containers)
         case .canary(let demand, let text) where demand.session != canary?.session:
             canary = demand.session.map { ($0, text) }
             waiting.insert(.candidate)
@@ -98,9 +99,10 @@ final class Reload: Component {
     }
 
     private func startNext(_ view: NodeView) {
-        guard !waiting.isEmpty, !task.isPending, let job = Job.allCases.first(where: waiting.contains) else { return }
+        guard !waiting.isEmpty, !task.isPending else { return }
         // New certificates would replace the candidate in the data plane, so they wait for the canary's end.
-        if view.servers.candidate != nil, job != .file { return }
+        let possible = view.servers.candidate == nil ? Job.allCases : [.file, .containers]
+        guard let job = possible.first(where: waiting.contains) else { return }
         waiting.remove(job)
         let loader = ConfigurationLoader(view.configuration, dataPlane)
         let noThread = "no thread can be started"
@@ -118,6 +120,10 @@ final class Reload: Component {
             ownersDigest = view.ownersDigest
             if task.start({ [ownersDigest] in loader.readCertificates(ownersDigest: ownersDigest) }) { return }
             setCertificateError(noThread, view)
+        case .containers:
+            let (inventory, candidate) = (view.containers, view.servers.candidate)
+            if !task.start({ loader.prepare(inventory, beside: candidate) }) { waiting.insert(job) }
+            return
         case .agreedCertificates:
             let agreed = view.certificates.certificates.map(\.certificate)
             guard agreed != view.configuration.agreedCertificates else { break }
@@ -129,7 +135,7 @@ final class Reload: Component {
 
     private func handle(_ outcome: ConfigurationLoader.Outcome, _ view: NodeView) {
         switch outcome {
-        case .certificates(let prepared, _):
+        case .certificates(let prepared, _), .containers(let prepared):
             installing = outcome
             announce(.install(prepared, file: nil))
         case .unchangedCertificates(let error): setCertificateError(error, view)
@@ -172,6 +178,7 @@ final class Reload: Component {
         switch installing.take() {
         case .certificates(_, areAgreed: true):
             record(.certificate, "agreed certificates can't be used; the old ones stay: \(reason)", level: .error)
+        case .containers: record(.containers, "changed containers can't be served: \(reason)", level: .error)
         case .certificates: setCertificateError(reason, view)
         default: finish(problem: reason)
         }

@@ -91,12 +91,14 @@ extension NodeView {
         let backends = servers.list.backends
         return StatusReport.unready(
             quorum: hasQuorum, unreachable: linkProblem(of: me),
-            lacksServers: !backends.isEmpty && backends.allSatisfy(\.isEmpty), outage: unserved)
+            lacksServers: configuration.docker == nil && !backends.isEmpty && backends.allSatisfy(\.isEmpty),
+            outage: unserved)
     }
 
-    /// Why no server of a backend serves clients. Servers that fail every request show in the metrics a second later.
+    /// Why no server of one of the file's backends serves clients. Servers that fail every request show in the metrics a second later.
     fileprivate var unserved: String? {
-        servers.list.outage(used: configuration.backendsInUse, held: Set(servers.held.byBackend.keys))
+        let used = configuration.backendsInUse.filter { !configuration.backends[$0].isDiscovered }
+        return servers.list.outage(used: used, held: Set(servers.held.byBackend.keys))
             ?? telemetry.unserved
     }
 }

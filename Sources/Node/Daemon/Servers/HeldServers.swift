@@ -22,7 +22,8 @@ struct HeldServers: Sendable, Equatable {
         let tables = Dictionary(table.backends.map { ($0.name, $0.servers) }, uniquingKeysWith: { first, _ in first })
         let places = after.formerBackends(in: before)
         (byBackend, names) = ([:], [:])
-        for (index, backend) in after.backends.enumerated() {
+        // A container's former port may belong to another container.
+        for (index, backend) in after.backends.enumerated() where !backend.isDiscovered {
             self.names[backend.name] = backend.servers.compactMap(\.hostName) + [backend.discovery].compactMap(\.self)
             // Servers that a backend's rules guard must get no request that has passed other rules.
             let others = (places[index] ?? []).map { before.backends[$0] }.filter {

@@ -158,15 +158,22 @@ final class Servers: Component {
 
     /// The data plane goes first, since only it can find that a port can't be bound. If that fails, nothing changes.
     private func install(_ prepared: PreparedConfiguration, file: FileProposal?, _ view: NodeView) throws(ProxyError) {
-        if file == nil {
+        if file == nil, prepared.configuration.docker == nil {
             try dataPlane.apply(prepared.proxy, nil)
         } else {
-            leaveCanary("it reloads its file", view)
-            var held = HeldServers()
-            held.begin(from: view.configuration, to: prepared.configuration, table: state.table)
+            var held = state.held
+            if file != nil {
+                leaveCanary("it reloads its file", view)
+                held.begin(from: view.configuration, to: prepared.configuration, table: state.table)
+            }
             let list = list(of: prepared.configuration, view)
             let table = table(of: list, &held, view)
-            try dataPlane.apply(prepared.proxy, table)
+            if state.candidate != nil, let candidate = prepared.candidate {
+                try dataPlane.apply(candidate.proxy, self.table(of: preview(of: candidate, view), view))
+                announce(.discard(exchange(&state.candidate, with: candidate)))
+            } else {
+                try dataPlane.apply(prepared.proxy, table)
+            }
             (state.list, state.table, state.held) = (list, table, held)
         }
         stale = nil

@@ -33,6 +33,7 @@ package struct DeployPlanner {
         if backend.autoscale != nil {
             return "\(name) has autoscale, which starts and stops its servers; replace them there"
         }
+        if backend.isDiscovered { return "\(name) comes from labels; start a new container, then stop the old one" }
         if backend.discovery != nil { return "\(name) has discover, so DNS names its servers; change them there" }
         guard
             let kernel = configuration.frontends.first(where: {

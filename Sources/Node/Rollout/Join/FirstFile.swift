@@ -4,13 +4,15 @@ import NodeSupport
 
 package struct FirstFile {
     package var nodes: [Newcomer]
-    /// The address with its prefix length.
-    var vip: String
+    /// The address with its prefix length; nil for a single machine.
+    var vip: String?
     package var interface: String
     /// `ADDRESS:PORT`; nil for a cluster without frontends.
     var servers: [String]?
+    /// The names that labels may claim, and the contact address for the CA.
+    package var docker: (names: [String], email: String?)?
 
-    package init(nodes: [Newcomer], vip: String, interface: String, servers: [String]? = nil) {
+    package init(nodes: [Newcomer], vip: String?, interface: String, servers: [String]? = nil) {
         (self.nodes, self.vip, self.interface) = (nodes, vip, interface)
         self.servers = servers
     }
@@ -57,6 +59,7 @@ package struct FirstFile {
 
     package var text: String {
         let nodes = nodes.map { "    \($0.entry),\n" }.joined()
+        let vip = vip.map { "  vip: { address: \"\($0)\", interface: \"\(interface)\" },\n" } ?? ""
         return """
             // The configuration of all nodes of this cluster. `man triad.json5` explains every key.
             //   triad apply FILE      gives all nodes a changed copy of it
@@ -65,10 +68,9 @@ package struct FirstFile {
               cluster: "web",
               nodes: [
             \(nodes)  ],
-              vip: { address: "\(vip)", interface: "\(interface)" },
-              gossip: { keyFile: "gossip.key" },
+            \(vip)  gossip: { keyFile: "gossip.key" },
               status: { tokenFile: "admin.token" },
-            \(servers.map(Self.balancing) ?? Self.checks)
+            \(docker.map(Self.containers) ?? servers.map(Self.balancing) ?? Self.checks)
             }
 
             """
@@ -83,6 +85,25 @@ package struct FirstFile {
             ],
           },
         """
+
+    private static func containers(names: [String], email: String?) -> String {
+        """
+          frontends: [
+            // To send all clients to HTTPS, add redirect: "https" here.
+            { name: "http", port: 80 },
+            { name: "https", port: 443, tls: true },
+          ],
+          docker: {
+            // The host names that labels may claim.
+            names: \(names),
+            // Certificates come from Let's Encrypt.
+            acme: \(email.map { "{ email: \($0.debugDescription) }" } ?? "true"),
+            // For middlewares=lan-only@file: policies: { "lan-only": [{ notFrom: ["10.0.0.0/8"], answer: 403 }] },
+          },
+          // How long requests wait for a container that is being recreated.
+          timeouts: { queue: "15s" },
+        """
+    }
 
     private static func balancing(_ servers: [String]) -> String {
         let servers = servers.enumerated().map { "        { id: \"web_\($0 + 1)\", address: \"\($1)\" },\n" }.joined()

@@ -104,6 +104,7 @@ package struct Explanation {
             for rule in trace.matchingRules {
                 add(routing.rule(rule, trace), frontend.requestRules[rule], isMet: trace.gates.contains(rule))
             }
+            if let origin = routing.origin(trace) { lines.append(("labels", origin)) }
             for rule in trace.matchingBackendRules {
                 add(
                     routing.backendRule(rule, trace), routing.backendRules(trace)[rule],

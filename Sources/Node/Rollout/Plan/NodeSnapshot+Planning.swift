@@ -56,6 +56,7 @@ extension NodeSnapshot {
             return (used, edited.sorted())
         }
         old.agreedCertificates = used.agreedCertificates
+        old.discover(from: used.discovery.source)
         return (old, edited.subtracting(former.paths).sorted())
     }
 

@@ -9,7 +9,7 @@ import Proxy
 package struct Plan: Sendable {
     /// The raw values are the `kind` in JSON.
     enum Kind: String, Sendable {
-        case refused, answered, redirected, allowed, rerouted, rewritten, members, setting, deploy
+        case refused, answered, redirected, allowed, rerouted, rewritten, members, setting, deploy, container
         case passwordRequired = "password-required"
         case loginRequired = "login-required"
         case redirectLoop = "redirect-loop"
@@ -63,6 +63,7 @@ package struct Plan: Sendable {
         // A configuration that was just read lacks the certificates that the cluster has ordered, and keeps them when
         // it is applied.
         if new.agreedCertificates.isEmpty { new.agreedCertificates = old.agreedCertificates }
+        new.discover(from: old.discovery.source)
         var tally = PlanTally(samples.flatMap(\.entries))
         var comparison = Comparison(
             old: Routing(old, table: table), new: Routing(new, table: table), hosts: tally.hosts)
@@ -71,7 +72,7 @@ package struct Plan: Sendable {
         traffic = old.frontends.contains(where: \.isForwardedByKernel) ? "proxied traffic" : "traffic"
         changes = tally.changes + samples.flatMap { comparison.rateLimitChanges(in: $0, total: tally.total) }
         changes.sort { $0.share != $1.share ? $0.share > $1.share : $0.text < $1.text }
-        changes += comparison.adminChanges + comparison.memberChanges
+        changes += comparison.adminChanges + comparison.memberChanges + comparison.containerChanges
         changes +=
             comparison.unusedListenerChanges(tally.localAddresses) + comparison.serverChanges(table)
             + comparison.selectionChanges(table)

@@ -48,6 +48,9 @@ struct Routing {
         }
     }
 
+    /// The labels that define the backend that the frontend chose, if any.
+    func origin(_ trace: DryRun.Trace) -> String? { trace.backend.flatMap { configuration.backends[$0].origin } }
+
     /// The rules of the backend that the frontend chose.
     func backendRules(_ trace: DryRun.Trace) -> [RequestRule] {
         trace.backend.map { dryRun.settings.backends[$0].requestRules } ?? []
@@ -82,6 +85,7 @@ struct Routing {
         switch trace.cause {
         case .frontend: trace.outcome == .response(status: 404, location: nil) ? "no route matches" : nil
         case .backendRule(let index): backendRule(index, trace)
+        case .route where origin(trace) != nil: "a container's labels"
         case .route(let index): "route \(index + 1)"
         case .rule(let index): rule(index, trace)
         case .refusal(let reason): reason

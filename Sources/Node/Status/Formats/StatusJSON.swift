@@ -37,6 +37,7 @@ extension StatusReport {
         writer.field("forced", forced)
         conntrack?.write(to: &writer)
         writer.lists(of: problems)
+        if let containers { ContainerStatus.write(containers, to: &writer) }
         writer.array("leftOut") { writer in for work in quarantined { writer.element(work) } }
         writer.object("elections") { $0.fields(MetricTables.elections, of: elections) }
         writer.object("gossip") { writer in

@@ -1,6 +1,7 @@
 // StatusReading: parses the JSON of `/status` into a report, for the commands. Missing fields, as in a response from
 // another version, become empty or zero. JSON that isn't a status at all gives nil.
 
+import NodeConfiguration
 import NodeHTTPClient
 import NodeSupport
 import Proxy
@@ -57,6 +58,7 @@ extension StatusReport {
             let problem = Problem(outages.contains($0) ? .outage : notices.contains($0) ? .notice : .warning, $0)
             return ofBackends.contains($0) ? problem.ofBackend : problem
         }
+        containers = root["containers"].isMissing ? nil : ContainerStatus.all(in: JSONValue(root))
         quarantined = root["leftOut"].elements.compactMap(\.text)
         (revision, revisions) = (Int(clamping: root["revision"].count), root["revisions"].elements.map(Revision.init))
         change = Change(root["change"])

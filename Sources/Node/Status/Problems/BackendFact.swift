@@ -33,6 +33,8 @@ package struct BackendFact: Fact {
     package var servers: [Server]
     /// A frontend sends requests to this backend.
     var isUsed = true
+    /// Labels define it, so its failure says nothing about this node.
+    var isDiscovered = false
     /// Why no server is usable; nil if one is.
     package var outage: String?
     /// Practically all requests failed in the last second or two.
@@ -187,7 +189,7 @@ extension BackendFact {
                         isIdle: server.idleness(reason: reason) != nil, reason: reason,
                         minute: work?.minute ?? .idle, lately: work?.now ?? .idle)
                 })
-            fact.isUsed = used.contains(index)
+            (fact.isUsed, fact.isDiscovered) = (used.contains(index), backend.isDiscovered)
             fact.held = situation.held[backend.name] ?? []
             let isKnown = !situation.isCutOff || servers.backends[index].contains { $0.health != .unknown }
             fact.outage =

@@ -84,6 +84,6 @@ package struct Findings: Sendable, Equatable {
 
     init(_ problems: [Problem], _ backends: [BackendFact]) {
         self.problems = problems
-        unserved = backends.lazy.filter(\.isUsed).compactMap(\.unserved).first
+        unserved = backends.lazy.filter { $0.isUsed && !$0.isDiscovered }.compactMap(\.unserved).first
     }
 }

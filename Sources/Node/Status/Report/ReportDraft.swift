@@ -73,6 +73,9 @@ package struct ReportDraft: Sendable {
         whole.denials.lists = configuration.source.addressFiles.map {
             .init(file: $0.list.name, networks: $0.list.set.count)
         }
+        whole.containers = configuration.docker.map { _ in
+            configuration.discovery.sites.containers.map { $0.checked(by: servers) }
+        }
         whole.orders = configuration.orderedSites.map { SitePlan($0, directory: configuration.acme.url, agreed) }
         let facts = situation.backends(configuration, servers, work, now: now)
         for (index, fact) in facts.enumerated() { whole.backends[index].record(slow: fact.slow.map(\.id)) }

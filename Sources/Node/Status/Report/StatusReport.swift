@@ -57,6 +57,8 @@ package struct StatusReport: Sendable, Equatable {
     package var unserved: String?
     /// Health checks, DNS lookups and certificate orders quarantined after crashes: `check api/api_1`.
     package var quarantined: [String] = []
+    /// nil without the `docker` section.
+    package var containers: [ContainerStatus]?
     package var elections = Elections()
     package var gossip = Gossip()
     package var traffic = Traffic()
@@ -384,7 +386,7 @@ extension StatusReport {
     }
 
     /// The cluster balances nothing, and only floats VIPs for other services.
-    package var isVIPOnly: Bool { backends.isEmpty && !vips.isEmpty }
+    package var isVIPOnly: Bool { backends.isEmpty && !vips.isEmpty && containers == nil }
 
     /// The most severe problem; nil if there are only notices.
     package var worst: Problem? { problems.first { $0.level != .notice } }

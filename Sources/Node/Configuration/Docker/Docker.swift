@@ -1,0 +1,147 @@
+// Docker: what the labels of containers may publish (`docker`).
+
+import NodeSupport
+package import Proxy
+
+extension Configuration {
+    package struct DockerSection: Sendable, Equatable {
+        package var names: [String] = []
+        package var shared: [String] = []
+        /// A frontend's name for each of Traefik's entry points.
+        package var entrypoints: [String: String] = [:]
+        package var policies: [String: [RequestRule]] = [:]
+        /// The settings of each certificate, without its names.
+        package var acme: OrderedSite?
+        package var ordersPerHour = 10
+        package var relayPorts: ClosedRange<UInt16> = 20_000...20_999
+        package var relayClients: [Network] = []
+        package var usesPublishedPorts = true
+
+        static let keyTable = KeyTable(
+            "docker", "Serves the containers that `triad docker` reports, by their Traefik labels.", DockerSection()
+        ) {
+            Key(
+                "names", \.names, .hostNames,
+                "The host names that labels may claim. `*.example.com` covers all subdomains.", onChange: .sample,
+                required: "the host names that labels may claim: names: [\"*.apps.example.com\"]")
+            Key(
+                "shared", \.shared, .hostNames,
+                "The host names under which several projects may serve paths. Any other name belongs to the first project that claims it.",
+                onChange: .sample.consent(if: .gainsEntry, "let one project take another's requests"))
+            Key(
+                "entrypoints", \.entrypoints,
+                Form("{ NAME: NAME … }", digested: { .named($0.sorted { $0.key < $1.key }.map { ($0, $1) }) }),
+                "The frontend for each of Traefik's entry points. By default `web` and `http` are the frontend on port 80, and `websecure` and `https` the one on port 443.",
+                onChange: .sample.consent(if: .altered, Impact.altersGuard))
+            Key(
+                "policies", \.policies, Form("{ TEXT: [ RULE… ] … }", digested: { digested($0) }),
+                "Named lists of backend rules, which labels use as `middlewares=NAME@file`.",
+                onChange: .sample.consent(if: .memberAltered, Impact.altersGuard))
+            Key(
+                "acme", optional: \.acme, .acme,
+                "Orders a certificate for each name that a container serves over HTTPS, unless another certificate covers it. Off by default.",
+                onChange: .sample)
+            Key(
+                "ordersPerHour", \.ordersPerHour, .number(1...1_000, "a number of certificates"),
+                "The maximum number of new names for which `acme` orders certificates in an hour.", onChange: .harmless)
+            Key(
+                "relayPorts", \.relayPorts, .portRange,
+                "The ports on which agents relay connections to containers without a published port.",
+                onChange: .trial)
+            Key(
+                "relayClients", \.relayClients, .networks("a list of networks, such as [\"10.1.0.0/29\"]"),
+                "Further addresses from which nodes connect to relays. By default relays accept only the nodes' addresses and the VIPs.",
+                onChange: .trial.consent(if: .gainsEntry, Impact.weakensGuard))
+            Key(
+                "publishedPorts", \.usesPublishedPorts, .flag,
+                "Connects directly to a container's published port. With `false`, all connections use the relay.",
+                onChange: .trial)
+        }
+
+        private static func digested(_ policies: [String: [RequestRule]]) -> DigestValue {
+            .named(policies.sorted { $0.key < $1.key }.map { ($0, DigestValue.objects(RequestRule.keyTable, $1).word) })
+        }
+    }
+}
+
+extension Impact.Trigger {
+    fileprivate static let memberAltered = Self { old, new, _ in (old.members ?? [:]).contains { new[$0] != $1 } }
+}
+
+extension Form where Value == ClosedRange<UInt16> {
+    fileprivate static var portRange: Form {
+        Form("\"LOW-HIGH\"", written: { "\"\($0.lowerBound)-\($0.upperBound)\"" }, digested: { .text("\($0)") }) {
+            setting, reader in
+            let expected = "a range of ports from 1024 up, such as \"20000-20999\""
+            guard let text = setting.string(expected, &reader.report) else { return nil }
+            let ends = text.split(separator: "-", omittingEmptySubsequences: false).map { UInt16($0.trimmed) ?? 0 }
+            if ends.count == 2, ends[0] >= 1_024, ends[0] <= ends[1] { return ends[0]...ends[1] }
+            reader.report.add(setting, "\(setting.shown) isn't \(expected)")
+            return nil
+        }
+    }
+}
+
+extension ConfigurationReader {
+    /// Reads the keys that refer to other sections.
+    mutating func completeDocker(
+        _ setting: Setting?, of configuration: inout Configuration, _ backends: [FileBackend], hasKey: Bool
+    ) {
+        guard let setting, var docker = configuration.docker else { return }
+        if let names = setting.member("names"), names.value.content == .array([]) {
+            report.add(names, "is empty, so no container would be served; add a name, or remove docker")
+        }
+        if !hasKey {
+            report.add(
+                setting,
+                "needs a gossip key, which encrypts the stored labels: run `triad keygen > gossip.key` and add "
+                    + "gossip: { keyFile: \"gossip.key\" }")
+        }
+        if var order = docker.acme, let origin = setting.member("acme") {
+            order.names = ["a container's name"]
+            if let error = configuration.acme.challengeError(of: order) { report.add(origin, error) }
+        }
+        for (name, rules) in members(setting.member("policies"), "{ \"lan-only\": [{ notFrom: […], answer: 403 }] }") {
+            let policy = requestRules(rules, backends, ofBackend: true)
+            checkGuards(ofPolicy: policy.map(\.settings), rules)
+            docker.policies[name] = policy
+        }
+        docker.entrypoints = entrypoints(setting, configuration.frontends.filter { $0.mode == .http })
+        configuration.docker = docker
+    }
+
+    private mutating func entrypoints(_ docker: Setting, _ frontends: [Configuration.Frontend]) -> [String: String] {
+        let (example, known) = ("{ web: \"http\", websecure: \"https\" }", frontends.map { $0.settings.name })
+        var found: [String: String] = [:]
+        for (entrypoint, setting) in members(docker.member("entrypoints"), example) {
+            guard let name = setting.name("a frontend", &report) else { continue }
+            found[entrypoint.lowercased()] = name
+            if !known.contains(name) {
+                report.add(setting, "no HTTP frontend is named \"\(name)\"; \(Nearest.suggestion(name, in: known))")
+            }
+        }
+        let usual: [String: UInt16] = ["web": 80, "http": 80, "websecure": 443, "https": 443]
+        if docker.member("entrypoints") == nil {
+            let candidates = usual.mapValues { port in frontends.filter { $0.port == port } }
+            // A guess could publish an internal site.
+            if candidates.values.contains(where: { $0.count > 1 }) {
+                report.add(
+                    docker, "several frontends use port 80 or 443; choose among them with entrypoints: \(example)")
+            }
+            found = candidates.compactMapValues { $0.first?.settings.name }
+        }
+        if found.isEmpty, report.count == 0 {
+            report.add(docker, "has no frontend; add an HTTP frontend on port 80 or 443, or entrypoints: \(example)")
+        }
+        return found
+    }
+
+    private mutating func members(_ setting: Setting?, _ example: String) -> [(String, Setting)] {
+        guard let setting else { return [] }
+        guard case .object(let members) = setting.value.content else {
+            report.add(setting, "expected an object, such as \(example), found \(setting.value.kind)")
+            return []
+        }
+        return members.map { ($0.key, Setting(value: $0.value, path: "\(setting.path).\($0.key.printable)")) }
+    }
+}

@@ -1,0 +1,104 @@
+// AgentMessages: the request and the response of `POST /admin/docker`.
+
+package import NodeConfiguration
+import NodeStatus
+import NodeSupport
+package import Proxy
+
+package struct AgentReport: Sendable, Equatable {
+    /// Identifies one run of the agent, within which `sequence` grows.
+    package var boot = ""
+    package var sequence = 0
+    /// The host's address, once a node has told it.
+    package var host: SocketAddress?
+    /// All containers of the host; nil changes none.
+    package var containers: [Container]?
+    /// Why the list is missing or incomplete.
+    package var problem = ""
+    /// Asks what would be served, and changes nothing.
+    package var isCheck = false
+
+    package init() {}
+
+    package init?(_ bytes: [UInt8]) {
+        let json = JSONValue(JSON5.parse(bytes).value)
+        guard let boot = json["boot"].text, boot.utf8.count <= 64 else { return nil }
+        (self.boot, sequence, host, isCheck) = (boot, json["sequence"].integer, json["host"].host, json["check"].flag)
+        problem = String((json["problem"].text ?? "").printable.cut(toBytes: Container.remarkBytesMax))
+        guard case .array(let listed)? = json.members.first(where: { $0.key == "containers" })?.value.content else {
+            return
+        }
+        let valid = listed.prefix(Container.countMax).compactMap { Container(JSONValue($0)) }.filter(\.isListed)
+        guard Set(valid.map(\.id)).count == listed.count else { return nil }
+        containers = valid
+    }
+
+    package var bytes: [UInt8] {
+        JSONWriter.object { writer in
+            writer.field("boot", boot)
+            writer.field("sequence", sequence)
+            writer.field("host", host?.host)
+            writer.field("problem", problem)
+            writer.field("check", isCheck)
+            if let containers { writer.objects("containers", containers) { $0.write(to: &$1) } }
+        }
+    }
+}
+
+package struct AgentReply: Sendable, Equatable {
+    package enum Progress: String, Sendable {
+        /// The agreed state has the report.
+        case stored
+        /// The agreed state has changed, and the same report may change more.
+        case partial
+        /// Only the leader accepts reports.
+        case elsewhere
+    }
+
+    package var progress = Progress.stored
+    package var cluster = ""
+    package var host = SocketAddress.nowhere
+    /// The nodes' status ports, the leader's first.
+    package var nodes: [SocketAddress] = []
+    package var hasLeader = false
+    /// Who may use the relay.
+    package var clients: [Network] = []
+    package var relayPorts: ClosedRange<UInt16> = 0...0
+    package var usesPublishedPorts = true
+    /// The relay ports that a node may still use, by `key(_:port:)`.
+    package var reserved: [String: UInt16] = [:]
+    /// The result of a check.
+    package var containers: [ContainerStatus] = []
+
+    package init() {}
+
+    package static func key(_ container: String, port: UInt16) -> String { "\(container):\(port)" }
+
+    package init?(_ bytes: [UInt8]) {
+        let json = JSONValue(JSON5.parse(bytes).value)
+        let (first, last) = (json["firstPort"].port, json["lastPort"].port)
+        guard let progress = json["progress"].text.flatMap(Progress.init), let host = json["host"].host, first <= last
+        else { return nil }
+        (self.progress, self.host, cluster, relayPorts) = (progress, host, json["cluster"].text ?? "", first...last)
+        nodes = json["nodes"].elements.compactMap(\.text).compactMap { SocketAddress($0) }
+        clients = json["clients"].elements.compactMap(\.text).compactMap { Network($0) }
+        (usesPublishedPorts, reserved) = (json["publishedPorts"].flag, json["reserved"].dictionary.mapValues(\.port))
+        (containers, hasLeader) = (ContainerStatus.all(in: json), json["hasLeader"].flag)
+    }
+
+    package var bytes: [UInt8] {
+        JSONWriter.object { writer in
+            writer.field("progress", progress.rawValue)
+            writer.field("cluster", cluster)
+            writer.field("host", host.host)
+            writer.list("nodes", nodes.map(\.description))
+            writer.field("hasLeader", hasLeader)
+            writer.list("clients", clients.map(\.description))
+            writer.field("firstPort", relayPorts.lowerBound)
+            writer.field("lastPort", relayPorts.upperBound)
+            writer.field("publishedPorts", usesPublishedPorts)
+            writer.object("reserved") { for (key, port) in reserved.sorted(by: <) { $0.field(key, port) } }
+            ContainerStatus.write(containers, to: &writer)
+        }
+    }
+}

@@ -1,0 +1,206 @@
+// InventoryEditor: works out how a report, the passing of time or an operator changes the inventory. Pure, apart from
+// OpenSSL.
+//
+//   listed ──▶ gone ── replaced, 24 hours, or `forget` ──▶ forgotten ── 10 minutes, unless still needed ──▶ deleted
+//
+// Each step depends only on what is stored, so any leader can continue after any write.
+
+package import NodeCertificates
+package import NodeConfiguration
+import NodeSupport
+package import Proxy
+
+package struct InventoryEditor {
+    package struct Refusal: Error, CustomStringConvertible {
+        package let status: Int
+        package let description: String
+
+        package init(_ status: Int, _ text: String) { (self.status, description) = (status, text) }
+    }
+
+    private enum Limit {
+        static let nameMs = 24 * hourMs
+        static let relayPortMs = 600_000
+        static let hourMs = 3_600_000
+        /// For a host's listed containers, and as much again for the others.
+        static let hostBytes = 2 << 20
+    }
+
+    package private(set) var inventory: Inventory
+    private let file: Configuration
+    private let nowMs: Int
+
+    package init(_ inventory: Inventory, _ configuration: Configuration, nowMs: Int64) {
+        (self.inventory, file, self.nowMs) = (inventory, configuration.withoutDiscovered, Int(nowMs))
+    }
+
+    package func changes(_ vault: Vault) throws(DocumentError) -> [DocumentChange] { try inventory.changes(vault) }
+
+    package func statuses(on host: SocketAddress) -> [ContainerStatus] {
+        inventory.sites(for: file).containers.filter { $0.host == file.name(ofDockerHost: host) && $0.state != .gone }
+    }
+
+    package func reservedPorts(on host: SocketAddress) -> [String: UInt16] {
+        var ports: [String: UInt16] = [:]
+        for container in inventory.hosts[host]?.containers ?? []
+        where container.isListed || age(of: container) < Limit.relayPortMs {
+            for endpoint in container.endpoints where endpoint.relayPort != 0 {
+                ports[AgentReply.key(container.id, port: endpoint.port)] = endpoint.relayPort
+            }
+        }
+        return ports
+    }
+
+    // MARK: Reports
+
+    package mutating func record(_ report: AgentReport, from address: SocketAddress, isScoped: Bool) throws(Refusal) {
+        let stored = inventory.hosts[address] ?? DockerHost(address: address)
+        var host = stored
+        (host.isScoped, host.isSilent, host.problem) = (isScoped, false, report.problem)
+        host.sinceMs = report.problem.isEmpty ? 0 : stored.sinceMs == 0 ? nowMs : stored.sinceMs
+        if let listed = report.containers {
+            guard listed.reduce(0, { $0 + $1.storedBytes }) <= Limit.hostBytes else {
+                throw Refusal(413, "the labels of this host exceed \(Quantity.text(bytes: Limit.hostBytes))")
+            }
+            var fresh = Dictionary(listed.map { ($0.id, $0) }) { first, _ in first }
+            host.containers = stored.containers.map { updated($0, by: fresh.removeValue(forKey: $0.id)) }
+            for var container in listed where fresh[container.id] != nil {
+                (container.host, container.standing) = (address, Container.Standing(changedMs: nowMs))
+                host.containers.append(container)
+            }
+        }
+        expire(&host)
+        inventory.hosts[address] = host
+        if host != stored { grant() }
+    }
+
+    private func updated(_ stored: Container, by reported: Container?) -> Container {
+        var container = reported ?? stored
+        (container.host, container.page, container.standing) = (stored.host, stored.page, stored.standing)
+        if reported == nil, stored.isListed { container.state = .gone }
+        // A container's labels never change, but its image may be deleted.
+        if container.finding == .unverified {
+            (container.labels, container.finding, container.remark) = (stored.labels, stored.finding, stored.remark)
+        }
+        if container.labels.names != stored.labels.names || container.project != stored.project {
+            container.standing = Container.Standing(changedMs: nowMs)
+        }
+        if container.state != stored.state || container.endpoints != stored.endpoints {
+            container.standing.changedMs = nowMs
+        }
+        return container
+    }
+
+    /// Stores who owns new names, and which certificates may be ordered.
+    private mutating func grant() {
+        guard let docker = file.docker else { return }
+        let builder = SiteBuilder(inventory, file, docker)
+        var orders = Dictionary(
+            builder.members.flatMap { $0.container.standing.orders.map { ($0, $1) } }, uniquingKeysWith: min)
+        var allowance = docker.ordersPerHour - orders.values.count { nowMs - $0 < Limit.hourMs }
+        let wildcards = Set(file.agreedCertificates.flatMap(\.names))
+        for member in builder.members where member.hasClaim {
+            var standing = member.container.standing
+            standing.ownsNames = true
+            for name in member.container.labels.names {
+                if orders[name] == nil, allowance > 0, docker.acme != nil, member.isReady,
+                    member.uncertified.contains(name), !wildcards.contains(name.wildcard)
+                {
+                    (orders[name], allowance) = (nowMs, allowance - 1)
+                }
+                standing.orders[name] = orders[name]
+            }
+            if standing != member.container.standing { change(member.container) { $0.standing = standing } }
+        }
+    }
+
+    // MARK: Time
+
+    /// - Parameters:
+    ///   - silent: by host, since when the leader has had no report.
+    ///   - failed: by address, since when a server is down.
+    package mutating func sweep(silent: [SocketAddress: Int], failed: [SocketAddress: Int]) {
+        for var host in inventory.hosts.values {
+            if let sinceMs = silent[host.address], !host.isSilent { (host.isSilent, host.sinceMs) = (true, sinceMs) }
+            for (index, container) in host.containers.enumerated() where container.state == .running {
+                let published = container.endpoints.filter { $0.hostPort != $0.relayPort }
+                guard let downMs = published.compactMap({ failed[host.address.at($0.hostPort)] }).max(),
+                    downMs > container.standing.changedMs || host.isSilent
+                else { continue }
+                host.containers[index].state = .unconfirmed
+            }
+            expire(&host)
+            inventory.hosts[host.address] = host
+        }
+        grant()
+    }
+
+    private func expire(_ host: inout DockerHost) {
+        let listed = host.containers.filter(\.isListed)
+        let replaced = Set(listed.filter(\.standing.ownsNames).map { [$0.project, $0.service] })
+        for (index, container) in host.containers.enumerated() where container.state == .gone {
+            if replaced.contains([container.project, container.service]) || !container.standing.ownsNames
+                || age(of: container) >= Limit.nameMs
+            {
+                host.containers[index].forget()
+            }
+        }
+        // Only its own project replaces a middleware that others use.
+        let borrowed = Catalog.middlewares(borrowedAmong: host.containers)
+        var defined = Set(
+            listed.flatMap { container in container.labels.middlewares.keys.map { [container.project, $0] } })
+        var (room, deleted) = (Limit.hostBytes, Set<String>())
+        for container in host.containers.filter({ !$0.isListed }).sorted(by: { $0.createdMs > $1.createdMs }) {
+            let defines =
+                container.labels.middlewares.keys.count {
+                    borrowed.contains($0) && defined.insert([container.project, $0]).inserted
+                } > 0
+            // The orders of the last hour count against the limit.
+            let keptMs = container.standing.orders.isEmpty ? Limit.relayPortMs : Limit.hourMs
+            let isKept = container.state == .gone || age(of: container) < keptMs && !container.endpoints.isEmpty
+            if isKept { room -= container.storedBytes }
+            if !defines, !isKept || room < 0 { deleted.insert(container.id) }
+        }
+        host.containers.removeAll { deleted.contains($0.id) }
+    }
+
+    private func age(of container: Container) -> Int { nowMs - container.standing.changedMs }
+
+    // MARK: Operators
+
+    /// Releases the names and middlewares of the containers that are gone, or whose host is silent.
+    /// - Parameter name: a host name, or the name of a container, project or Docker host.
+    package mutating func forget(_ name: String) throws(Refusal) -> String {
+        let meant = inventory.containers.filter {
+            let own = [$0.name, $0.project, $0.host.host, file.name(ofDockerHost: $0.host)]
+            return ($0.isListed || !$0.labels.all.isEmpty)
+                && (own.contains(name) || $0.labels.names.contains(name.lowercased()))
+        }
+        if meant.isEmpty {
+            throw Refusal(404, "no site, container, project or host is named \(name.printable); see `triad containers`")
+        }
+        let absent = meant.filter { !$0.isListed || inventory.hosts[$0.host]?.isSilent == true || file.docker == nil }
+        if absent.allSatisfy({ $0.state == .forgotten }), let running = meant.first(where: \.isListed) {
+            throw Refusal(409, "\(running.name) still runs on \(file.name(ofDockerHost: running.host)); stop it first")
+        }
+        for container in absent {
+            change(container) {
+                $0.forget()
+                $0.labels = Labels([:])
+            }
+        }
+        return "forgot \(Set(absent.map(\.name)).sorted().listed(atMost: 10))"
+    }
+
+    package mutating func removeAll() { inventory.hosts = [:] }
+
+    private mutating func change(_ container: Container, _ body: (inout Container) -> Void) {
+        guard var host = inventory.hosts.removeValue(forKey: container.host) else { return }
+        if let index = host.containers.firstIndex(where: { $0.id == container.id }) { body(&host.containers[index]) }
+        inventory.hosts[container.host] = host
+    }
+}
+
+extension Container {
+    fileprivate mutating func forget() { (state, standing.ownsNames) = (.forgotten, false) }
+}

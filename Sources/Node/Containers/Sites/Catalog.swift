@@ -1,0 +1,104 @@
+// Catalog: finds the middlewares and login services that labels refer to. A reference with several meanings is an error,
+// because a guess would let one project replace another's guard. Pure.
+
+import NodeConfiguration
+import NodeSupport
+import Proxy
+
+/// The containers that a `forwardauth` middleware asks.
+struct LoginService {
+    /// Of its backend.
+    let name: String
+    let port: UInt16
+    let containers: [Container]
+}
+
+struct Catalog {
+    enum Middleware {
+        case policy([Configuration.RequestRule])
+        case labels(LabelOptions)
+    }
+
+    let fileBackends: Set<String>
+    private let policies: [String: [Configuration.RequestRule]]
+    private let claims: Claims
+    /// By middleware, the containers that define it; the oldest first.
+    private var definers: [String: [Container]] = [:]
+    /// By their own names and those of their services.
+    private var named: [String: [Container]] = [:]
+
+    init(_ members: [SiteMember], _ claims: Claims, _ file: Configuration) {
+        (fileBackends, policies, self.claims) = (Set(file.backends.map(\.name)), file.docker?.policies ?? [:], claims)
+        for member in members where member.container.finding == .usable {
+            let container = member.container
+            for name in container.labels.middlewares.keys { definers[name, default: []].append(container) }
+            guard container.state != .forgotten, member.error == nil else { continue }
+            for name in Set([container.name, container.service]) { named[name, default: []].append(container) }
+        }
+    }
+
+    func middleware(_ reference: String, for container: Container) throws(LabelError) -> Middleware {
+        let (name, key) = (String(reference.prefix { $0 != "@" }), Self.key(reference))
+        let isOfFile = reference == "\(name)@file"
+        if let own = container.labels.middlewares[key] { return .labels(own) }
+        if let rules = policies[name] { return .policy(rules) }
+        if isOfFile { throw LabelError("\(reference) isn't in docker.policies; add its rules there") }
+        let candidates = definers[key, default: []].filter { $0.host == container.host }
+            .preferring { $0.project == container.project }
+        let newest = Dictionary(grouping: candidates, by: \.project).values
+            .compactMap { $0.preferring(\.isListed).last }.sorted { $0.name < $1.name }
+        guard let options = newest.first?.labels.middlewares[key] else {
+            throw LabelError(
+                "no container of this host defines \(reference); check its spelling, or add it to docker.policies")
+        }
+        guard newest.allSatisfy({ $0.labels.middlewares[key] == options }) else {
+            throw LabelError(
+                "\(newest.map(\.name).listed(atMost: 3)) define \(reference) differently; rename one, or `triad containers forget` one that is gone"
+            )
+        }
+        return .labels(options)
+    }
+
+    func login(_ name: String, port: UInt16, for container: Container) throws(LabelError) -> LoginService {
+        let candidates = named[name, default: []].filter { $0.host == container.host || claims.isUnlimited($0.host) }
+            .preferring { $0.project == container.project }
+        guard let first = candidates.first else {
+            throw LabelError(
+                "\(name) is neither a backend of Triad's file nor a served container with traefik.enable=true")
+        }
+        guard candidates.allSatisfy({ $0.project == first.project }) else {
+            throw LabelError("several projects have a service \(name); use its container's name")
+        }
+        // The same project may run on another host under other names, as a staging site does.
+        let names = candidates.preferring { $0.host == container.host }.preferring(\.isListed)[0].labels.names
+        let serving = candidates.filter { $0.labels.names == names && $0.endpoints.contains { $0.port == port } }
+        if serving.isEmpty { throw LabelError("\(name) has no service on port \(port); give it a \(Labels.portKey)") }
+        let identity = ["login", first.project, name, "\(port)"] + Set(serving.map(\.host.host)).sorted()
+        return LoginService(
+            name: "\(SiteBuilder.prefix)\(first.project).\(name)".asName(identity: identity), port: port,
+            containers: serving)
+    }
+
+    /// The middlewares that a host's sites refer to, and that their own containers don't define.
+    static func middlewares(borrowedAmong containers: [Container]) -> Set<String> {
+        var used = Set<String>()
+        for container in containers {
+            var references = container.state == .forgotten ? [] : container.labels.routers.flatMap(\.middlewares)
+            for var options in container.labels.middlewares.values { references += options.list("chain.middlewares") }
+            used.formUnion(references.map(key).filter { container.labels.middlewares[$0] == nil })
+        }
+        return used
+    }
+
+    private static func key(_ reference: String) -> String {
+        reference.dropLast(reference.hasSuffix("@docker") ? "@docker".count : 0).lowercased()
+    }
+}
+
+extension Array {
+    /// The elements that pass the test, or all if none does.
+    func preferring(_ isBetter: (Element) -> Bool) -> [Element] {
+        let better = filter(isBetter)
+        return better.isEmpty ? self : better
+    }
+}

@@ -1,0 +1,107 @@
+// Claims: decides which containers may use the host names in their labels. Pure.
+
+import Gossip
+package import NodeConfiguration
+import NodeSupport
+package import Proxy
+
+struct Claims {
+    private let file: Configuration
+    private let delegated: Set<String>
+    private let shared: Set<String>
+    private let routed: Set<String>
+    /// The hosts whose agent has a scoped token.
+    private let scoped: Set<SocketAddress>
+    /// By host name.
+    private var owners: [String: Container] = [:]
+
+    /// - Parameter containers: the oldest first.
+    init(
+        _ containers: [Container], _ inventory: Inventory, _ file: Configuration, _ docker: Configuration.DockerSection
+    ) {
+        (self.file, delegated, shared) = (file, Set(docker.names), Set(docker.shared))
+        let decided = file.frontends.flatMap(\.requestRules).filter { $0.backend != nil }.flatMap(\.conditions.hosts)
+        routed = Set(file.frontends.flatMap(\.routes).compactMap { $0.host ?? $0.sni } + decided)
+        scoped = Set(inventory.hosts.values.filter(\.isScoped).map(\.address))
+        for container in containers where container.standing.ownsNames {
+            for name in container.labels.names where objection(to: name, on: container.host) == nil {
+                owners[name] = owners[name] ?? container
+            }
+        }
+    }
+
+    /// Gives the container all of its names, or none.
+    mutating func grant(to container: Container) throws(LabelError) {
+        if [.refused, .unverified].contains(container.finding) { throw LabelError(container.remark) }
+        if let violation = container.labels.violation { throw violation }
+        if let port = ownPort(in: container) { throw LabelError("port \(port) is one of Triad's own; use another") }
+        for router in container.labels.routers {
+            for name in router.hosts {
+                if let text = objection(to: name, on: container.host) ?? conflict(over: name, container) {
+                    throw router.error("rule", text)
+                }
+            }
+        }
+        for name in container.labels.names { owners[name] = owners[name] ?? container }
+    }
+
+    /// Whether the host may claim every delegated name. Only such a host can have a login service for other hosts.
+    func isUnlimited(_ host: SocketAddress) -> Bool {
+        !scoped.contains(host) || file.dockerScopes(of: host).contains(where: \.names.isEmpty)
+    }
+
+    private func objection(to name: String, on host: SocketAddress) -> String? {
+        if routed.covers(name) { return "Triad's file routes \(name); remove it there, or use another name" }
+        if !delegated.covers(name) { return "\(name) isn't in docker.names; add it there, or use another name" }
+        if isUnlimited(host) || Set(file.dockerScopes(of: host).flatMap(\.names)).covers(name) { return nil }
+        return "no token of this host allows \(name); add it to the token's names in status.tokens"
+    }
+
+    private func conflict(over name: String, _ container: Container) -> String? {
+        guard let owner = owners[name], owner.project != container.project, !shared.covers(name) else { return nil }
+        let release = "\(owner.isListed ? "stop \(owner.name) and " : "")run `triad containers forget \(name)`"
+        return "\(name) belongs to project \(owner.project); list it in docker.shared, or \(release)"
+    }
+
+    /// A port through which requests would reach Triad itself, or another container's relay.
+    private func ownPort(in container: Container) -> UInt16? {
+        let nodes = file.nodes.filter { $0.address == container.host.host || container.host.isLoopback }
+        let own = nodes.isEmpty ? [] : nodes.map(\.statusPort) + file.frontends.filter { !$0.isUDP }.map(\.port)
+        let inner = container.usesHostNetwork ? container.endpoints.map(\.port) : []
+        return (inner + container.endpoints.map(\.hostPort)).first { $0 != 0 && own.contains($0) }
+            ?? inner.first { file.docker?.relayPorts.contains($0) == true }
+    }
+}
+
+extension Configuration {
+    /// A node's id, a token's name, or else the address.
+    package func name(ofDockerHost host: SocketAddress) -> String {
+        let address = host.host
+        return nodes.filter { $0.address == address && !$0.id.isEmpty }.map(\.id).min()
+            ?? dockerScopes(of: host).first?.name ?? address
+    }
+
+    fileprivate func dockerScopes(of host: SocketAddress) -> [TokenScope] {
+        tokenScopes.filter { $0.permissions.contains(.docker) && $0.covers(machine: host) }
+    }
+}
+
+extension Set<String> {
+    /// Whether it has the name, or a wildcard at any level above it.
+    fileprivate func covers(_ name: String) -> Bool {
+        contains(name) || name.indices.contains { name[$0] == "." && contains("*\(name[$0...])") }
+    }
+}
+
+extension String {
+    /// The wildcard whose certificate covers this host name.
+    var wildcard: String { "*\(drop { $0 != "." })" }
+
+    /// A valid name for a backend or server. It ends with a hash of `identity`, unless that is nil and the text is valid.
+    func asName(identity: [String]? = nil) -> String {
+        if identity == nil, Limits.isName(self) { return self }
+        let hash = SHA256.digest(Array((identity ?? [self]).joined(separator: "\n").utf8)).prefix(4).hexadecimal()
+        let start = prefix(Limits.nameBytesMax - hash.count - 1).map { Limits.isName(String($0)) ? $0 : "-" }
+        return "\(String(start)).\(hash)"
+    }
+}

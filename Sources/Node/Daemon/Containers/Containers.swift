@@ -1,0 +1,74 @@
+// Containers: decodes the agreed containers, from which `Reload` derives the sites, and reports on them.
+
+import Gossip
+import NodeCertificates
+import NodeConfiguration
+import NodeContainers
+import NodeStatus
+import NodeSupport
+
+final class Containers: Component {
+    /// How long a node with a quorum waits for the end of its own log, which a new leader may have replaced.
+    private static let replayTimeout = Duration.seconds(5)
+    private static let eventsMax = 10
+
+    private let task: BackgroundTask<(inventory: Inventory, isNew: Bool)>
+    @Output private var inventory: Inventory
+    /// The node starts with the containers in its whole log, and ignores the older states that it replays.
+    private var replayEnd: UInt64
+    private var isStale = false
+    private var served: Set<String>
+
+    init(_ start: NodeStart, _ drivers: Drivers, _ output: Output<Inventory>) {
+        (task, _inventory) = (BackgroundTask("containers", on: drivers.tasks), output)
+        (replayEnd, served) = (drivers.storage.recovered.entries.last?.index ?? 0, Self.served(in: start.configuration))
+        super.init()
+        inventory = start.inventory
+    }
+
+    override func step(_ event: NodeEvent, _ view: NodeView) {
+        switch event {
+        // A reload may change the gossip keys, which decrypt the documents.
+        case .started, .core(.documentsChanged), .configurationChanged(.file):
+            isStale = view.configuration.docker != nil || !inventory.isEmpty
+        case .configurationChanged(.certificates) where view.configuration.docker != nil: recordChanges(view)
+        case .tick:
+            if let (fresh, isNew) = task.take() {
+                announce(.discard(exchange(&inventory, with: fresh)))
+                if isNew { announce(.containersChanged) }
+            }
+            guard isStale else { return }
+            if view.uptime > Self.replayTimeout, view.leader != nil { replayEnd = 0 }
+            guard view.core.appliedIndex >= replayEnd else { return }
+            isStale = !task.start { [inventory, documents = view.core.table.documents, keys = view.documentKeys] in
+                let fresh = Inventory(documents.published, Vault(gossipKeys: keys), former: inventory)
+                return (fresh, !fresh.hasSameDocuments(as: inventory))
+            }
+        default: break
+        }
+    }
+
+    override func addFacts(to situation: inout Situation, _ view: NodeView) {
+        guard view.configuration.docker != nil else { return }
+        var fact = ContainersFact(view.configuration.discovery.sites.containers)
+        for host in inventory.hosts.values where host.isSilent ? host.listsContainers : !host.problem.isEmpty {
+            let seconds = max(0, Double(view.wallMs) - Double(host.sinceMs)) / 1_000
+            fact.hosts.append(
+                (view.configuration.name(ofDockerHost: host.address), host.isSilent ? nil : host.problem, seconds))
+        }
+        fact.hosts.sort { $0.name < $1.name }
+        situation.facts.append(fact)
+    }
+
+    private static func served(in configuration: Configuration) -> Set<String> {
+        Set(configuration.discovery.sites.containers.filter { $0.state == .served }.map { "\($0.name) on \($0.host)" })
+    }
+
+    private func recordChanges(_ view: NodeView) {
+        let before = exchange(&served, with: Self.served(in: view.configuration))
+        for (names, what) in [(before.subtracting(served), "no longer served"), (served.subtracting(before), "served")]
+        where !names.isEmpty {
+            record(.containers, "\(what): \(names.sorted().listed(atMost: Self.eventsMax))")
+        }
+    }
+}

@@ -1,0 +1,219 @@
+// Agent: the loop of `triad docker`. Surveys and reports run in the background, so an event reaches the relay at once,
+// even while the engine or the cluster hangs. It retries for ever, and keeps nothing on disk.
+
+import Glibc
+import Gossip
+import NodeContainers
+import NodeHTTPClient
+import NodeSupport
+import Proxy
+
+final class Agent {
+    private enum Pause {
+        static let list = Duration.seconds(10)
+        static let report = Duration.seconds(10)
+        static let retry = Duration.seconds(1)
+        /// Between attempts to connect to a container that has just changed, and to find the leader.
+        static let eager = Duration.milliseconds(100)
+        static let eagerness = Duration.seconds(30)
+        /// How long a report waits for the relay to confirm new ports.
+        static let relay = Duration.seconds(5)
+    }
+
+    private struct Schedule {
+        var list = Instant.now
+        var connect = Instant.now
+        var report = Instant.now
+        /// Nothing of its kind starts before these.
+        var earliest = (survey: Instant.now, report: Instant.now, relay: Instant.now)
+        var eagerUntil = Instant.now.advanced(by: Pause.eagerness)
+        var relayTimeout = Instant.now
+    }
+
+    private let signals: Int32
+    private let wake: SignaledState<Void>
+    private let surveying: BackgroundTask<Survey>
+    private let reporting: BackgroundTask<(ClusterLink, Result<AgentReply, HTTPError>)>
+    private var survey: Survey
+    private var cluster: ClusterLink
+    private var host = HostState()
+    private var schedule = Schedule()
+    private var events: EventStream?
+    private var relay: (process: Int32, link: RelayLink)?
+    /// The leader's latest reply.
+    private var settings: AgentReply?
+    /// The latest that was sent.
+    private var report = AgentReport()
+    private var hasList = false
+    /// By subject, the latest line in the log.
+    private var logged: [String: String] = [:]
+
+    init(_ engine: Engine, _ cluster: ClusterLink) throws(SystemError) {
+        (signals, wake) = (try SignalDescriptor.open([SIGTERM, SIGINT]), try SignaledState(()))
+        let runner = ThreadRunner(waking: wake)
+        (surveying, reporting) = (BackgroundTask("survey", on: runner), BackgroundTask("report", on: runner))
+        (survey, self.cluster) = (Survey(engine), cluster)
+        report.boot = RandomKey.bytes().prefix(8).hexadecimal()
+    }
+
+    /// Returns after a signal.
+    func run() throws(HTTPError) {
+        while true {
+            let now = Instant.now
+            wake.drain()
+            if let signal = SignalDescriptor.drain(signals).first { return stop(endsRelay: signal == SIGINT) }
+            readEvents(now)
+            readRelay(now)
+            if let finished = surveying.take() { finish(finished, now) }
+            if let (link, result) = reporting.take() {
+                cluster = link
+                try finish(result, now)
+            }
+            if let settings {
+                startSurvey(settings, now)
+                if hasList { updateRelay(settings, now) }
+            }
+            startReport(now)
+            wait(now)
+        }
+    }
+
+    private func wait(_ now: Instant) {
+        let times = [schedule.connect, schedule.earliest.survey, schedule.earliest.report]
+        let pause = times.filter { $0 > now }.reduce(Pause.retry) { min($0, now.duration(to: $1)) }
+        var entries = [signals, wake.descriptor, events?.descriptor, relay?.link.descriptor].map {
+            pollfd(fd: $0 ?? -1, events: Int16(POLLIN), revents: 0)
+        }
+        if relay?.link.isFlushed == false { entries[3].events |= Int16(POLLOUT) }
+        _ = poll(&entries, nfds_t(entries.count), Int32(pause.milliseconds) + 1)
+    }
+
+    private func stop(endsRelay: Bool) {
+        guard let relay else { return }
+        if endsRelay {
+            kill(relay.process, SIGKILL)
+        } else {
+            Console.error(
+                "stopped; the relay (process \(relay.process)) serves its containers until they end or another agent starts"
+            )
+        }
+    }
+
+    private func log(_ subject: String, _ text: String) {
+        if logged.updateValue(text, forKey: subject) != text { Console.error(text) }
+    }
+
+    // MARK: The engine
+
+    private func readEvents(_ now: Instant) {
+        for event in events?.receive() ?? [] { host.apply(event, now: now) }
+        guard events?.hasEnded == true, let ended = events.take() else { return }
+        System.close(ended.descriptor)
+        schedule.earliest.survey = now.advanced(by: Pause.retry)
+    }
+
+    private func startSurvey(_ settings: AgentReply, _ now: Instant) {
+        let lists = events == nil || survey.failure != nil || !host.changed.isEmpty || now >= schedule.list
+        guard !surveying.isPending, now >= schedule.earliest.survey,
+            lists || now >= schedule.connect && host.awaitsPorts
+        else { return }
+        if !host.changed.isEmpty { schedule.eagerUntil = now.advanced(by: Pause.eagerness) }
+        if lists { schedule.list = now.advanced(by: Pause.list) }
+        (survey.containers, schedule.earliest.survey) = (host.containers, now.advanced(by: Pause.eager / 2))
+        surveying.start { [survey, subscribes = events == nil, changed = lists ? host.beginSurvey() : nil] in
+            var survey = survey
+            survey.run(subscribes: subscribes, changed: changed, settings)
+            return survey
+        }
+    }
+
+    private func finish(_ finished: Survey, _ now: Instant) {
+        survey = finished
+        events = survey.events.take() ?? events
+        schedule.connect = now.advanced(by: now < schedule.eagerUntil ? Pause.eager : Pause.retry)
+        log("engine", survey.failure ?? "watching the engine")
+        guard survey.failure == nil else { return schedule.earliest.survey = now.advanced(by: Pause.retry) }
+        host.finishSurvey(survey.containers, now: now)
+        hasList = true
+    }
+
+    // MARK: The relay
+
+    private func readRelay(_ now: Instant) {
+        while waitpid(-1, nil, WNOHANG) > 0 {}
+        for message in relay?.link.receive() ?? [] {
+            if case .text(let text) = message { Console.error("relay: \(text)") } else { host.apply(message) }
+        }
+        guard relay?.link.hasEnded == true, let ended = relay.take() else { return }
+        Console.error("the relay has ended, and is started again")
+        System.close(ended.link.descriptor)
+        host.forgetRelay()
+    }
+
+    private func updateRelay(_ settings: AgentReply, _ now: Instant) {
+        if relay == nil {
+            guard now >= schedule.earliest.relay else { return }
+            schedule.earliest.relay = now.advanced(by: Pause.retry)
+            let words = ["triad", RelayProcess.command.name, settings.host.host, Self.lock("relay", settings)]
+            do {
+                let child = try Subprocess.spawnCommand(
+                    "/proc/self/exe", words, Environment.all.filter { $0.hasPrefix("LD_") })
+                relay = (child.process, RelayLink(descriptor: child.descriptor))
+                relay?.link.send(.allow(settings.clients))
+            } catch { return log("relay", "the relay can't be started: \(error)") }
+        }
+        if host.opening.isEmpty { schedule.relayTimeout = now.advanced(by: Pause.relay) }
+        for message in host.updateRoutes() { relay?.link.send(message) }
+        relay?.link.flush()
+    }
+
+    /// The name of an abstract socket. A host has one agent and one relay for each cluster.
+    private static func lock(_ role: String, _ settings: AgentReply) -> String {
+        let subject = "\(settings.cluster) \(settings.host.host) \(settings.nodes.map(\.port).min() ?? 0)"
+        return "@triad-docker-\(role)-\(SHA256.digest(Array(subject.utf8)).prefix(8).hexadecimal())"
+    }
+
+    // MARK: The cluster
+
+    private func startReport(_ now: Instant) {
+        guard !reporting.isPending, now >= schedule.earliest.report,
+            host.opening.isEmpty || now >= schedule.relayTimeout
+        else { return }
+        var fresh = report
+        fresh.containers = hasList && survey.failure == nil ? host.list : nil
+        let excess = "only the oldest \(Container.countMax) labelled containers of a host are served; move the others"
+        fresh.problem = survey.failure ?? (survey.surplus > 0 ? excess : "")
+        guard fresh != report || now >= schedule.report else { return }
+        fresh.sequence += 1
+        (report, schedule.report) = (fresh, now)
+        reporting.start { [cluster, report] in
+            var link = cluster
+            let result = Result { () throws(HTTPError) in try link.send(report) }
+            return (link, result)
+        }
+    }
+
+    private func finish(_ result: Result<AgentReply, HTTPError>, _ now: Instant) throws(HTTPError) {
+        switch result {
+        case .failure(let error):
+            log("cluster", "\(error); trying again")
+            schedule.earliest.report = now.advanced(by: Pause.retry / 2)
+        case .success(let reply):
+            report.host = reply.host
+            if reply.progress == .elsewhere {
+                if !reply.hasLeader { log("cluster", "the cluster has no leader; trying again") }
+                return schedule.earliest.report = now.advanced(by: Pause.eager)
+            }
+            if settings == nil, (try? UnixSocket.claim(Self.lock("agent", reply))) == nil {
+                throw HTTPError(
+                    description: "another agent already reports this host to cluster \(reply.cluster); stop it first")
+            }
+            log("cluster", "reporting to cluster \(reply.cluster) as \(reply.host.host)")
+            if reply.clients != settings?.clients { relay?.link.send(.allow(reply.clients)) }
+            if reply.usesPublishedPorts != settings?.usesPublishedPorts { host.distrustTargets() }
+            host.adopt(reply)
+            settings = reply
+            if reply.progress == .stored { schedule.report = now.advanced(by: Pause.report) }
+        }
+    }
+}

@@ -1,0 +1,158 @@
+// Inspection: what the agent keeps of the engine's description of a container. Of the labels it keeps only Traefik's, and
+// of the environment nothing. Pure.
+
+import Gossip
+import NodeContainers
+import NodeSupport
+import Proxy
+
+struct Inspection: Sendable, Equatable {
+    /// One run of a container on its networks. An address that accepted a connection is known to be the container's for
+    /// as long as this stays the same.
+    struct Run: Sendable, Equatable {
+        var process = 0
+        var startedAt = ""
+        /// The preferred one first.
+        var addresses: [SocketAddress] = []
+        /// By the container's port: the fixed ports under which it is published.
+        var published: [UInt16: [SocketAddress]] = [:]
+        /// The same for ports that the engine has chosen. It gives them to other containers after a restart.
+        var assigned: [UInt16: [SocketAddress]] = [:]
+    }
+
+    struct Target: Sendable, Hashable {
+        let address: SocketAddress
+        var needsRelay = true
+    }
+
+    private static let swarmLabel = "com.docker.swarm.service.name"
+
+    private(set) var container: Container
+    private(set) var run = Run()
+    private(set) var ports: [UInt16] = []
+    let stopSignal: Int?
+    let stopTimeout: Duration
+    /// By port: where the container has accepted a connection.
+    var accepted: [UInt16: Target] = [:]
+
+    /// Whether users would expect a container with these labels to be served.
+    static func isRelevant(_ labels: JSONValue) -> Bool {
+        labels.members.contains { Labels.isTraefik($0.key) || $0.key == swarmLabel }
+            && labels["traefik.enable"].text?.lowercased() != "false"
+    }
+
+    /// - Parameters:
+    ///   - network: the container whose network this one uses; usually `json` itself.
+    ///   - image: the labels of its image; nil if they are unknown.
+    init?(_ json: JSONValue, network: JSONValue, image: [String: String]?) {
+        let (config, state) = (json["Config"], json["State"])
+        guard let id = json["Id"].text, Limits.isName(id), state["Running"].flag || state["Status"].text == "running"
+        else { return nil }
+        let name = (json["Name"].text ?? "").trimmingPrefix("/")
+        container = Container(id: id, name: name.isEmpty ? id : String(name))
+        stopSignal = Self.signal(config["StopSignal"].text ?? "")
+        stopTimeout = .seconds(min(max(10, config["StopTimeout"].integer), 86_400))
+        container.createdMs = Int(clamping: json["Created"].text.flatMap { WallTime.ms($0) } ?? 0)
+        let health = ["starting": Container.State.starting, "unhealthy": .unhealthy][
+            state["Health"]["Status"].text ?? ""]
+        container.state = state["Paused"].flag ? .paused : state["Restarting"].flag ? .starting : health ?? .running
+        let exposed = [config["ExposedPorts"], json["NetworkSettings"]["Ports"]].flatMap(\.members)
+        container.exposedPort = exposed.compactMap { Self.tcpPort($0.key) }.min() ?? 0
+        read(config["Labels"].dictionary.compactMapValues(\.text), image: image)
+        if !container.labels.all.isEmpty { ports = container.labels.ports(exposed: container.exposedPort) }
+        (run.process, run.startedAt) = (network["State"]["Pid"].integer, state["StartedAt"].text ?? "")
+        locate(network)
+    }
+
+    private mutating func read(_ all: [String: String], image: [String: String]?) {
+        let labels = Labels(all.filter { Labels.isTraefik($0.key) && image?[$0.key] != $0.value })
+        let inherited = all.keys.filter { Labels.isTraefik($0) && labels.all[$0] == nil }.sorted()
+        // As with Traefik, containers outside Compose are replicas if their routers have the same name.
+        container.project = all["com.docker.compose.project"] ?? labels.firstRouter ?? container.name
+        container.service = all["com.docker.compose.service"] ?? container.project
+        func subject(_ key: String) -> [Substring] { Array(key.lowercased().split(separator: ".").prefix(4)) }
+        let subjects = Set(labels.all.keys.map(subject))
+        (container.finding, container.remark) =
+            if let service = all[Self.swarmLabel] {
+                (
+                    labels.all.isEmpty ? .ignored : .refused,
+                    "belongs to the Swarm service \(service), and Triad doesn't support Swarm"
+                )
+            } else if inherited.contains(where: { $0.lowercased() == "traefik.enable" }), labels.isEnabled != true {
+                (
+                    .refused,
+                    "traefik.enable comes from the image, whose labels don't count; set traefik.enable=1 on the container"
+                )
+            } else if labels.isEnabled != true {
+                (.ignored, "lacks the label traefik.enable=true")
+            } else if labels.isTooLarge {
+                (.refused, "has more than \(Quantity.text(bytes: Labels.bytesMax)) of Traefik labels")
+            } else if image == nil {
+                (
+                    .unverified,
+                    "its image can't be inspected for inherited labels; allow GET /images in the socket proxy, or recreate it"
+                )
+            } else if let key = inherited.first(where: { subjects.contains(subject($0)) }) {
+                (.closed, "\(key) comes from the image, whose labels don't count; use another name than the image does")
+            } else {
+                (.usable, inherited.first.map { "labels from the image are ignored, such as \($0)" } ?? "")
+            }
+        if ![.ignored, .refused].contains(container.finding) { container.labels = labels }
+    }
+
+    private mutating func locate(_ json: JSONValue) {
+        container.usesHostNetwork = json["HostConfig"]["NetworkMode"].text == "host"
+        let all = json["NetworkSettings"]["Networks"].dictionary.sorted { $0.key < $1.key }
+        let wanted = container.labels.network.map { [$0, "\(container.project)_\($0)"] } ?? []
+        let named = all.filter { wanted.contains($0.key) }
+        run.addresses = (named.isEmpty ? all : named).compactMap {
+            $1["IPAddress"].host ?? $1["GlobalIPv6Address"].host
+        }
+        for (key, bindings) in json["NetworkSettings"]["Ports"].dictionary {
+            let requested = json["HostConfig"]["PortBindings"][key].elements.map { $0["HostPort"].text }
+            for binding in bindings.elements {
+                guard let port = Self.tcpPort(key), let text = binding["HostPort"].text, let outer = UInt16(text) else {
+                    continue
+                }
+                let address = (binding["HostIp"].host ?? .nowhere).at(outer)
+                if requested.isEmpty ? !json["HostConfig"]["PublishAllPorts"].flag : requested.contains(text) {
+                    run.published[port, default: []].append(address)
+                } else {
+                    run.assigned[port, default: []].append(address)
+                }
+            }
+        }
+    }
+
+    /// The ways to a port, the best first.
+    func targets(of port: UInt16, _ settings: AgentReply) -> [Target] {
+        let host = settings.host
+        func bound(_ address: SocketAddress) -> SocketAddress {
+            address.high == 0 && address.low == 0 && address.isIPv6 == host.isIPv6 ? host.at(address.port) : address
+        }
+        let own = [host.at(port), SocketAddress(address: "127.0.0.1", port: port)].compactMap(\.self)
+        let published = container.usesHostNetwork ? own : run.published[port, default: []].map(bound)
+        let direct = published.filter { settings.usesPublishedPorts && $0.hasSameHost(as: host) }
+        let relayed = [run.addresses.map { $0.at(port) }, published, run.assigned[port, default: []].map(bound)]
+            .joined().filter { $0.unusableKind == nil && !direct.contains($0) }
+        return [direct.map { Target(address: $0, needsRelay: false) }, relayed.map { Target(address: $0) }].flatMap(
+            \.self)
+    }
+
+    /// The ports that have yet to accept a connection.
+    var awaitedPorts: [UInt16] { container.state == .running ? ports.filter { accepted[$0] == nil } : [] }
+
+    /// The number of a signal with which containers are stopped. The default is SIGTERM.
+    static func signal(_ name: String) -> Int? {
+        let known: [Substring: Int] = [
+            "": 15, "HUP": 1, "INT": 2, "QUIT": 3, "KILL": 9, "USR1": 10, "USR2": 12, "TERM": 15, "WINCH": 28,
+            "PWR": 30, "RTMIN+3": 37,
+        ]
+        return Int(name) ?? known[name.uppercased().trimmingPrefix("SIG")]
+    }
+
+    private static func tcpPort(_ key: String) -> UInt16? {
+        guard key.hasSuffix("/tcp"), let port = UInt16(key.dropLast(4)) else { return nil }
+        return port
+    }
+}

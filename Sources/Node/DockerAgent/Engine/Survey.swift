@@ -1,0 +1,130 @@
+// Survey: one look at the engine's containers. It blocks, so the agent runs it in the background.
+//
+//   subscribe ──▶ list ──▶ inspect what has changed ──▶ connect to awaited ports ──▶ inspect those again
+//
+// The second inspection proves that the address still belonged to the container when it accepted the connection.
+
+import Glibc
+import Gossip
+import NodeContainers
+import NodeHTTPClient
+import NodeSupport
+import Proxy
+
+struct Survey: Sendable {
+    private static let connectMs = 250
+    /// Docker's proxy for a published port accepts every connection, and closes it if the container refuses.
+    private static let proxyMs: Int32 = 30
+
+    private var engine: Engine
+    /// By id. Before `run`: those that are known.
+    var containers: [String: Inspection] = [:]
+    /// The new subscription, if `run` has made one.
+    var events: EventStream?
+    /// Why the engine couldn't be read.
+    private(set) var failure: String?
+    /// The containers beyond `Container.countMax`.
+    private(set) var surplus = 0
+    /// By id, the parts of the list that show a change whose event was lost.
+    private var summaries: [String: [String?]] = [:]
+    /// The labels of images, by their id.
+    private var images: [String: [String: String]] = [:]
+
+    init(_ engine: Engine) { self.engine = engine }
+
+    /// - Parameter changed: the containers to inspect again; nil makes no list, and only tries the awaited ports.
+    mutating func run(subscribes: Bool, changed: Set<String>?, _ settings: AgentReply) {
+        do {
+            if subscribes {
+                try engine.negotiate()
+                (events, summaries) = (try engine.subscribe(), [:])
+            }
+            if let changed { try list(changed) }
+            try connect(settings)
+            failure = nil
+        } catch { (failure, summaries) = ("the engine at \(engine.location) can't be read: \(error)", [:]) }
+    }
+
+    private mutating func list(_ changed: Set<String>) throws {
+        let json = try engine.get("/containers/json")
+        guard json.members.isEmpty else { throw HTTPError(description: "its list of containers is malformed") }
+        let listed = json.elements.filter { Inspection.isRelevant($0["Labels"]) }
+            .map { (created: $0["Created"].integer, id: $0["Id"].text ?? "", json: $0) }
+            .sorted { ($0.created, $0.id) < ($1.created, $1.id) }
+        var (found, former) = ([String: Inspection](), exchange(&summaries, with: [:]))
+        for (_, id, entry) in listed.prefix(Container.countMax) {
+            let networks = entry["NetworkSettings"]["Networks"].members.flatMap {
+                [$0.value["EndpointID"].text, $0.value["IPAddress"].text]
+            }
+            let health = entry["Status"].text.map { String($0.drop { $0 != "(" }) }
+            summaries[id] = [entry["State"].text, entry["Names"].elements.first?.text, health] + networks
+            let isSame = !changed.contains(id) && former.removeValue(forKey: id) == summaries[id] && !networks.isEmpty
+            found[id] =
+                try containers[id].flatMap { isSame && $0.container.finding != .unverified ? $0 : nil } ?? inspect(id)
+        }
+        (containers, surplus) = (found, max(0, listed.count - Container.countMax))
+        if images.count > 2 * Container.countMax { images = [:] }
+    }
+
+    /// nil if the container no longer runs.
+    private mutating func inspect(_ id: String) throws -> Inspection? {
+        guard let json = try description(of: id) else { return nil }
+        let (mode, image) = (json["HostConfig"]["NetworkMode"].text ?? "", json["Image"].text ?? "")
+        let network =
+            mode.hasPrefix("container:") ? try description(of: String(mode.trimmingPrefix("container:"))) : json
+        if images[image] == nil, image.utf8.allSatisfy({ (33...126).contains($0) }) {
+            do {
+                images[image] = try engine.get("/images/\(image)/json")["Config"]["Labels"].dictionary.compactMapValues(
+                    \.text)
+            } catch is Engine.Unavailable {}
+        }
+        var inspection = Inspection(json, network: network ?? json, image: images[image])
+        if let known = containers[id], known.run == inspection?.run { inspection?.accepted = known.accepted }
+        return inspection
+    }
+
+    private func description(of container: String) throws -> JSONValue? {
+        guard Limits.isName(container) else { return nil }
+        do { return try engine.get("/containers/\(container)/json") } catch let error as Engine.Unavailable
+            where error.status == 404
+        {
+            return nil
+        }
+    }
+
+    private mutating func connect(_ settings: AgentReply) throws {
+        let waiting = containers.filter { !$1.awaitedPorts.isEmpty }
+        // The best target is tried last, so that it is chosen if the server starts in between.
+        let targets = waiting.values.flatMap { known in known.awaitedPorts.flatMap { known.targets(of: $0, settings) } }
+        let open = Self.accepting(targets.reversed().map(\.address))
+        for (id, known) in waiting {
+            var accepted = known.accepted
+            for port in known.awaitedPorts {
+                accepted[port] = known.targets(of: port, settings).first { open.contains($0.address) }
+            }
+            if accepted == known.accepted { continue }
+            containers[id] = try inspect(id)
+            if containers[id]?.run == known.run { containers[id]?.accepted = accepted }
+        }
+    }
+
+    private static func accepting(_ addresses: [SocketAddress]) -> Set<SocketAddress> {
+        let sockets = addresses.compactMap { address in (try? System.connecting(to: address)).map { (address, $0) } }
+        defer { for (_, descriptor) in sockets { System.close(descriptor) } }
+        var pending = sockets.map { pollfd(fd: $1, events: Int16(POLLOUT), revents: 0) }
+        let deadline = System.deadline(afterMs: connectMs)
+        while !pending.isEmpty, System.bootNanoseconds() < deadline {
+            _ = poll(&pending, nfds_t(pending.count), 10)
+            pending.removeAll { $0.revents != 0 }
+        }
+        let connected = sockets.filter { System.peerAddress($1) != nil }
+        if connected.contains(where: \.0.isLoopback) { _ = poll(nil, 0, proxyMs) }
+        return Set(
+            connected.filter {
+                switch Subprocess.read($1, max: 1) {
+                case .bytes, .nothing: true
+                case .ended, .failed: false
+                }
+            }.map(\.0))
+    }
+}
