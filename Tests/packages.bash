@@ -19,12 +19,12 @@ venv=.build/venv
 unset PYTHONDONTWRITEBYTECODE
 export PYTHONPYCACHEPREFIX=$PWD/.build/pycache
 
-# Debian has no oauth2-proxy. Without it, and without micromamba to install it from conda-forge, its test is skipped.
-install_login_service() {
-    local prefix=$PWD/.build/oauth2-proxy
+# For a program that Debian doesn't have. Without it, and without micromamba, its test is skipped.
+install_from_conda() { # PROGRAM VERSION
+    local prefix=$PWD/.build/$1
     PATH=$PATH:$prefix/bin
-    command -v oauth2-proxy >/dev/null || ! command -v micromamba >/dev/null \
-        || micromamba create --quiet --yes --prefix "$prefix" --channel conda-forge oauth2-proxy=7.15.1
+    command -v "$1" >/dev/null || ! command -v micromamba >/dev/null \
+        || micromamba create --quiet --yes --prefix "$prefix" --channel conda-forge "$1=$2"
 }
 
 # Creates the virtual environment, unless it has the pinned versions already.

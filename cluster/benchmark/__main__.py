@@ -16,6 +16,7 @@ import tempfile
 
 import backend_rules
 import changes
+import containers
 import idle
 import kernel
 import loads
@@ -27,7 +28,7 @@ import sites
 from machine import Failure
 
 CASES = [load.name for load in loads.LOADS]
-ONCE = ["syscalls", "idle", "idlenodes", "servers", "sites", "backendrules", "pairs", "kernel"]
+ONCE = ["syscalls", "idle", "idlenodes", "servers", "sites", "backendrules", "containers", "pairs", "kernel"]
 
 
 def arguments():
@@ -113,7 +114,7 @@ class Bench:
     def alternate(self, load, started):
         """Rounds of one load over all proxies: figures by proxy, a list entry per round."""
         order = list(started.items())
-        peer = "haproxy" if "haproxy" in started else "nginx"
+        peer = next(name for name in ("haproxy", "nginx", "traefik") if name in started)
         order.insert(len(order) // 2 + 1, (f"{peer}-control", started[peer]))
         for _, process in order:
             loads.measured(process, load, 1, self.load_cores, self.work)
@@ -167,6 +168,8 @@ class Bench:
             extra["sites"] = sites.measure(self)
         if "backendrules" in self.given.only:
             extra["backendRules"] = backend_rules.measure(self)
+        if "containers" in self.given.only:
+            extra["containers"] = containers.measure(self)
         if "pairs" in self.given.only:
             extra["pairs"] = pairs.measure(self)
         if "kernel" in self.given.only:
@@ -194,6 +197,8 @@ def say_once(extra):
         sites.say(extra["sites"])
     if "backendRules" in extra:
         backend_rules.say(extra["backendRules"])
+    if "containers" in extra:
+        containers.say(extra["containers"])
     if "pairs" in extra:
         pairs.say(extra["pairs"])
     if "kernel" in extra:

@@ -35,6 +35,7 @@ PAGES = [
     *(Request("", "", "shop.test", target) for target in ("/", "/admin/users", "/app/cart", "/?debug=1")),
     Request("", "", "blog.test", "/"),
     Request("", "", "release.test", "/"),
+    Request("", "", "box.test", "/"),
     *(Request("", "", "wiki.test", path, group) for path in ("/", "/staff/pay") for group in ("", "guests", "staff")),
 ]
 STREAMS = [service for service in PORTS if service not in HTTP]

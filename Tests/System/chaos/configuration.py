@@ -15,11 +15,13 @@ PORTS = {"http": 80, "https": 443, "tcp": 7000, "kernel": 7001, "db": 7002, "ker
 SITES = {"shop": 8080, "shop2": 8081, "app": 8082, "wiki": 8083, "login": 8084, "blog": 8085}
 # The two versions that `deploy` alternates between. They run on the router, which no other operation touches.
 RELEASES = {"blue": 8086, "green": 8087}
+# The containers of box.test have the names of the servers, but run on a host of their own.
+DOCKER_HOST, CONTAINER_PORTS = "10.80.0.23", {"a": 8086, "b": 8087}
 LEADERSHIP_PORT = 7200
 # `apply` and `reload` turn these on and off.
-SETTINGS = ["compress", "guard", "header", "new-port", "backend-rules", "timeout"]
+SETTINGS = ["compress", "guard", "header", "new-port", "backend-rules", "timeout", "docker"]
 # Version 0.2.1039 doesn't know these.
-NEW_SETTINGS = {"backend-rules"}
+NEW_SETTINGS = {"backend-rules", "docker"}
 
 # The kernel answers a `tcp` check, so a server that stalls stays up.
 CHECK = {"type": "tcp", "interval": "1s", "timeout": "3s", "rise": 1, "fall": 3}
@@ -51,6 +53,7 @@ def sections(facts: Container[str], certificate: Config, blocklist: str) -> Conf
     reject = [{"fromFile": blocklist, "reject": True}]
     return {
         "certificates": [certificate],
+        "docker": {"names": ["box.test"]} if "docker" in facts else None,
         "resolvers": {"servers": [ROUTER]},
         "leadership": {"fitnessHold": "10m", "checks": [CHECK | {"name": "own", "address": f"127.0.0.1:{LEADERSHIP_PORT}"}]},
         "timeouts": {"connect": "3s", "queue": "15s", "request": "30s", "server": "25s" if "timeout" in facts else "20s"},

@@ -82,6 +82,10 @@ def web(request: Request, facts: Facts) -> set[str]:
         return {"401"}
     if site == "wiki" and path.startswith("/staff") and request.group != "staff":
         return {"403"}
+    if site == "box" and "docker" in facts:
+        servers = {server for server in SERVERS if f"container {server}" in facts}
+    elif site == "box":
+        site = "shop"
     if site == "blog":
         servers = discovered(facts)
     if site == "release":

@@ -203,6 +203,26 @@ def name(world: World, server: str) -> None:
         world.write_names()
 
 
+@operation(4, list(SERVERS))
+def container(world: World, name: str) -> None:
+    """Starts or stops a labelled container. The last one is recreated, and its requests must wait for that."""
+    unless("docker" not in world.facts)
+    running = set(world.docker.api.containers)
+    with world.history.toggling(*[f"container {name}"] * (running != {name})):
+        if name in running:
+            world.docker.api.remove(name)
+            world.expect_containers()
+        if name not in running or running == {name}:
+            world.start_container(name)
+            world.expect_containers()
+
+
+@operation(1)
+def crash_agent(world: World) -> None:
+    world.docker.agent.kill()
+    world.start_agent()
+
+
 def wait_for_switch(world: World) -> None:
     """While a node is away, each new leader delays a switch by some seconds."""
     usable = model.usable(world.facts)

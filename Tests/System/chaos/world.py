@@ -11,15 +11,27 @@ from typing import TypeVar
 
 from chaos import model
 from chaos.clients import ADDRESSES, CROWD, TRANSIT, TRANSIT_PORT, Clients
-from chaos.configuration import LEADERSHIP_PORT, PORTS, RELEASES, ROUTER, SERVERS, SETTINGS, SITES, sections
+from chaos.configuration import (
+    CONTAINER_PORTS,
+    DOCKER_HOST,
+    LEADERSHIP_PORT,
+    PORTS,
+    RELEASES,
+    ROUTER,
+    SERVERS,
+    SETTINGS,
+    SITES,
+    sections,
+)
 from chaos.history import History
 from chaos.invariants import Judge, Violation, ViolationError
 from chaos.servers import Servers
 from harness import VIP, Cluster, Config, Host, Node, Ownership, program
+from harness.docker import StandIn, labels
 from harness.network import TIMEOUT, NoResponseError, Word, run
 
 Value = TypeVar("Value")
-FIRST_FACTS = {"compress", "guard", "named a"}
+FIRST_FACTS = {"compress", "guard", "named a", "container a"}
 # What a node's machine looks like. A clean stop restores it.
 INSPECTION = "ip -4 address; ip -4 rule; ip -4 route show table all; nft list ruleset; grep -r . /proc/sys/net/ipv4/conf"
 
@@ -38,13 +50,14 @@ class World:
     def __init__(self, cluster: Cluster, previous: Path | None, seed: int) -> None:
         self.cluster, self.binary, self.previous = cluster, cluster.binary, previous
         self.is_current = is_current(self.binary)
-        self.history = History(FIRST_FACTS)
+        self.history = History(FIRST_FACTS | ({"docker"} if self.is_current else set()))
         self.facts, self.judge, self.servers = self.history.facts, Judge(self.history), Servers(self.history)
         self.nodes = cluster.add_nodes()
         self.hosts: dict[str, Host] = {node.name: node for node in self.nodes}
         self.build_network()
+        self.docker = StandIn(cluster, cluster.host("docker", DOCKER_HOST))
         self.clients, self.ownership = Clients(self.history, self.hosts, seed), Ownership(cluster)
-        self.certificate = cluster.certify("site", "DNS:shop.test,DNS:wiki.test,DNS:blog.test")
+        self.certificate = cluster.certify("site", "DNS:shop.test,DNS:wiki.test,DNS:blog.test,DNS:box.test")
         self.blocklist, self.names = cluster.folder / "blocked.txt", cluster.folder / "names"
         # The functions that end the current faults.
         self.remedies: list[Callable[[], None]] = []
@@ -79,6 +92,7 @@ class World:
                 servers.listen(self.hosts[name], port, partial(servers.web, name, site))
             for service in ("tcp", "kernel", "db", "kerneldb"):
                 servers.listen(self.hosts[name], PORTS[service], partial(servers.echo, name))
+            servers.listen(self.docker.host, CONTAINER_PORTS[name], partial(servers.web, name, "box"))
             servers.listen_udp(self.hosts[name], PORTS["udp"])
         for node in self.nodes:
             servers.listen(node, PORTS["floating"], partial(servers.echo, node.name))
@@ -102,12 +116,16 @@ class World:
         for node in self.nodes:
             self.launch(node)
         self.wait_until_ready()
+        self.start_container("a")
+        self.start_agent()
+        self.expect_containers()
         self.expect_status()
         self.clients.start()
 
     def close(self) -> None:
         self.clients.close()
         self.servers.close()
+        self.docker.close()
         for node in self.nodes:
             (node.folder / "triad").unlink(missing_ok=True)
 
@@ -131,6 +149,14 @@ class World:
     def write_names(self) -> None:
         records = [socket.inet_aton(address).hex() for name, address in SERVERS.items() if f"named {name}" in self.facts]
         replace_file(self.names / "blog.test.1", " ".join(records))
+
+    def start_agent(self) -> None:
+        self.docker.start_agent("--url", ",".join(node.address for node in self.nodes))
+
+    def start_container(self, name: str) -> None:
+        """`a` is behind the relay, and `b` has a published port."""
+        port = CONTAINER_PORTS[name]
+        self.docker.api.add(name, labels("box", rule="Host(`box.test`)"), "172.17.0.2", [port], published=port * (name == "b"))
 
     def pass_check(self, node: Node) -> None:
         self.checked[node] = self.servers.listen(node, LEADERSHIP_PORT, partial(self.servers.echo, node.name))
@@ -202,6 +228,12 @@ class World:
 
         self.expect("nodes that are ready", lambda: all(map(is_ready, present)))
         self.expect("a fit owner", lambda: self.owner().name in fit)
+
+    def expect_containers(self) -> None:
+        def served() -> set[str]:
+            return {one["container"] for one in self.owner().status()["containers"] if one["state"] == "served"}
+
+        self.expect("the containers", lambda: "docker" not in self.facts or served() == set(self.docker.api.containers))
 
     def expect_status(self) -> None:
         """Waits until every node reports each of the model's troubles, or nothing if there is none."""

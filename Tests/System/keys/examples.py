@@ -85,7 +85,10 @@ SECTIONS: dict[str, tuple[str, dict[str, Any], dict[str, Any]]] = {
         "status": {"tokenFile": "admin.token", "names": ["a.example"]}, "certificates": [BLOG], "acme": {}, "workers": 2,
         "frontends": BASE["frontends"][1:], "backends": BASE["backends"][::-1], "resolvers": {"servers": ["127.0.0.1:2"]},
         "leadership": {"fitnessHold": "3s"}, "timeouts": {"server": "9s"}, "limits": {"headers": 9}, "log": {"format": "json"},
-        "notify": {"command": TRUE}}),
+        "notify": {"command": TRUE}, "docker": {"names": ["a.example"]}}),
+    "docker": ("docker", {"/docker": {"names": ["a.example"]}}, {
+        "names": ["b.example"], "shared": ["a.example"], "entrypoints": {"web": "http"}, "acme": True, "relayClients": OWN,
+        "policies": {"lan": [{"notFrom": OWN, "answer": 403}]}, "relayPorts": "21000-21999"}),
     "nodes[]": ("nodes/0", {}, {
         "id": With([PEERS[0], PEERS[1] | {"id": "n4"}, PEERS[2]], {}), "address": "127.0.0.9", "gossipPort": 7947,
         "statusPort": 8085, "machine": "pve1", "interface": With("eth1", {"/vip": VIP}),

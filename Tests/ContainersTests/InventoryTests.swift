@@ -1,0 +1,94 @@
+// InventoryTests: who owns a name, which containers form a site, and how long the cluster remembers them.
+
+import Gossip
+import NodeConfiguration
+import Testing
+
+@testable import NodeContainers
+
+@Suite struct InventoryTests {
+    private static let auth = "middlewares.auth.ipallowlist.sourcerange"
+    private let rival = Container("z", "rival", "routers.web.rule=Host(`shop.test`) && Path(`/z`)", created: 0)
+
+    @Test func aNameStaysWithItsProjectUntilADayAfterItsLastContainer() throws {
+        var (bench, seen) = (try InventoryBench(), [String]())
+        for containers in [[Container("a")], [Container("a"), rival], [rival], [Container("b"), rival], [rival]] {
+            try bench.report(containers)
+            seen.append(bench.states)
+        }
+        for minutes: Int64 in [1_439, 1] {
+            try bench.pass(minutes: minutes)
+            seen.append(bench.states)
+        }
+        let contested = ["a served", "a gone", "b served", "b gone", "b gone"].map { "\($0), z refused" }
+        #expect(seen == ["a served"] + contested + ["z served"])
+        try bench.report([])
+        try bench.pass(minutes: 1_440)
+        #expect(bench.documents.isEmpty)
+    }
+
+    @Test func projectsShareOnlyListedNames() throws {
+        var bench = try InventoryBench("shared: ['shop.test']")
+        try bench.report([Container("a"), rival])
+        #expect(bench.served.discovery.sites.routes["http"]?.map(\.path) == ["/z", nil])
+        #expect(bench.served.withoutDiscovered == bench.file)
+    }
+
+    @Test(arguments: [
+        ("", "2 of b"), ("routers.web.rule=Host(`staging.test`)", "1 of a, 1 of b"), ("routers.web.typo=1", "1 of a"),
+        ("services.web.loadbalancer.server.port=1", "1 of a"),
+    ]) func theNewestReadyReplicaDefinesASite(labels: String, servers: String) throws {
+        var bench = try InventoryBench()
+        try bench.report([Container("a")])
+        try bench.report([Container("b", "shop", labels, created: 2)], on: 1)
+        let found = bench.served.discovery.sites.backends.map {
+            "\($0.servers.count) of \($0.origin?.split(separator: " ")[4] ?? "")"
+        }
+        #expect(found.sorted().joined(separator: ", ") == servers)
+    }
+
+    @Test func queuedRequestsDontReachAContainerWithANewGuard() throws {
+        var (bench, names) = (try InventoryBench(), [String]())
+        for container in [Container("a"), Container("b"), Container("c", "shop", "routers.web.middlewares=lan@file")] {
+            try bench.report([container])
+            names += bench.served.discovery.sites.backends.map(\.name)
+        }
+        #expect(names.map { $0 == names[0] } == [true, true, false])
+    }
+
+    @Test func aBorrowedMiddlewareIsKeptAndHasOneMeaning() throws {
+        var bench = try InventoryBench()
+        let (user, lender) = (
+            Container("a", "shop", "routers.web.middlewares=auth"), Container("l", "lender", "\(Self.auth)=::1")
+        )
+        try bench.report([user, lender])
+        try bench.report([user])
+        try bench.pass(minutes: 3_000)
+        try bench.report([Container("b", "blog", "routers.web.middlewares=auth")], on: 1)
+        #expect(bench.states == "b refused, a served")
+        try bench.report([user, Container("z", "rival", "\(Self.auth)=0.0.0.0/0")])
+        try bench.pass(minutes: 3_000)
+        #expect(bench.states == "b refused, a refused, z served")
+    }
+
+    @Test func ordersKeepToTheirLimitAndOutlastAContainer() throws {
+        var (bench, counts) = (try InventoryBench("ordersPerHour: 2"), [Int]())
+        for (generation, minutes) in [("a", 0), ("b", 59), ("c", 1)] {
+            try bench.report((1...3).map { Container("\(generation)\($0)", "p\($0)", "routers.web.tls=true") })
+            try bench.pass(minutes: Int64(minutes))
+            counts.append(bench.served.orderedSites.count)
+        }
+        #expect(counts == [2, 2, 3])
+    }
+
+    @Test func oneChangeWritesOnePage() throws {
+        var bench = try InventoryBench()
+        let large = "middlewares.m.headers.contentsecuritypolicy=\(String(repeating: "x", count: 16_000))"
+        let containers = (0..<60).map { Container("c\($0)", "p\($0)", $0 % 20 == 0 ? large : "") }
+        try bench.report(containers)
+        let writes = bench.writes
+        try bench.report(containers.filter { $0.name != "c7" })
+        #expect(bench.writes == writes + 1 && bench.inventory.containers.count == 60)
+        #expect(bench.documents.values.allSatisfy { $0.bytes.count <= Limits.documentBytesMax })
+    }
+}

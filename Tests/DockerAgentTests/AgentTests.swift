@@ -1,0 +1,83 @@
+// AgentTests: how the agent reads the engine, and what it tells the relay.
+
+import Gossip
+import NodeContainers
+import NodeSupport
+import Proxy
+import Testing
+
+@testable import NodeDockerAgent
+
+@Suite struct AgentTests {
+    private let now = Instant(nanoseconds: 0)
+    private var settings = AgentReply()
+
+    init() { (settings.host, settings.relayPorts) = (SocketAddress("10.0.0.1:0") ?? .nowhere, 20_000...20_001) }
+
+    private func json(_ text: String) -> JSONValue { JSONValue(JSON5.parse(Array(text.utf8)).value) }
+
+    private func inspect(
+        _ id: String = "a", labels: String = "", host: String = "", binding: String = "", image: [String: String]? = [:]
+    )
+        throws -> Inspection
+    {
+        let description = json(
+            """
+            { Id: '\(id)', State: { Running: true, Pid: 7 }, HostConfig: { \(host) },
+              Config: { StopSignal: 'SIGQUIT', Labels: { 'traefik.enable': 'true', 'traefik.http.routers.r.rule': 'Host(`a.test`)', \(labels) } },
+              NetworkSettings: { Ports: { '53/udp': null, '80/tcp': [\(binding)] },
+                                 Networks: { y: { IPAddress: '172.19.0.2' }, x: { IPAddress: '172.18.0.2' } } } }
+            """)
+        var inspection = try #require(Inspection(description, network: description, image: image))
+        inspection.accepted[80] = inspection.targets(of: 80, settings).first
+        return inspection
+    }
+
+    @Test(arguments: [("1.12", "1.41", "1.41"), ("1.44", "1.99", "1.56"), ("1.100", "1.120", "1.100")])
+    func theVersionIsNegotiated(oldest: String, newest: String, chosen: String) throws {
+        #expect(try Engine.version(of: json("{ MinAPIVersion: '\(oldest)', ApiVersion: '\(newest)' }")) == chosen)
+    }
+
+    @Test func onlyAFixedAndReachablePortIsUsedDirectly() throws {
+        let any = "{ HostIp: '0.0.0.0', HostPort: '8001' }"
+        let best = [
+            try inspect(), try inspect(labels: "'traefik.docker.network': 'y'"), try inspect(binding: any),
+            try inspect(binding: "{ HostIp: '127.0.0.1', HostPort: '8001' }"),
+            try inspect(host: "PortBindings: { '80/tcp': [{ HostPort: '' }] }", binding: any),
+            try inspect(host: "NetworkMode: 'host'"),
+        ].map { $0.accepted[80]?.address.description }
+        #expect(
+            best == [
+                "172.18.0.2:80", "172.19.0.2:80", "10.0.0.1:8001", "172.18.0.2:80", "172.18.0.2:80", "10.0.0.1:80",
+            ])
+    }
+
+    @Test func anImagesLabelNeitherCountsNorRemovesAGuard() throws {
+        let found = try ["traefik.http.routers.own.rule", "traefik.http.routers.r.middlewares"].map {
+            try inspect(labels: "'\($0)': 'x'", image: [$0: "x"]).container
+        }
+        #expect(found.map { "\($0.finding) \($0.labels.all.count)" } == ["usable 2", "closed 2"])
+        #expect(try inspect(image: nil).container.finding == .unverified)
+    }
+
+    @Test func theRelayFollowsEventsAndReusesNoReservedPort() throws {
+        var (host, lines, settings) = (HostState(), [String](), settings)
+        func step(_ change: (inout HostState) throws -> Void) rethrows {
+            try change(&host)
+            lines.append(
+                host.updateRoutes().map { $0.line.split(separator: " ").prefix(2).joined(separator: " ") }.joined())
+        }
+        settings.reserved = ["a:80": 20_000]
+        host.adopt(settings)
+        try step { $0.finishSurvey(["a": try inspect()], now: now) }
+        for signal in [1, 15, 3] { step { $0.apply(EngineEvent(container: "a", kind: .signal(signal)), now: now) } }
+        for kind in [EngineEvent.Kind.exit, .start] { host.apply(EngineEvent(container: "a", kind: kind), now: now) }
+        // This survey began before the container ended.
+        try step { $0.finishSurvey(["a": try inspect()], now: now) }
+        _ = host.beginSurvey()
+        try step { $0.finishSurvey(["b": try inspect("b")], now: now) }
+        step { $0.apply(.busy(20_001)) }
+        #expect(lines == ["open 20000", "", "", "close 20000", "", "open 20001", ""])
+        #expect(host.list.map(\.remark).joined().contains("no relay port"))
+    }
+}

@@ -1,0 +1,336 @@
+"""Labelled containers on several hosts are served through every fault, and their labels get no more than the file allows.
+
+Each test runs with a stand-in for Docker's API, and in `Tests/run slow` with real engines.
+"""
+
+import json
+import random
+import signal
+import threading
+import time
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import ExitStack, contextmanager
+from pathlib import Path
+
+import pytest
+
+from harness import VIP, wait
+from harness.docker import RealEngine, StandIn, fetch, labels
+from test_certificates import CA, CA_ADDRESS
+
+REAL = pytest.param(RealEngine, marks=[pytest.mark.slow, pytest.mark.needs("dockerd", "docker")])
+stand_in_only = pytest.mark.parametrize("docker", [StandIn], indirect=True)
+SHOP, LAB, LAB_TOKEN = "shop.apps.test", "10.80.0.40", "token-of-the-host-named-lab"
+
+
+class Docker:
+    def __init__(self, cluster, kind, stack):
+        self.cluster, self.kind, self.stack = cluster, kind, stack
+        cluster.lengthen_lease(2)
+        cluster.config |= {"frontends": [{"name": "http", "port": 80}], "backends": None, "timeouts": {"queue": "30s"}}
+        cluster.config |= {"docker": {"names": ["*.apps.test"]}, "workers": 1}
+
+    def engine(self, host):
+        engine = self.kind(self.cluster, host)
+        self.stack.callback(engine.close)
+        return engine
+
+    def on(self, node):
+        engine = self.engine(node)
+        engine.start_agent().wait_for("watching")
+        return engine
+
+    def alone(self, **sections):
+        return self.on(self.cluster.start(self.cluster.add_nodes(1), **sections)[0])
+
+    def with_lab(self, names, **sections):
+        """One node, and a host that isn't one."""
+        (node,) = self.cluster.add_nodes(1)
+        node.write("lab.token", LAB_TOKEN)
+        token = {"name": "lab", "file": "lab.token", "may": ["docker"], "address": LAB, "names": names}
+        self.cluster.config["status"]["tokens"] = [token]
+        self.cluster.start(**sections)
+        lab = self.engine(self.cluster.host("lab", LAB))
+        lab.start_agent("--url", node.address, token=LAB_TOKEN)
+        return node, lab
+
+    def get(self, url=SHOP):
+        return fetch(self.cluster.client, url).outcome
+
+    def expect(self, name, state, reason="", node=None):
+        """Waits until the owner lists the container so."""
+        node = node or self.cluster.owner()
+
+        def is_listed():
+            return any(
+                (one["container"], one["state"]) == (name, state) and reason in one["reason"]
+                for one in node.status()["containers"]
+            )
+
+        wait(f"{name} to be {state} {reason}", is_listed)
+
+    @contextmanager
+    def load(self):
+        """50 GETs a second, however slow the responses are. Afterwards the set has their outcomes."""
+        outcomes, ended = set(), threading.Event()
+
+        def send():
+            while not ended.wait(0.02):
+                pool.submit(lambda: outcomes.add(self.get()))
+
+        with ThreadPoolExecutor(500) as pool:
+            sender = pool.submit(send)
+            try:
+                wait("a response", lambda: outcomes)
+                yield outcomes
+            finally:
+                ended.set()
+                sender.result()
+
+
+@pytest.fixture(params=[StandIn, REAL])
+def docker(cluster, request):
+    with ExitStack() as stack:
+        assert cluster.client
+        yield Docker(cluster, request.param, stack)
+
+
+def test_a_site_outlives_the_leader_and_the_agents(cluster, docker):
+    cluster.start()
+    leader, follower = cluster.owner(), cluster.standbys()[0]
+    engines = {node: docker.on(node) for node in cluster.nodes}
+    # It has the same address as the shop.
+    engines[leader].start("blog", labels("blog"))
+    assert docker.get() == 404
+    engines[follower].start("shop", labels("shop"))
+    begun = time.monotonic()
+    wait("the site", lambda: docker.get() == "shop")
+    print(f"served after {time.monotonic() - begun:.2f} s")
+    assert docker.kind is StandIn or time.monotonic() - begun < 2
+    for node in cluster.nodes:
+        docker.expect("shop", "served", node=node)
+    leader.process.kill()
+    assert wait("a new leader", docker.get) == "shop"
+    engines[leader].start("wiki", labels("wiki"))
+    docker.expect("wiki", "served")
+    for node in cluster.nodes:
+        assert engines[node].agent.stop() == 0
+        node.process.kill()
+    for node in cluster.nodes:
+        node.start()
+    cluster.owner()
+    assert wait("the restarted cluster", docker.get) == "shop"
+    assert docker.get("blog.apps.test") == "blog"
+
+
+def test_replicas_share_requests_and_none_fails_while_they_stop_or_are_recreated(cluster, docker):
+    cluster.start()
+    first, second = map(docker.on, cluster.standbys())
+    first.start("a", labels("shop"))
+    second.start("b", labels("shop"), published=8001)
+    docker.expect("a", "served")
+    with docker.load() as outcomes:
+        wait("both replicas", lambda: outcomes >= {"a", "b"})
+        assert f"{second.host.address}:8001" in [one["address"] for one in cluster.owner().servers()]
+        second.remove("b")
+        docker.expect("b", "gone")
+        first.remove("a")
+        docker.expect("a", "gone")
+        first.start("c", labels("shop", rule=f"Host(`{SHOP}`) || Host(`www.apps.test`)"))
+        wait("the new container", lambda: "c" in outcomes)
+        first.agent.stop()
+        first.start_agent().wait_for("watching")
+        cluster.handover(first.host)
+        second.start("d", labels("shop", rule=f"Host(`{SHOP}`) || Host(`www.apps.test`)"))
+        wait("a container that the new leader has learned of", lambda: "d" in outcomes)
+    assert outcomes == {"a", "b", "c", "d"}
+
+
+def test_a_stopping_container_finishes_its_requests_and_gets_no_more(cluster, docker):
+    engine = docker.alone()
+    engine.start("old", labels("shop"), linger=600)
+    docker.expect("old", "served")
+    engine.send_signal("old", signal.SIGHUP)
+    body = random.randbytes(20 << 20)
+    assert fetch(cluster.client, f"{SHOP}/echo", body=body).body == body
+    with ThreadPoolExecutor() as pool:
+        slow = pool.submit(docker.get, f"{SHOP}/slow")
+        wait("the request", lambda: "/slow" in engine.log("old"))
+        engine.send_signal("old", signal.SIGTERM)
+        docker.expect("old", "waiting", "stopping")
+        queued = pool.submit(fetch, cluster.client, SHOP, body=b"order")
+        engine.start("new", labels("shop"))
+        assert (slow.result(), queued.result().outcome) == ("old", "new")
+
+
+def test_no_site_disappears_without_the_engine_or_the_agent(cluster, docker):
+    node, lab = docker.with_lab([SHOP, "blog.apps.test"])
+    lab.start("shop", labels("shop"))
+    docker.expect("shop", "served")
+    with docker.load() as outcomes:
+        lab.stop_engine()
+        wait("the problem", lambda: node.reports("Docker host lab", "can't be read"))
+        lab.start_engine()
+        wait("its end", lambda: not node.reports("Docker host"))
+    assert outcomes == {"shop"}
+    lab.host.run("nft", "table ip cut { chain out { type filter hook output priority 0; tcp dport 8084 drop; }; }").expect()
+    lab.start("blog", labels("blog"))
+    for _ in range(120 if docker.kind is RealEngine else 1):
+        time.sleep(1)
+        assert docker.get() == "shop"
+    assert docker.kind is StandIn or node.reports("Docker host lab", "silent")
+    lab.host.run("nft", "delete table ip cut").expect()
+    docker.expect("blog", "served")
+
+
+@pytest.mark.parametrize("published", [0, 8001])
+def test_no_request_reaches_the_next_owner_of_an_address_or_port(docker, published):
+    engine = docker.alone(timeouts={"queue": "1s"})
+    engine.start("shop", labels("shop"), published)
+    docker.expect("shop", "served")
+    engine.agent.kill()
+    engine.remove("shop")
+    if published:
+        docker.expect("shop", "waiting", "hasn't confirmed")
+    engine.start("blog", labels("blog"), published)
+    assert docker.get() == 503
+    engine.start_agent()
+    docker.expect("blog", "served")
+    assert (docker.get(), docker.get("blog.apps.test")) == (503, "blog")
+    assert SHOP not in engine.log("blog")
+
+
+def test_labels_take_nothing_from_others(cluster, docker):
+    cluster.start_api()
+    frontends = [{"name": "http", "port": 80, "routes": [{"host": "file.apps.test", "backend": "api"}]}]
+    backends = [{"name": "api", "servers": [{"id": "a", "address": "10.80.0.21:8080"}]}]
+    node, lab = docker.with_lab(["*.lab.apps.test"], frontends=frontends, backends=backends)
+    engine = docker.on(node)
+    engine.start("shop", labels("shop"))
+    docker.expect("shop", "served")
+    attempts = {
+        "file": (labels("file"), "file routes"),
+        "path": (labels("path", "routers.web.priority=999", rule=f"Host(`{SHOP}`) && PathPrefix(`/pay`)"), "project shop"),
+        "all": (labels("all", rule="Host(`all.apps.test`) || PathPrefix(`/`)"), "each alternative"),
+        "url": (labels("url", "services.web.loadbalancer.server.url=http://10.80.0.21:8080"), "server.url"),
+        "far": (labels("far", rule="Host(`bank.test`)"), "docker.names"),
+        "swarm": (labels("swarm") | {"com.docker.swarm.service.name": "stack_web"}, "stack_web"),
+        "image": ({}, "from the image"),
+        "typo": (labels("typo", "routers.web.middlewares=auth", "middlewares.auth.basicauht.users=a:hash"), "basicauht"),
+    }
+    for name, (own, _) in attempts.items():
+        engine.start(name, own, image=None if own else labels(name))
+    lab.start("replica", labels("shop"))
+    for name, (_, reason) in (attempts | {"replica": ({}, "token")}).items():
+        docker.expect(name, "refused", reason)
+        wait("the problem", lambda: node.reports(f"container {name}", reason))
+    engine.check().expect("served", *(reason for _, reason in attempts.values()), code=1)
+    engine.check("--url", node.address, token=LAB_TOKEN).expect("403", LAB, code=1)
+    assert [docker.get(f"{name}.apps.test") for name in ("file", "all", "url", "swarm", "image", "typo")] == [
+        200,
+        *[404] * 4,
+        503,
+    ]
+    assert {docker.get(f"{SHOP}/pay") for _ in range(4)} == {"shop"}
+    assert not any("request" in engine.log(name) for name in attempts)
+    assert "a:hash" not in json.dumps(node.status())
+    (relay,) = [one["address"] for one in node.servers() if one["id"] == "n1.shop"]
+    assert "shop" in node.get(f"http://{relay}/") and not cluster.client.get(f"http://{relay}/")
+    agent = engine.agent.popen.pid
+    (child,) = Path(f"/proc/{agent}/task/{agent}/children").read_text().split()
+    assert "Uid:\t65534" in Path(f"/proc/{child}/status").read_text()
+
+    node.triad("containers", "forget", SHOP).expect("still runs", code=1)
+    engine.remove("shop")
+    docker.expect("shop", "gone")
+    docker.expect("path", "refused", "project shop")
+    node.triad("containers", "forget", SHOP).expect("forgot shop")
+    docker.expect("path", "served")
+    assert (docker.get(), docker.get(f"{SHOP}/pay")) == (404, "path")
+
+
+@stand_in_only
+def test_operators_see_the_sites_and_change_the_file_around_them(cluster, docker):
+    section = {"names": ["*.apps.test"], "policies": {"office": [{"path": "/admin", "notFrom": ["10.9.0.0/16"], "answer": 403}]}}
+    engine = docker.alone(docker=section)
+    node = engine.host
+    assert node.get(f"{node.url}/ready") == "ready\n"
+    node.triad("explain", f"http://{SHOP}/").expect("404")
+    engine.start("shop", labels("shop", "routers.web.middlewares=office@file"))
+    docker.expect("shop", "served")
+    assert (docker.get(), docker.get(f"{SHOP}/admin")) == ("shop", 403)
+    node.triad("containers").expect("n1", SHOP, "served")
+    node.triad("explain", f"http://{SHOP}/admin").expect("container shop on n1", "403")
+    assert 'id="containers"' in node.get(node.url) and SHOP not in node.triad("show").expect()
+    (server,) = json.loads(node.triad("containers", "--json").out)["containers"][0]["servers"]
+    node.triad("remove", server).expect("labels", code=1)
+    node.triad("deploy", server.partition("/")[0], "10.80.0.21:8080").expect("labels", code=1)
+    node.apply(docker=section | {"policies": {}}).expect("container shop on n1 would be refused", code=1)
+    with docker.load() as outcomes:
+        node.apply(backends=[{"name": "first", "servers": []}]).expect()
+        node.apply("--yes", docker=section | {"relayPorts": "21000-21009", "policies": {"office": []}}).expect()
+        engine.start("blog", labels("blog"))
+        wait("other ports", lambda: [":2100" in one["address"] for one in node.servers()] == [True, True])
+    assert outcomes == {"shop"} and docker.get(f"{SHOP}/admin") == "shop"
+    node.triad("rollback").expect()
+    assert docker.get(f"{SHOP}/admin") == 403
+    engine.api.set_health("blog", "unhealthy")
+    wait("the problem", lambda: node.reports("blog.apps.test answers 503", "unhealthy"))
+    engine.api.loses_events = True
+    engine.api.set_health("blog", "healthy")
+    docker.expect("blog", "served")
+    assert engine.api.methods == {"GET"}
+    assert engine.start_agent().popen.wait() == 1 and "another agent" in engine.agent.output
+
+
+@stand_in_only
+@pytest.mark.needs("pebble", "pebble-challtestsrv", "curl")
+def test_certificates_are_ordered_within_the_limit(cluster, docker):
+    ca = CA(cluster)
+    engine = docker.alone(
+        frontends=[{"name": "https", "port": 443, "tls": True}],
+        acme={"directory": f"https://{CA_ADDRESS}:14001/dir", "caFile": ca.files["file"]},
+        docker={"names": ["*.apps.test"], "acme": {"email": "ops@apps.test"}, "ordersPerHour": 1},
+    )
+    secure = "routers.web.tls.certresolver=le"
+    engine.start("dead", labels("dead", secure, "services.web.loadbalancer.server.port=1"))
+    engine.start("shop", labels("shop", secure))
+    trusting = ["curl", "-sm5", "--cacert", ca.folder / "root.pem", "--resolve", f"{SHOP}:443:{VIP}", f"https://{SHOP}/"]
+    wait("HTTPS", lambda: '"name": "shop"' in cluster.client.run(*trusting).out)
+    engine.start("blog", labels("blog", secure))
+    docker.expect("blog", "served", "ordersPerHour")
+    assert ca.orders() == 1
+
+
+def test_one_machine_needs_no_file(cluster, docker):
+    engine, folder = docker.engine(cluster.servers), cluster.folder / "etc"
+    engine.start("shop", labels("shop"), published=8001)
+    engine.check().expect("labels alone", "served")
+    engine.host.spawn("node", cluster.binary, "init", "--run", "--directory", folder, "--docker", "*.apps.test").wait_for(
+        "no VIP"
+    )
+    engine.start_agent("--token-file", folder / "admin.token")
+    wait("the site", lambda: fetch(cluster.client, SHOP, at=engine.host.address).outcome == "shop")
+
+
+@stand_in_only
+@pytest.mark.slow
+def test_a_thousand_containers_cause_no_election(cluster, docker):
+    cluster.config["gossip"] = {"keyFile": "gossip.key"}
+    cluster.start()
+    leader, engine = cluster.owner(), docker.on(cluster.standbys()[0])
+    engine.host.spawn("api", cluster.binary, "api", "--id", "1", "--address", "0.0.0.0", "--port", "7000")
+    term, begun = leader.status()["term"], time.monotonic()
+    for number in range(999):
+        engine.api.add(f"c{number}", labels(f"p{number}"), f"172.17.{1 + number // 250}.{1 + number % 250}", [7000])
+    for number in range(999):
+        wait("a site", lambda: docker.get(f"p{number}.apps.test") == 200)
+    engine.start("shop", labels("shop"))
+    started = time.monotonic()
+    wait("the last site", lambda: docker.get() == "shop")
+    print(f"999 containers were served after {started - begun:.1f} s, and one more after {time.monotonic() - started:.2f} s")
+    assert time.monotonic() - started < 2
+    for number in range(999):
+        engine.api.remove(f"c{number}")
+    wait("their end", lambda: time.sleep(1) or len(leader.servers()) == 1)
+    assert [node.status()["term"] for node in cluster.nodes] == [term] * 3
