@@ -54,7 +54,7 @@ extension SimulatedCluster {
         /// Every node holds a session on each server that it may use, for as long as it is allowed to.
         func run(_ what: String, until isMet: () -> Bool) throws {
             try cluster.run(what) {
-                for node in cluster.running where node.deploy?.id ?? 0 >= last && !node.view.core.isBehindStoredLog {
+                for node in cluster.running {
                     for server in node.dataPlane.servers(of: "api") where server.usable {
                         node.dataPlane.serverTraffic[server.id, default: ServerTraffic()].sessions = 1
                         node.dataPlane.serverTraffic[server.id]?.requests += 1
@@ -95,6 +95,15 @@ extension SimulatedCluster {
         if BackendTable.decode(table.encode()) != table { throw cluster.failure("a snapshot loses state") }
         // A new leader discards the plans that are staged in its first second.
         try cluster.run(for: .seconds(1))
+    }
+
+    @Test func aRestartedNodeUsesTheDeployedServersBeforeItHasALeader() throws {
+        let cluster = try SimulatedCluster.settled()
+        try cluster.request(.deploy("api", ["10.0.0.31:80"], ["watch": "0s"]))
+        try cluster.run(to: .deployed)
+        try cluster.run(for: .milliseconds(100))
+        for node in cluster.nodes { node.kill() }
+        #expect(try cluster.start("n1").addresses == ["10.0.0.31:80"])
     }
 
     @Test func clientsNeverReturnToServersThatAreDown() throws {
