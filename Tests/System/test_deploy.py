@@ -284,13 +284,16 @@ def test_only_a_change_of_its_servers_overrides_a_deploy(cluster):
     release(cluster, 8001), release(cluster, 8002)
     with traffic(cluster) as seen:
         node.triad("deploy", "api", at(8001), "--watch", "0s").expect()
+        node.triad("deploy", "api", at(8001)).expect(f"drained {at(8000)}")
+        node.triad("deploy", "api", at(1), "--start-timeout", "1s").expect("nothing changed", code=1)
+        node.triad("deploy", "api", "--back").expect("already undone", at(8000), code=1)
         node.apply("--no-canary", timeouts={"server": "77s"}).expect("still overrides")
         node.triad("rollback").expect()
         node.apply("--no-canary", backends=[backend(8002)]).expect("would replace these", "consent", code=1)
         expect_servers(cluster, 8001)
         node.apply("--no-canary", "--yes", backends=[backend(8002)]).expect()
         expect_servers(cluster, 8002)
-        node.triad("deploy", "api", "--back").expect(f"it uses {at(8001)}")
+        node.triad("deploy", "api", "--back").expect(f"done: switched to {at(8001)}")
         node.triad("rollback").expect("would replace the deployed ones", code=1)
         node.triad("deploy", "api", at(8001), at(8002), "--watch", "0s").expect()
     assert {status for status, _, _ in seen} == {200}
@@ -312,6 +315,7 @@ def test_bad_input_changes_nothing(cluster):
         ("api --abort --back", "only one of", 2),
         (f"apo {at(8001)}", "the backends are api", 1),
         (f"db {at(8001)}", '"single"', 1),
+        (f"api {VIP}:80", "requests would loop", 1),
         ("api --back", "no earlier servers", 1),
         ("api --abort", "no deploy of api is running", 1),
         (f"api {at(8001)} {at(1)} --start-timeout 1s", "nothing changed", 1),
@@ -349,6 +353,9 @@ def test_a_deploy_token_is_limited_to_its_backends_and_networks(cluster):
     deploy("api", at(8001), "--watch", "0s").expect()
     deploy("api", "--forget").expect("needs the admin token", code=1)
     assert any(event["kind"] == "deploy" and "by token ci" in event["text"] for event in node.status()["events"])
+    node.triad("deploy", "api", "--forget").expect()
+    file = cluster.save(backends=[backend(8001), backend(8000, name="other")])
+    node.triad("plan", file).expect("api/s0 was removed at run time")
 
 
 def test_a_downgrade_keeps_the_deployed_servers(cluster, previous):

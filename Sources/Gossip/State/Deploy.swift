@@ -141,7 +141,7 @@ public struct Deploy: Equatable, Sendable {
                 + (addresses.count > 4 ? " and \(addresses.count - 4) more" : "")
         }
         let (targets, old) = (list(plan.addresses(.new, .kept)), list(plan.addresses(.old)))
-        let unused = old.isEmpty || plan.origin == .file ? "" : ", and no longer \(old)"
+        let unused = old.isEmpty || plan.origin == .file ? "" : ", and drained \(old)"
         let state =
             switch progress.phase {
             case .checking: "checking \(targets)"
@@ -150,7 +150,7 @@ public struct Deploy: Equatable, Sendable {
             case .halted: "halted with \(progress.percent)% of the clients on the new servers"
             case .draining: old.isEmpty ? "waiting for all nodes" : "draining \(old)"
             case .returning: "returning to the old servers"
-            case .deployed: "done: it uses \(targets)\(unused)"
+            case .deployed: "done: switched to \(targets)\(unused)"
             case .failed: "nothing changed"
             case .returned: "returned to the old servers"
             }

@@ -11,6 +11,8 @@ import NodeSupport
 import Proxy
 
 final class DeployRequests: Component {
+    private static let repeatMs: Int64 = 3_600_000
+
     private let machine: any Machine
 
     init(_ machine: any Machine) { self.machine = machine }
@@ -55,12 +57,28 @@ final class DeployRequests: Component {
         }
         switch request.action {
         case .status, .forget: show(name, ticket, view)
-        case .abort, .finish:
-            respond(ticket, 409, "no deploy of \(name) is running; --status shows the last one, and --back undoes it")
+        case .abort, .finish: respond(ticket, 409, "no deploy of \(name) is running; --status shows the last one")
+        case .start where last.map { isRepeated($0, by: request, backend: index, view) } == true:
+            show(name, ticket, view)
         case .start: begin(request, to: request.servers, backend: index, ticket, view)
         case .back:
+            // An operator who is a moment too late to abort must not go back two versions.
+            if let last, last.progress.phase != .deployed, last.plan.origin != .back, !last.previous.isEmpty {
+                let command = "triad deploy \(name) \(last.previous.joined(separator: " "))"
+                return respond(ticket, 409, "the last deploy is already undone; to go back further, run `\(command)`")
+            }
             begin(request, to: (last?.previous ?? []).compactMap { SocketAddress($0) }, backend: index, ticket, view)
         }
+    }
+
+    /// A job that has missed the end of its deploy needs that result, including the old servers and any failure.
+    private func isRepeated(_ last: Deploy, by request: DeployRequest, backend: Int, _ view: NodeView) -> Bool {
+        let (servers, targets) = (view.servers.list.backends[backend].filter { !$0.isBackup }, Set(request.servers))
+        return last.progress.phase == .deployed && last.plan.origin != .file
+            && view.wallMs - last.progress.atMs < Self.repeatMs
+            && Set(last.plan.addresses(.new, .kept).compactMap { SocketAddress($0) }) == targets
+            && Set(servers.map(\.address)) == targets && servers.allSatisfy { $0.health == .up }
+            && view.peers.allSatisfy { $0.applied ?? 0 <= view.core.appliedIndex }
     }
 
     private func begin(
@@ -126,6 +144,8 @@ final class DeployRequests: Component {
             && deploy.plan.origin != .file,
             .back where deploy.plan.origin == .back, .status:
             show(name, ticket, view)
+        case .start where progress.phase == .halted:
+            respond(ticket, 409, "another deploy must end first\n\(deploy.text)")
         case .start, .forget:
             respond(
                 ticket, 409,

@@ -35,6 +35,14 @@ package struct DeployPlanner {
         }
         if backend.isDiscovered { return "\(name) comes from labels; start a new container, then stop the old one" }
         if backend.discovery != nil { return "\(name) has discover, so DNS names its servers; change them there" }
+        for frontend in configuration.frontends
+        where frontend.connectionBackends.contains(index) || frontend.routes.contains(where: { $0.backend == index }) {
+            let bound = frontend.address.flatMap { SocketAddress(address: $0, port: frontend.port) }
+            let listeners = targets.filter { $0.port == frontend.port && ($0.isLoopback || configuration.isOwn($0)) }
+            guard let target = listeners.first(where: { bound == nil || bound?.unusableKind != nil || bound == $0 })
+            else { continue }
+            return "\(target) is frontend \(frontend.name), so requests would loop; name the application's own address"
+        }
         guard
             let kernel = configuration.frontends.first(where: {
                 $0.isForwardedByKernel && $0.connectionBackends.contains(index)
@@ -104,6 +112,12 @@ package struct DeployPlanner {
     }
 }
 
+extension Configuration {
+    fileprivate func isOwn(_ address: SocketAddress) -> Bool {
+        (nodes.map(\.address) + vips.map(\.host)).contains { SocketAddress(address: $0, port: address.port) == address }
+    }
+}
+
 extension Configuration.Backend {
     /// Changes with the ids and addresses of the servers that a deploy replaces, but not with their order or settings.
     package var serversDigest: UInt64 {
@@ -128,10 +142,7 @@ extension TokenScope {
         }
         let ports =
             configuration.nodes.flatMap { [$0.statusPort, $0.gossipPort] } + configuration.frontends.map(\.port)
-        let hosts = configuration.nodes.map(\.address) + configuration.vips.map(\.host)
-        guard ports.contains(target.port),
-            hosts.contains(where: { SocketAddress(address: $0, port: target.port) == target }) || isLocal(target)
-        else { return nil }
+        guard ports.contains(target.port), configuration.isOwn(target) || isLocal(target) else { return nil }
         return "\(prefix): that is a port of Triad itself"
     }
 }

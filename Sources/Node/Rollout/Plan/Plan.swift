@@ -76,7 +76,7 @@ package struct Plan: Sendable {
         changes +=
             comparison.unusedListenerChanges(tally.localAddresses) + comparison.serverChanges(table)
             + comparison.selectionChanges(table)
-        changes += comparison.deployChanges(table)
+        changes += comparison.deployChanges(table) + comparison.ignoredAddresses(table)
         keys = comparison.keyChanges(replacedFiles: replacedFiles)
         changes += keys.compactMap { key in key.harm.map { Change("\(key.path): \(key.text)", can: $0) } }
         changes += comparison.guardChanges(keys) + comparison.loginChanges + comparison.sessionChanges + fileChanges
