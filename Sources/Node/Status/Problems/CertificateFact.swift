@@ -57,7 +57,9 @@ package struct CertificateFact: Fact {
         problems += unreadable.map {
             Problem(
                 .warning,
-                "\($0): none of this node's gossip keys can decrypt it; restore the old key, or run `triad certificates remove \($0)`"
+                "\($0): none of this node's gossip keys can decrypt it; restore the old key, or run `triad handover --to` a node "
+                    + "without this warning, which encrypts it with the current key. If no node can decrypt it, "
+                    + "`triad certificates remove \($0)` deletes it for good"
             )
         }
         if hasAged {
