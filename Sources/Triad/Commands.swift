@@ -15,6 +15,7 @@ enum Commands {
     /// In the order in which help lists them.
     static let all: [Subcommand] =
         [
+            ProxyCommand.command(runNode: RunCommand.run),
             InitCommand.command(advice, runNode: RunCommand.run), JoinCommand.command(advice, runNode: RunCommand.run),
             InviteCommand.command,
             RunCommand.command,
@@ -54,9 +55,9 @@ enum Commands {
             return 0
         }
         guard let command = all.first(where: { $0.name == name }) else {
-            let near = Nearest.match(name, in: listed.map(\.name)).map { "; did you mean \"\($0)\"?" } ?? ""
+            let advice = ForeignWords.advice(forCommand: name)
             let what = first.hasPrefix("-") ? "option" : "command"
-            Console.error("triad: unknown \(what) \"\(first)\"\(near)\nusage: \(HelpCommand.usage)")
+            Console.error("triad: unknown \(what) \"\(first)\"; \(advice)\nusage: \(HelpCommand.usage)")
             return 2
         }
         if !command.hidden, rest.contains(where: { $0 == "--help" || $0 == "-h" }) {
@@ -66,7 +67,8 @@ enum Commands {
         do {
             return try command.run(command.parse(rest))
         } catch {
-            Console.error("triad \(name): \(error.text)\nusage: \(command.usage)")
+            let text = ForeignWords.error(in: rest, of: command) ?? error.text
+            Console.error("triad \(name): \(text)\nusage: \(command.usage)")
             return 2
         }
     }

@@ -117,6 +117,7 @@ package struct HTTPCall {
         while true {
             switch channel.shakeHands() {
             case .pending: guard wait(channel, POLLIN, deadline) else { throw late }
+            case .failed(.notTLS): throw HTTPError(description: "not TLS; use http:// in the URL, or another port")
             case .failed(let failure): throw HTTPError(description: "\(failure)", isTrust: true)
             case .complete:
                 if let problem = accepts(session.peer) { throw HTTPError(description: problem, isTrust: true) }

@@ -17,7 +17,7 @@ enum HelpCommand {
         }
         guard let command = Commands.all.first(where: { $0.name == name }) else {
             throw UsageError(
-                "unknown command \"\(name)\"; " + Nearest.suggestion(name, in: Commands.listed.map(\.name)))
+                "unknown command \"\(name)\"; " + ForeignWords.advice(forCommand: name))
         }
         Console.out(text(of: command))
         return 0

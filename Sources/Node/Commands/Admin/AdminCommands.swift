@@ -118,7 +118,11 @@ package enum AdminCommands {
     private static func server(_ arguments: Arguments) throws(UsageError) -> ServerID {
         let text = arguments.required("BACKEND/SERVER")
         guard let id = ServerID(text) else {
-            throw UsageError("\"\(text)\" must be BACKEND/SERVER, as in api/api_1")
+            let nodeAdvice =
+                ". To remove a node, `triad apply` a file without it; for maintenance, use `triad evacuate \(text)`"
+            throw UsageError(
+                "\"\(text)\" must be BACKEND/SERVER, as in api/api_1; `triad status` lists the servers"
+                    + (Limits.isName(text) ? nodeAdvice : ""))
         }
         return id
     }

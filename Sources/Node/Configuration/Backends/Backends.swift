@@ -201,7 +201,10 @@ extension Configuration {
             self.isBackup = isBackup
         }
 
-        static let keyTable = KeyTable("backends[].servers[]", "One server of a backend.", Server()) {
+        static let keyTable = KeyTable(
+            "backends[].servers[]",
+            "One server of a backend. The short form `\"10.0.0.21:8080\"` has the id `10.0.0.21_8080`.", Server()
+        ) {
             Key(
                 "id", \.id, .name("a server"), "The name of the server. Commands refer to it as `BACKEND/SERVER`.",
                 onChange: .sample,
@@ -386,12 +389,15 @@ extension ConfigurationReader {
         var ids: Set<String> = []
         var targets: Set<String> = []
         for element in elements {
-            guard let (server, fields) = object(element, Configuration.Server.keyTable) else { continue }
-            if let setting = fields.optional("id"), !server.id.isEmpty, !ids.insert(server.id).inserted {
-                report.add(setting, "another server of this backend has the id \"\(server.id)\"; ids must be unique")
+            guard let server = server(element) else { continue }
+            if !server.id.isEmpty, !ids.insert(server.id).inserted {
+                report.add(
+                    element.member("id") ?? element,
+                    "another server of this backend has the id \"\(server.id)\"; ids must be unique")
             }
-            if let setting = fields.optional("check") { validate(server.check, at: setting, against: check) }
-            guard let setting = fields.optional("address"), server.target != .address(.unspecified) else { continue }
+            if let setting = element.member("check") { validate(server.check, at: setting, against: check) }
+            if server.target == .address(.unspecified) { continue }
+            let setting = element.member("address") ?? element
             if !targets.insert(server.target.description).inserted {
                 report.add(
                     setting,
@@ -401,6 +407,19 @@ extension ConfigurationReader {
             servers.append((server, setting))
         }
         return servers
+    }
+
+    /// An object, or an address alone, from which the id is made as for a discovered server.
+    private mutating func server(_ setting: Setting) -> Configuration.Server? {
+        guard case .string = setting.value.content else { return object(setting, Configuration.Server.keyTable)?.value }
+        guard let target = Form.serverTarget.read?(setting, &self) else { return nil }
+        var server = Configuration.Server.keyTable.initial
+        let parts = target.description.filter { $0 != "[" && $0 != "]" }.split(
+            separator: ":", omittingEmptySubsequences: false)
+        (server.id, server.target) = ("\(parts.dropLast().joined(separator: "-"))_\(parts.last ?? "")", target)
+        if Limits.isName(server.id) { return server }
+        report.add(setting, "is too long for the server's id; write { id: \"web_1\", address: \"\(target)\" }")
+        return nil
     }
 }
 

@@ -89,6 +89,15 @@ extension Form where Value == Configuration.Server.Target {
                     )
                     return nil
                 }
+                if text.prefix(while: { $0 != ":" }).contains(where: \.isLetter), text.count(where: { $0 == ":" }) < 2,
+                    !text.contains("/")
+                {
+                    let advice =
+                        Setting.variableAdvice(text) ?? "write it as \"app.internal:8080\" or \"10.0.0.21:8080\""
+                    reader.report.add(
+                        setting, "\(setting.shown) is not a host name or an address with a port; \(advice)")
+                    return nil
+                }
             }
             return setting.socketAddress(&reader.report).map { .address($0) }
         }

@@ -182,6 +182,7 @@ package struct ConfigurationDifference {
         _ old: [KeyValue], _ new: [KeyValue], of table: DocumentedSection, in site: Site
     ) -> [KeyChange] {
         let identity = identities[table.path] ?? []
+        let (old, new) = table.path == "backends[].servers[]" ? (old.map(asServer), new.map(asServer)) : (old, new)
         let pairing = ListPairing(old, new, identity: identity)
         let isRules = site.key.name == "rules"
         let roles = isRules ? RuleRole.roles(of: old) : old.map { _ in .other }
@@ -212,6 +213,11 @@ package struct ConfigurationDifference {
             changes.append(KeyChange(path: site.path, text: "reordered", check: site.key.impact.check))
         }
         return changes
+    }
+
+    /// Expands the short form of a server.
+    private static func asServer(_ value: KeyValue) -> KeyValue {
+        value.text == nil ? value : .object(["id": value, "address": value])
     }
 
     /// The new ways to a backend that a frontend's rules protect: a rule before a guard, or a default backend.

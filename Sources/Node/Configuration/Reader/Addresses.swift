@@ -47,6 +47,7 @@ extension Setting {
     }
 
     private static func addressAdvice(_ text: String) -> String {
+        if let advice = variableAdvice(text) { return advice }
         if SocketAddress(text) != nil { return "remove the port" }
         if let slash = text.firstIndex(of: "/"),
             SocketAddress(address: String(text.prefix(upTo: slash)), port: 0) != nil
@@ -62,6 +63,7 @@ extension Setting {
 
     /// Suggests a correction for `text`, which isn't a valid address with a port.
     static func socketAddressAdvice(_ text: String) -> String {
+        if let advice = variableAdvice(text) { return advice }
         if let bare = withoutURL(text) {
             return SocketAddress(bare) == nil
                 ? socketAddressAdvice(bare) : "write the address and port alone: \"\(bare)\""

@@ -66,7 +66,13 @@ struct Setting {
     let path: String
 
     private func wrong(_ expected: String, _ report: inout ConfigurationReport) {
-        report.add(self, "expected \(expected), found \(shown)")
+        report.add(self, "expected \(expected), found \(shown)" + (Self.variableAdvice(shown).map { "; \($0)" } ?? ""))
+    }
+
+    /// nil unless the text has the placeholder of a shell or of a template.
+    static func variableAdvice(_ text: String) -> String? {
+        guard text.contains("$") || text.contains("{{") else { return nil }
+        return "Triad doesn't expand variables: write the value, or generate the file, for example with envsubst"
     }
 
     /// The value as a message shows it.
@@ -268,7 +274,8 @@ struct Fields {
     /// nil (and a problem) when the value isn't an object.
     init?(_ setting: Setting, known: [String], _ report: inout ConfigurationReport) {
         guard case .object(let members) = setting.value.content else {
-            report.add(setting, "expected an object: { … }, found \(setting.value.kind)")
+            let keys = known.prefix(2).map { "\($0): …" }.joined(separator: ", ")
+            report.add(setting, "expected an object such as { \(keys) }, found \(setting.value.kind)")
             return nil
         }
         self.setting = setting
@@ -276,7 +283,8 @@ struct Fields {
         for member in members where !known.contains(member.key) {
             report.add(
                 member.keyPosition, Self.join(setting.path, member.key.printable),
-                "unknown key; " + Nearest.suggestion(member.key, in: known))
+                "unknown key; "
+                    + (ForeignKeys.advice(for: member.key, in: known) ?? Nearest.suggestion(member.key, in: known)))
         }
     }
 

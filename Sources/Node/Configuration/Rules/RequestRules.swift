@@ -288,7 +288,9 @@ extension Form where Value == Int {
                 return status
             }
             let list = known.map(String.init).joined(separator: ", ")
-            reader.report.add(setting, "\(setting.shown) isn't supported as \(what); use one of \(list)")
+            let isAnswer = RuleAnswer.statuses.contains { setting.value.content == .integer($0) }
+            let remedy = isAnswer ? "for a fixed response, write answer: \(setting.shown)" : "use one of \(list)"
+            reader.report.add(setting, "\(setting.shown) isn't supported as \(what); \(remedy)")
             return nil
         }
     }

@@ -116,6 +116,14 @@ package struct FileAccess: Sendable, Equatable {
             owner.user != geteuid(),
             closed != nil || use != .run || mode & 0o111 != 0
         else { return nil }
+        let ownership =
+            "\(closed ?? target) belongs to \(Self.name(owner.user)) with mode \(String(mode & 0o777, radix: 8))"
+        // The service's user owns that directory, so this process is an operator's command.
+        if Disk.relative(target, to: "/etc/triad") != nil, Disk.owner(of: "/etc/triad")?.user != geteuid(),
+            !ServiceUnit.isOwn
+        {
+            return "this command runs as the user \(Self.user), and \(ownership); use sudo, or give that user access"
+        }
         // Another program's file must keep its owner.
         let remedy =
             if Disk.relative(target, to: "/etc/triad") != nil, closed == nil {
@@ -125,9 +133,7 @@ package struct FileAccess: Sendable, Equatable {
             } else {
                 "copy the file to /etc/triad (for a certificate, in the renewal hook), or give that user access"
             }
-        return
-            "the node runs as the user \(Self.user), and \(closed ?? target) belongs to \(Self.name(owner.user)) with mode "
-            + "\(String(mode & 0o777, radix: 8)); \(remedy)"
+        return "Triad runs as the user \(Self.user), and \(ownership); \(remedy)"
     }
 
     private static var user: String { name(geteuid()) }

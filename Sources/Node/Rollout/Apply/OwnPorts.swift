@@ -1,6 +1,6 @@
 // OwnPorts: checks whether a node could bind the gossip and status ports of another configuration.
 
-import Glibc
+package import Glibc
 import NodeAdminAPI
 package import NodeConfiguration
 package import Proxy
@@ -34,7 +34,8 @@ package struct OwnPorts: Sendable {
         return nil
     }
 
-    private static func refusal(_ kind: __socket_type, at address: SocketAddress) -> SystemError? {
+    /// Why a socket of this kind can't be bound; nil if it can.
+    package static func refusal(_ kind: __socket_type, at address: SocketAddress) -> SystemError? {
         do throws(SystemError) {
             let descriptor = try System.socket(address.family, kind.rawValue)
             defer { System.close(descriptor) }

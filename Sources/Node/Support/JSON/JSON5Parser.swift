@@ -120,12 +120,25 @@ struct JSON5Parser {
             try skipBlank()
             guard let next = peek else { throw unclosed("[", start, "]") }
             if next == "]" { break }
+            if next == "}" || !isSecret && isAtKey {
+                let remedy = next == "}" ? "" : ", or put { } around the keys of an element"
+                let found = next == "}" ? "}" : "a key"
+                throw problem(
+                    "found \(found) in the list that begins in line \(start.line); close the list with ]\(remedy)")
+            }
             elements.append(try value())
             try separator(orEnd: "]", after: start, opened: "[")
         }
         advance()
         depth -= 1
         return elements
+    }
+
+    /// A word, a colon and a space follow. An address without quotes, such as `app:8080`, has no space.
+    private var isAtKey: Bool {
+        let rest = scalars.dropFirst(index)
+        let word = rest.prefix(JSON5.Limit.wordLength).prefix { isIdentifierPart($0) }
+        return !word.isEmpty && rest.dropFirst(word.count).starts(with: ": ".unicodeScalars)
     }
 
     /// Consumes a comma, or leaves the closing bracket for the caller.
@@ -138,6 +151,9 @@ struct JSON5Parser {
         case ",": advance()
         case end: return
         case nil: throw unclosed(opened, start, String(end))
+        case "]", "}", ":":
+            throw problem(
+                "expected , or \(end), found \(show(peek)); the \(opened) of line \(start.line) is still open")
         default:
             let hint = position.line > line ? "; is a comma missing at the end of line \(line)?" : ""
             throw problem("expected , or \(end), found \(show(peek))\(hint)")

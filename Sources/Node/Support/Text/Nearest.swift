@@ -3,16 +3,25 @@
 package enum Nearest {
     private static let shownMax = 64
 
-    /// The known word closest to `word`, if it is close enough to be a typo; the first one wins a tie.
+    /// The known word closest to `word`, if it is close enough to be a typo and isn't its opposite. A tie goes to one with
+    /// the same initial (`uban` is `unban`), and then to the first.
     package static func match(_ word: String, in known: [String]) -> String? {
         let limit = max(1, word.count / 3)
         var best: (word: String, distance: Int)?
-        for candidate in known {
+        for candidate in known.filter({ $0.first == word.first }) + known.filter({ $0.first != word.first }) {
+            if negates(word, candidate) || negates(candidate, word) { continue }
             let distance = distance(word.lowercased(), candidate.lowercased())
             let isWholePart = candidate.count > 3 && word.count > candidate.count && word.hasPrefix(candidate)
             if distance <= limit || isWholePart, distance < best?.distance ?? .max { best = (candidate, distance) }
         }
         return best?.word
+    }
+
+    private static func negates(_ word: String, _ other: String) -> Bool {
+        let (word, other) = (word.lowercased().drop { $0 == "-" }, other.lowercased().drop { $0 == "-" })
+        return ["un", "de", "dis", "no", "no-", "not"].contains {
+            word.hasPrefix($0) && word.dropFirst($0.count) == other
+        }
     }
 
     /// `did you mean "x"?`, or the list of known words.

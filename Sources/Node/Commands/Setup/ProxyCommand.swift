@@ -1,0 +1,119 @@
+// ProxyCommand: `triad proxy` runs one ordinary node from a configuration that it writes itself.
+//
+// The node's directory outlasts the command, because a CA limits how often it issues the same certificate.
+
+import Glibc
+import NodeConfiguration
+package import NodeRollout
+package import NodeSupport
+import Proxy
+
+package enum ProxyCommand {
+    package static func command(runNode: @escaping @Sendable (NodeFolder) -> Int32) -> Subcommand {
+        Subcommand(
+            name: "proxy", summary: "balance one site on this machine, without a configuration file",
+            options: [
+                .value("from", "[HOST][:PORT]", "where clients connect; a host name enables HTTPS", required: true),
+                .value("to", "A:P,B:P", "the servers; a port alone means 127.0.0.1", required: true),
+                .flag("print", "only print the equivalent configuration"),
+                .value("email", "ADDRESS", "the contact address for the CA"),
+                .value("acme", "URL", "the ACME directory of another CA than Let's Encrypt"),
+                .value("acme-ca", "FILE", "the root certificate for that URL", .file),
+                .value("directory", "DIR", "the directory for state (default: ~/.local/state/triad/PORT)", .file),
+            ],
+            details: [
+                "  triad proxy --from :8080 --to 127.0.0.1:3000,127.0.0.1:3001",
+                "  triad proxy --from shop.example.com --to 3000",
+                "Runs in the foreground until Ctrl-C. A host name must resolve to this machine. Its certificate comes from",
+                "Let's Encrypt, whose terms you thereby accept.",
+            ],
+            run: { (arguments) throws(UsageError) in
+                var file = try ProxyFile(arguments)
+                do {
+                    if arguments.has("print") {
+                        try choosePorts(for: &file) { _, _ in true }
+                        Console.raw(file.instructions + file.text)
+                        return 0
+                    }
+                    try choosePorts(for: &file) { refusal($0, port: $1) == nil }
+                    try requireFreePort(of: file)
+                    let folder = NodeFolder(try arguments["directory"] ?? "\(stateDirectory())/\(file.port)")
+                    try write(file, to: folder)
+                    Console.out("proxy:       \(file.url) -> \(file.servers.joined(separator: ", "))")
+                    Console.out("status page: http://127.0.0.1:\(file.statusPort)/")
+                    return runNode(folder)
+                } catch {
+                    Console.error("triad proxy: \(error)")
+                    return 1
+                }
+            })
+    }
+
+    /// Moves the ports that the user didn't name out of the way, and validates the result.
+    private static func choosePorts(for file: inout ProxyFile, isFree: (__socket_type, UInt16) -> Bool) throws {
+        let named = [file.port] + file.servers.compactMap { UInt16($0.split(separator: ":").last ?? "") }
+        func free(_ kind: __socket_type, from first: UInt16) -> UInt16 {
+            (first..<first + 100).first { !named.contains($0) && isFree(kind, $0) } ?? first
+        }
+        file.statusPort = free(SOCK_STREAM, from: file.statusPort)
+        file.gossipPort = free(SOCK_DGRAM, from: file.gossipPort)
+        if !isFree(SOCK_STREAM, 80) || file.servers.contains("127.0.0.1:80") { file.redirects = false }
+        let key = Base64.encode(RandomKey.bytes())
+        var reader = ConfigurationReader(file: "triad.json5") { $0 == "TRIAD_GOSSIP_KEY" ? key : nil }
+        _ = try reader.read(
+            file.text,
+            madeFrom: [
+                "backends": "--to", "frontends": "--from", "certificates[0].names": "--from",
+                "certificates[0].acme": "--email", "acme.directory": "--acme", "acme.caFile": "--acme-ca",
+            ])
+    }
+
+    private static func refusal(_ kind: __socket_type, host: String? = nil, port: UInt16) -> SystemError? {
+        SocketAddress(address: host ?? "0.0.0.0", port: port).flatMap { OwnPorts.refusal(kind, at: $0) }
+    }
+
+    /// A second command for the same port must not replace the file of the running one.
+    private static func requireFreePort(of file: ProxyFile) throws {
+        guard let error = refusal(SOCK_STREAM, host: file.address, port: file.port) else { return }
+        let reason =
+            switch error.code {
+            case EADDRINUSE: "another process uses it (`ss -ltnp` names it); stop that one, or change --from"
+            case EACCES: "ports below 1024 need root; use sudo, or a higher port in --from"
+            default: "\(error)"
+            }
+        throw ChangeError(description: "can't listen on port \(file.port): \(reason)")
+    }
+
+    /// The user's state directory (XDG), or a temporary one for a user without a home.
+    private static func stateDirectory() throws -> String {
+        if let state = Environment.variable("XDG_STATE_HOME"), state.hasPrefix("/") { return "\(state)/triad" }
+        if let home = Environment.variable("HOME"), Disk.owner(of: home)?.user == geteuid() {
+            return "\(home)/.local/state/triad"
+        }
+        let path = "/tmp/triad-\(geteuid())"
+        _ = try Disk().makeDirectory(path)
+        if Disk.mode(of: path, followsSymlink: false) == S_IFDIR | 0o700, Disk.owner(of: path)?.user == geteuid() {
+            return path
+        }
+        throw ChangeError(description: "other users have access to \(path); name a directory with --directory")
+    }
+
+    private static func write(_ file: ProxyFile, to folder: NodeFolder) throws {
+        let present = try? Disk().read(folder.file, limit: JSON5.Limit.bytes)
+        if Disk.mode(of: folder.file) != nil, present?.starts(with: ProxyFile.generatedMark.utf8) != true {
+            throw ChangeError(
+                description: "\(folder.file) is another configuration; name an empty directory with --directory")
+        }
+        try makeDirectories(folder.path)
+        if file.name != nil {
+            try Disk().replace("\(folder.path)/gossip.key", with: Array(folder.secret("gossip.key").utf8))
+        }
+        try folder.write(Array((ProxyFile.generatedMark + file.text).utf8), node: "n1", newcomer: nil)
+    }
+
+    private static func makeDirectories(_ path: String) throws {
+        guard Disk.mode(of: path) == nil else { return }
+        try makeDirectories(Disk.parent(of: path))
+        _ = try Disk().makeDirectory(path)
+    }
+}

@@ -1,0 +1,39 @@
+// ForeignKeys: the words that nginx, haproxy, Caddy and Traefik use for Triad's keys, for the message about an unknown key.
+
+enum ForeignKeys {
+    /// The other proxies' words, without case and separators, and an example that begins with Triad's key.
+    private static let examples: [(words: String, example: String)] = [
+        ("deny block forbid reject return respond", "answer: 403"),
+        ("deny block forbid", "reject: true"),
+        ("allow allowlist whitelist ipallowlist ipwhitelist sourcerange", #"notFrom: ["10.0.0.0/8"], answer: 403"#),
+        ("deny allow acl acls middlewares", #"rules: [{ path: "/admin", notFrom: ["10.0.0.0/8"], answer: 403 }]"#),
+        ("upstream upstreams services pools", #"backends: [{ name: "web", servers: ["10.0.0.21:8080"] }]"#),
+        ("upstream service proxypass reverseproxy defaultbackend usebackend", #"backend: "web""#),
+        ("upstream upstreams targets members endpoints", #"servers: ["10.0.0.21:8080"]"#),
+        ("listen listeners entrypoints", #"frontends: [{ name: "http", port: 80, backend: "web" }]"#),
+        ("listen bind", "port: 80"),
+        ("servername domain domains", #"host: "shop.example.com""#),
+        ("servername domain domains host location routers", #"routes: [{ host: "shop.example.com", backend: "web" }]"#),
+        ("location prefix", #"path: "/api""#),
+        ("stripprefix", #"stripPath: "/api""#),
+        ("rewrite", #"replacePath: "/new""#),
+        ("basicauth authbasic htpasswd", #"users: "users.htpasswd""#),
+        ("proxysetheader headerup", #"setRequestHeaders: { "X-Site": "shop" }"#),
+        ("addheader headerdown", #"setResponseHeaders: { "X-Frame-Options": "DENY" }"#),
+        ("healthcheck health httpchk", #"check: { type: "http", path: "/health" }"#),
+        ("algorithm lbpolicy strategy", #"balance: "leastconn""#),
+        ("sticky cookie affinity", #"stickCookie: "server""#),
+        ("ssl https", "tls: true"),
+        ("gzip encode", "compress: true"),
+        ("maxconn maxconns", "maxConnections: 1000"),
+    ]
+
+    /// What to write in an object with these keys; nil if the word means nothing there.
+    static func advice(for key: String, in known: [String]) -> String? {
+        let word = key.lowercased().filter(\.isLetter)[...]
+        let found = examples.first {
+            known.contains(String($0.example.prefix { $0 != ":" })) && $0.words.split(separator: " ").contains(word)
+        }
+        return found.map { "write it like this: \($0.example)" }
+    }
+}

@@ -1,0 +1,83 @@
+"""`triad proxy`, and the messages that a new user meets first."""
+
+import json
+import re
+import signal
+
+import pytest
+
+from harness import SERVERS, VIP, wait
+from test_certificates import CA, CA_ADDRESS, SITE
+
+UNPRIVILEGED = ["setpriv", "--bounding-set", "-all", "--inh-caps", "-all"]
+BOTH = f"{SERVERS}:8080,{SERVERS}:8081"
+
+
+@pytest.fixture
+def host(cluster):
+    cluster.start_api(1, 8080)
+    cluster.start_api(2, 8081)
+    return cluster.host("laptop", VIP)
+
+
+def start(cluster, host, *options, wrapper=UNPRIVILEGED):
+    process = host.spawn("proxy", *wrapper, cluster.binary, "proxy", *options, XDG_STATE_HOME=str(cluster.folder / "state"))
+    process.wait_for("server-up")
+    return process
+
+
+def reaches(host, port, *numbers):
+    seen = {number for _ in range(6) for number in re.findall(r"API #(\d)", host.get(f"http://127.0.0.1:{port}/"))}
+    return seen == set(map(str, numbers))
+
+
+def test_it_balances_without_privileges_and_follows_its_options(cluster, host):
+    first = start(cluster, host, "--from", ":8080", "--to", BOTH)
+    wait("both servers", lambda: reaches(host, 8080, 1, 2))
+    for port, reason in [(":8080", "another process"), (":80", "need root")]:
+        host.run(*UNPRIVILEGED, cluster.binary, "proxy", "--from", port, "--to", "3000").expect(reason, code=1)
+    assert first.stop(signal.SIGINT) == 0
+
+    # Another proxy takes the status and gossip ports that the first one had.
+    start(cluster, host, "--from", "localhost:9000", "--to", BOTH)
+    again = start(cluster, host, "--from", ":8080", "--to", f"{SERVERS}:8081")
+    wait("the one server", lambda: reaches(host, 8080, 2))
+    assert "status page: http://127.0.0.1:8085/" in again.output
+    wait("no problem", lambda: json.loads(host.get("http://127.0.0.1:8085/status"))["problems"] == [])
+
+
+def test_the_printed_file_runs_and_is_never_replaced(cluster, host):
+    options, file = ["proxy", "--from", ":8084", "--to", BOTH], cluster.folder / "triad.json5"
+    file.write_text(host.run(cluster.binary, *options, "--print").out)
+    host.run(cluster.binary, *options, "--directory", cluster.folder).expect("is another configuration", code=1)
+    host.spawn("node", *UNPRIVILEGED, cluster.binary, "run", "--config", file, "--node", "n1")
+    wait("both servers", lambda: reaches(host, 8084, 1, 2))
+
+
+@pytest.mark.needs("pebble", "pebble-challtestsrv", "curl", "openssl")
+def test_a_host_name_gets_one_certificate(cluster, host):
+    ca = CA(cluster)
+    acme = ["--acme", f"https://{CA_ADDRESS}:14001/dir", "--acme-ca", ca.files["file"], "--directory", cluster.folder / "state"]
+    for _ in range(2):
+        proxy = host.spawn("proxy", cluster.binary, "proxy", "--from", SITE, "--to", f"{SERVERS}:8080", *acme)
+        wait("HTTPS", ca.is_trusted)
+        cluster.client.run("curl", "-si", "-H", f"Host: {SITE}", f"http://{VIP}/a").expect(f"https://{SITE}/a")
+        assert proxy.stop() == 0
+    assert ca.orders() == 1
+
+
+def test_mistakes_get_the_remedy(cluster, host):
+    start(cluster, host, "--from", ":8080", "--to", BOTH)
+    for words, remedy in [
+        ("proxy --from :99999 --to 3000", "as in :8080"),
+        ("proxy --from https://:8443 --to 3000", "needs a host name"),
+        ("proxy --from :9000 --to app", '--to: the port is missing: "app:8080"'),
+        ("undrain shop/s1", "triad ready"),
+        ("uban 192.0.2.1", '"unban"'),
+        ("unjoin", "lists the commands"),
+        ("apply new.json5 --dry-run", "triad plan"),
+        ("remove n3", "To remove a node"),
+        ("status --url https://127.0.0.1:8084", "use http://"),
+    ]:
+        result = host.run(cluster.binary, *words.split())
+        assert result.code and remedy in result.text, result.text
