@@ -241,3 +241,19 @@ def test_restart_takes_one_node_after_the_other(cluster, site):
     cluster.wait_until_healthy()
     assert all(node.process.running for node in cluster.nodes) and set(outcomes) == {OLD}
     assert all(node.status()["uptimeSeconds"] < time.monotonic() - started for node in cluster.nodes)
+
+
+def test_icmp_errors_still_reach_the_servers_of_a_kernel_frontend(cluster, site):
+    """Path MTU discovery depends on them."""
+    cluster.config["frontends"] = [HTTP, DB, DB | {"name": "kernel", "port": 81, "forward": "kernel"}]
+    cluster.owner().apply("--at-once").expect("revision")
+    command, canary = start_canary(cluster, cluster.standbys()[0], "--yes")
+    diverted_client(site, canary).close()
+    wait("the rule that copies ICMP errors", lambda: "dup to" in cluster.owner().run("nft", "list", "ruleset").out)
+    for host, rule in [(cluster.client, "tcp sport 81 reject"), (cluster.servers, f"ip saddr {VIP} ip protocol icmp counter")]:
+        host.run("nft", f"table ip test {{ chain in {{ type filter hook input priority 0; {rule}; }}; }}").expect()
+    with cluster.client.entered(), socket.socket() as connection:
+        connection.setblocking(False)
+        connection.connect_ex((VIP, 81))
+        wait("the ICMP error", lambda: "packets 0 " not in cluster.servers.run("nft", "list table ip test").expect())
+    assert command.running

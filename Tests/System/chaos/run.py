@@ -6,7 +6,7 @@ from contextlib import closing
 from dataclasses import dataclass, field
 from pathlib import Path
 
-from chaos.configuration import PORTS
+from chaos.configuration import PORTS, SERVERS
 from chaos.invariants import Violation, ViolationError
 from chaos.operations import OPERATIONS, SkipError
 from chaos.world import World
@@ -33,8 +33,8 @@ def perform(world: World, step: str) -> None:
         print("    skipped: it doesn't fit the state")
         return
     # The kernel forgets a path's MTU after ten minutes.
-    for node in world.nodes:
-        with node.entered():
+    for host in [*world.nodes, *(world.hosts[name] for name in SERVERS)]:
+        with host.entered():
             Path("/proc/sys/net/ipv4/route/flush").write_text("1")
     time.sleep(PAUSE)
 

@@ -157,9 +157,10 @@ struct SplitTable: Equatable, Sendable {
         }
         rules += ["\(syn) accept"] + targets.map { "\(packets) \($0.key) @\($0.set) \(forward($0))" }
         // A target may own the VIP by now, and copy such packets to this node. The hop limit ends that loop.
+        // The original needs a higher one again, because a kernel frontend may route it to a server.
         let hops = vip.address.isIPv6 ? "ip6 hoplimit" : "ip ttl"
         let copies = recipients.map(\.copy).joined(separator: " ")
         let portless = recipients.isEmpty ? [] : GateTable.portless(isIPv6: vip.address.isIPv6)
-        return rules + portless.map { "\(packets) \($0) \(hops) > 1 \(hops) set 1 \(copies)" }
+        return rules + portless.map { "\(packets) \($0) \(hops) > 1 \(hops) set 1 \(copies) \(hops) set 64" }
     }
 }
