@@ -1,5 +1,6 @@
 """`triad proxy`, and the messages that a new user meets first."""
 
+import itertools
 import json
 import re
 import signal
@@ -11,6 +12,7 @@ from test_certificates import CA, CA_ADDRESS, SITE
 
 UNPRIVILEGED = ["setpriv", "--bounding-set", "-all", "--inh-caps", "-all"]
 BOTH = f"{SERVERS}:8080,{SERVERS}:8081"
+RUNS = itertools.count()
 
 
 @pytest.fixture
@@ -20,9 +22,10 @@ def host(cluster):
     return cluster.host("laptop", VIP)
 
 
-def start(cluster, host, *options, wrapper=UNPRIVILEGED):
-    process = host.spawn("proxy", *wrapper, cluster.binary, "proxy", *options, XDG_STATE_HOME=str(cluster.folder / "state"))
-    process.wait_for("server-up")
+def start(cluster, host, *options):
+    name, state = f"proxy{next(RUNS)}", str(cluster.folder / "state")
+    process = host.spawn(name, *UNPRIVILEGED, cluster.binary, "proxy", *options, XDG_STATE_HOME=state)
+    process.wait_for("leader-elected")
     return process
 
 
