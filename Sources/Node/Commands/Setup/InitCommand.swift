@@ -129,19 +129,11 @@ package enum InitCommand {
         let variables = ["TRIAD_GOSSIP_KEY": secrets["gossip.key"], "TRIAD_TOKEN": secrets["admin.token"]]
         let text = Array(file.text.utf8)
         var reader = ConfigurationReader(file: folder.file) { variables[$0] ?? nil }
-        let configuration: Configuration
-        switch reader.read(text) {
-        case .success(let read): configuration = read
-        case .failure(let problems):
-            // The operator typed options and never saw the file, so name the option instead of the key.
-            let options = [
+        let configuration = try reader.read(
+            file.text,
+            madeFrom: [
                 "backends": "--servers", "vip.address": "--vip", "docker.names": "--docker", "docker.acme": "--email",
-            ]
-            let lines = problems.all.map { problem in
-                "\(options.first { problem.path.hasPrefix($0.key) }?.value ?? problem.path): \(problem.text)"
-            }
-            throw ChangeError(description: lines.joined(separator: "\n"))
-        }
+            ])
         let problems = FencePreflight.check(
             vips: configuration.fenceAddresses(on: MemberID(0)), gate: configuration.gateUse)
         let fatal = problems.filter(\.isFatal).map(\.text)
