@@ -11,7 +11,8 @@ import Testing
     @Test(arguments: [
         "CF_DNS_API_TOKEN=a#b=", "# note\r\n\r\nexport CF_DNS_API_TOKEN=\"a#b=\"\r\n",
         " CF_DNS_API_TOKEN = 'a#b=' # note",
-        "CLOUDFLARE_DNS_API_TOKEN=a#b=\t# note", "  - \"CF_DNS_API_TOKEN=a#b=\"", "CF_DNS_API_TOKEN: a#b=",
+        "CLOUDFLARE_DNS_API_TOKEN=a#b=\t# note", "  - \"CF_DNS_API_TOKEN=a#b=\"",
+        "environment:\n  CF_DNS_API_TOKEN: a#b=",
         "CF_API_KEY= # unused\nCF_API_TOKEN=a#b=\nCF_DNS_API_TOKEN=a#b=",
     ])
     func spellingsOfOneToken(text: String) {

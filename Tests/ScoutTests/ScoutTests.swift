@@ -115,6 +115,7 @@ import Testing
         (dns.provider, dns.command, dns.credentials.values) = (.lexicon("ovh"), ["/bin/dns", "x"], ["DNS_KEY": "k"])
         (dns.timeout, dns.wait, dns.hasFixedWait, dns.followsCNAME) = (.seconds(9), .seconds(5), true, true)
         dns.resolvers = [try address("10.0.0.53:53")]
+        dns.credentials.problem = "unreadable"
         duty.acme.dns = dns
         return duty
     }

@@ -156,6 +156,22 @@ def test_records_are_deleted_after_a_crash_although_their_certificate_is_gone(cl
     wait("the cleanup", lambda: bind.texts() == [])
 
 
+def test_new_settings_end_a_backoff_or_a_wait_and_the_former_provider_deletes_its_records(cluster, bind, cloudflare):
+    def limit(_):
+        raise ApiError(429, 971, "Please wait")
+
+    cloudflare.before, cloudflare.retry_after = limit, 300
+    node = configure(cluster, token_file(cloudflare), provider="cloudflare")
+    ca = start(cluster)
+    node.process.wait_for("next attempt in 5m")
+    cloudflare.before = lambda _: None
+    configure(cluster, token_file(cloudflare), provider="cloudflare", wait="1h").reload().expect()
+    wait("the records", lambda: len(cloudflare.records) == 2)
+    configure(cluster, UPDATE, provider="rfc2136", wait="0s").reload().expect()
+    agreed(cluster, SITE)
+    assert not cloudflare.records and bind.texts() == [] and ca.orders() == 1
+
+
 @pytest.mark.slow
 def test_a_dead_leaders_request_takes_effect_after_the_cleanup(cluster, bind, cloudflare):
     held, released = threading.Event(), threading.Event()
@@ -232,6 +248,29 @@ def test_apply_needs_the_credentials_on_every_node_and_never_sends_them(cluster)
     page = [cluster.config["frontends"][0] | {"errorPages": {"503": "dns.env"}}]
     n1.apply(acme=acme, frontends=page).expect("acme.dns.credentialsFile", code=1)
     assert_hidden(cluster, SECRET)
+    for credentials, differs in [(UPDATE.replace(SECRET, "d3Jvbmc="), True), (f"# The same values.\n{UPDATE}", False)]:
+        n3.write("dns.env", credentials)
+        n3.triad("reload").expect("changed the DNS credentials")
+        wait("the comparison", lambda differs=differs: n1.reports("DNS credentials of n3 differ") == differs)
+
+
+@pytest.mark.parametrize("typo", ["RFC2136_NAMESERVR=a", pytest.param(None, marks=pytest.mark.slow)])
+def test_a_node_starts_without_usable_credentials(cluster, bind, typo):
+    node = configure(cluster, typo or "", provider="rfc2136", wait="0s")
+    if not typo:
+        (node.folder / "dns.env").unlink()
+    start(cluster)
+    wait("the site and the problem", lambda: cluster.serves() and node.reports("n1 can't order certificates", "dns.env"))
+    node.reload().expect("dns.env", code=1)
+    node.write("dns.env", UPDATE)
+    node.reload().expect()
+    agreed(cluster, SITE)
+    wait("the end of the problem", lambda: not node.reports("dns.env"))
+
+
+def test_check_covers_the_names_of_containers(cluster, bind):
+    cluster.config["docker"] = {"names": [f"*.apps.{SITE}"], "acme": True}
+    check(cluster, UPDATE, provider="rfc2136").expect(f"_acme-challenge.apps.{SITE}: deleted")
 
 
 def test_check_explains_what_bind_refuses(cluster, bind):
@@ -279,6 +318,7 @@ def test_a_cname_is_followed_only_if_configured_and_a_wildcard_never(cluster, bi
     check(cluster, UPDATE, provider="rfc2136", followCNAME=True).expect("shop.lab.example.net: read it from ns1.lab.example.net")
     bind.update(f"add shop.lab.example.net 60 CNAME {RECORD}", zone="lab.example.net")
     check(cluster, UPDATE, provider="rfc2136", followCNAME=True).expect("form a loop", code=1)
+    check(cluster, UPDATE, provider="rfc2136").expect("form a loop", code=1)
 
 
 def test_a_challenge_that_is_delegated_to_another_server(cluster, bind):
@@ -306,3 +346,17 @@ def test_lexicon_changes_a_zone_below_the_registered_domain(cluster, bind):
     certificates = [{"names": ["*.a.lab.example.net"], "acme": True}]
     check(cluster, credentials, certificates=certificates, provider="lexicon:ddns", timeout="5s").expect("read it from")
     assert bind.texts("lab.example.net") == []
+
+
+@pytest.mark.slow
+@pytest.mark.needs("lexicon")
+def test_apply_refuses_what_lexicon_does_not_know(cluster):
+    cluster.start_api()
+    [node] = cluster.start(cluster.add_nodes(1))
+    for provider, line, text, code in [
+        ("none", "LEXICON_NONE_AUTH_TOKEN=a", "has no provider none", 1),
+        ("vultr", "LEXICON_VULTR_AUTH_TOKN=a", 'did you mean "LEXICON_VULTR_AUTH_TOKEN"', 1),
+        ("vultr", "VULTR_API_KEY=a", "", 0),
+    ]:
+        node.write("dns.env", line)
+        node.apply(acme={"dns": {"provider": f"lexicon:{provider}", "credentialsFile": "dns.env"}}).expect(text, code=code)

@@ -209,8 +209,8 @@ struct ACMEOrder {
         // With this order's settings, which a reload may have replaced by now.
         defer { records.cleanUp(plan.id, acme.dns) }
         var doubt: String?
-        if let dns = acme.dns, proofs.contains(where: { $0.type == .dns }) {
-            doubt = try records.publish(proofs.filter { $0.type == .dns }, of: plan.id, dns, refusals: order.refusals)
+        if let dns = acme.dns, order.hasRecords {
+            doubt = try records.publish(proofs.filter { $0.type == .dns }, of: plan, dns, refusals: order.refusals)
         }
         usleep(Limit.proofMicroseconds)
         for challenge in open {

@@ -16,7 +16,7 @@ struct ACMEError: Error, Equatable, CustomStringConvertible {
     /// The error is transient: the order stays valid and can be resumed.
     var isPassing = false
 
-    /// Another node has become the leader and continues the order.
+    /// Another node has become the leader and continues the order, or this one continues it with new settings.
     static let overtaken = ACMEError(
         description: "another node continues the order", kind: "overtaken", isPassing: true)
 }

@@ -113,7 +113,7 @@ package struct AgreedState: Sendable {
     /// The TXT records that couldn't be deleted, each with the cause and the remedy.
     package var leftoverRecords: [String] {
         records.values.flatMap(\.entries).filter { !$0.problem.isEmpty }.map {
-            "\($0.text): \($0.problem). The leader keeps trying; after deleting it manually, "
+            "\($0.text): \($0.problem). Correct that, or delete the record manually and "
                 + "run `triad certificates remove \($0.record.name)`"
         }.sorted()
     }

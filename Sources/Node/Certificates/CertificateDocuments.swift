@@ -91,6 +91,7 @@ package struct AgreedOrder: Sendable, Equatable {
     package var isWanted = false
 
     var failures: Int { refusals +| silences }
+    package var hasRecords: Bool { proofs.contains { $0.type == .dns } }
 
     static func name(of id: String) -> String { "order.\(id)" }
 
@@ -137,7 +138,7 @@ package struct AgreedOrder: Sendable, Equatable {
 
 /// The TXT records that may exist for a certificate's challenges.
 struct AgreedRecords: Sendable, Equatable {
-    struct Entry: Sendable, Equatable {
+    struct Entry: Sendable, Hashable {
         let record: TXTRecord
         /// Only the provider that created a record can delete it.
         let provider: String

@@ -83,9 +83,12 @@ package final class CertificateOrders: Sendable {
 
     private func run() {
         var advice = RenewalAdvice()
-        let records = ChallengeRecords(store, leads: { self.leads }, warn: { self.report($0, isGood: false) })
+        let records = ChallengeRecords(
+            store, duty: { self.duty.withLock { $0.current } }, warn: { self.report($0, isGood: false) })
+        var dns = duty.withLock { $0.current.acme.dns }
         while true {
             let duty = duty.take { $0.current }
+            if exchange(&dns, with: duty.acme.dns) != dns, duty.leads { endBackoffs() }
             if duty.leads {
                 work(duty, &advice, records)
             } else {
@@ -111,6 +114,15 @@ package final class CertificateOrders: Sendable {
             }
             guard let next = plan.next(nowMs: nowMs) else { return advice.refresh(plan, duty.acme, store) }
             order(next, duty, records)
+        }
+    }
+
+    /// New DNS settings may correct the provider's error. A backoff after a rejection by the CA stays.
+    private func endBackoffs() {
+        for entry in store.state.orders where entry.order.silences > 0 && entry.order.hasRecords {
+            var order = entry.order
+            order.notBeforeMs = System.wallMilliseconds()
+            _ = try? store.write(AgreedOrder.name(of: entry.id), order.bytes, replacing: entry.revision)
         }
     }
 
@@ -147,7 +159,9 @@ package final class CertificateOrders: Sendable {
     private func recordFailure(_ problem: ACMEError, _ name: String, _ order: inout ACMEOrder) {
         do {
             let pause = StatusText.span(try order.recordFailure(problem).milliseconds / 1_000)
-            report("\(name): no certificate yet: \(problem); next attempt in \(pause)", isGood: false)
+            report(
+                "\(name): \(order.plan.certificate == nil ? "no certificate yet" : "renewal failed"): \(problem); next attempt in \(pause)",
+                isGood: false)
         } catch {
             // The failure couldn't be recorded, so the order is still due. Pause before it is retried.
             usleep(Limit.pauseWithoutCluster)

@@ -59,6 +59,7 @@ extension ScoutCoder {
                 coder.text(&name)
                 coder.text(&value)
             }
+            coder.text(&dns.credentials.problem)
             coder.addresses(&dns.resolvers)
             coder.duration(&dns.timeout)
             coder.duration(&dns.wait)

@@ -69,6 +69,7 @@ class Cloudflare:
         self.bind, self.url = bind, f"https://{bind.host.address}/client/v4"
         self.zones = {uuid.uuid4().hex: zone for zone in ZONES}
         self.records: dict[str, Config] = {}
+        self.retry_after = 1
         self.lock = threading.Lock()
         # Called with each request's method. It may block, or raise ApiError.
         self.before: Callable[[str], None] = lambda _: None
@@ -102,7 +103,7 @@ class Cloudflare:
             request.send_response_only(status)
             request.send_header("Content-Length", str(len(json.dumps(response))))
             if status == 429:
-                request.send_header("Retry-After", "1")
+                request.send_header("Retry-After", str(self.retry_after))
             request.end_headers()
             request.wfile.write(json.dumps(response).encode())
 

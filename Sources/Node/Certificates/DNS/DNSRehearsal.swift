@@ -37,8 +37,9 @@ package struct DNSRehearsal {
 
     private func test(_ record: TXTRecord, readAt name: String) throws(DNSError) {
         do { try publisher.add(record) } catch {
+            report(.error(error.description))
             if error.isInDoubt { delete(record) }
-            throw error
+            return
         }
         defer { delete(record) }
         report(.progress("\(record.name): created a test record"))

@@ -9,6 +9,7 @@ final class DNSScript: DNSProvider {
 
     private let settings: Configuration.DNSSection
     private let publicDNS: PublicDNS
+    private lazy var lexiconProblem = Lexicon.problem(with: settings)
 
     init(_ settings: Configuration.DNSSection, _ publicDNS: PublicDNS) {
         (self.settings, self.publicDNS) = (settings, publicDNS)
@@ -25,9 +26,8 @@ final class DNSScript: DNSProvider {
             _ = try run(settings.command + [adds ? "present" : "cleanup", "\(record.name).", record.value])
             return
         }
-        guard let program = Subprocess.find("lexicon") else {
-            throw DNSError(description: settings.missingProgram ?? "")
-        }
+        if let lexiconProblem { throw DNSError(description: lexiconProblem) }
+        let program = Subprocess.find("lexicon") ?? "lexicon"
         // Without `--delegated`, lexicon takes the registered domain for the zone.
         let zone = settings.credentials["LEXICON_DELEGATED"] ?? publicDNS.zone(of: record.name)?.name
         let options = zone.map { ["--delegated=\($0)"] } ?? []

@@ -46,11 +46,8 @@ final class PublicDNS {
     func location(for host: String) throws(DNSError) -> (written: String, read: String) {
         let name = TXTRecord.challengeName(for: host)
         if settings.hasFixedWait, !settings.followsCNAME { return (name, name) }
-        if settings.followsCNAME {
-            let target = try target(of: name)
-            return (target, target)
-        }
-        let target = (try? target(of: name)) ?? name
+        let target = try target(of: name)
+        if settings.followsCNAME { return (target, target) }
         // A command may know the target by itself.
         if target == name || settings.provider == nil { return (name, target) }
         throw DNSError(description: "\(name) is a CNAME for \(target); set acme.dns.followCNAME, or delete the CNAME")
@@ -59,7 +56,7 @@ final class PublicDNS {
     /// Why not all name servers of a record's zone can be polled; nil if they can.
     func obstacle(for name: String) -> String? {
         guard let zone = zone(of: name) else {
-            let asked = resolvers.map(\.host).listed
+            let asked = resolvers.map { $0.port == 53 ? $0.host : $0.description }.listed
             let cause = isOnline == true ? "no name servers for \(name) are known to" : "no DNS response from"
             return "\(cause) \(asked) (acme.dns.resolvers)"
         }
@@ -114,21 +111,22 @@ final class PublicDNS {
     private func target(of first: String) throws(DNSError) -> String {
         var name = first
         for _ in 0...Limit.aliases {
-            guard let next = try alias(name, in: zone(of: name)) else { return name }
+            guard let next = try aliases(name, in: zone(of: name))?.first, DNSName.isValid(next) else { return name }
             // A wildcard CNAME matches any sibling too. It stops matching once the name has a record of its own.
             let sibling = "_triad-wildcard-test\(name.drop { $0 != "." })"
-            if try alias(sibling, in: zone(of: name)) == next { return name }
+            if try aliases(sibling, in: zone(of: name))?.contains(next) != false { return name }
             name = next
         }
         throw DNSError(description: "the CNAMEs of \(first) form a loop; correct them")
     }
 
-    private func alias(_ name: String, in zone: Zone?) throws(DNSError) -> String? {
-        guard let reply = ask(zone, for: .alias, of: name) ?? (settings.followsCNAME ? resolve(.alias, of: name) : nil)
-        else {
+    /// nil if the lookup fails, and the record can be created without it.
+    private func aliases(_ name: String, in zone: Zone?) throws(DNSError) -> [String]? {
+        let reply = ask(zone, for: .alias, of: name) ?? (settings.followsCNAME ? resolve(.alias, of: name) : nil)
+        if reply == nil, settings.followsCNAME {
             throw DNSError(description: "can't look up the CNAME of \(name): \(obstacle(for: name) ?? "no response")")
         }
-        return reply.values(.alias, of: name).first { DNSName.isValid($0) }
+        return reply?.values(.alias, of: name)
     }
 
     private func ask(_ zone: Zone?, for kind: DNSResponse.Kind, of name: String) -> DNSResponse? {

@@ -8,7 +8,11 @@ import Proxy
 
 enum DNSProviderCheck {
     static func passes(_ configuration: Configuration) -> Bool {
-        let hosts = configuration.orderedSites.filter(configuration.acme.usesDNS).flatMap(\.names).filter {
+        var sites = configuration.orderedSites
+        if let docker = configuration.docker, let order = docker.acme {
+            sites.append(OrderedSite(names: docker.names.filter { $0 != "*" }, challenge: order.challenge))
+        }
+        let hosts = sites.filter(configuration.acme.usesDNS).flatMap(\.names).filter {
             SocketAddress(address: $0, port: 0) == nil
         }
         guard let settings = configuration.acme.dns, !hosts.isEmpty else {

@@ -14,6 +14,9 @@ extension Configuration {
         }
         if resolvers != after.resolvers { parts.append("changed resolvers") }
         if gossip.keys != after.gossip.keys { parts.append("changed the gossip keys") }
+        if let old = acme.dns, let new = after.acme.dns, old.credentials != new.credentials {
+            parts.append("changed the DNS credentials")
+        }
         if log != after.log { parts.append("changed log") }
         if (status.token, status.user) != (after.status.token, after.status.user)
             || status.password != after.status.password || status.tokens != after.status.tokens

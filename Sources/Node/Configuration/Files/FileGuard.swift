@@ -81,7 +81,7 @@ struct FileGuard {
             return known.kind == file.kind && known.what.hasSuffix(file.key) ? nil : known.what
         }
         if file.kind != .secret, target.hasSuffix(".env"), Disk.parent(of: target) == folder {
-            return "for a cloud's credentials"
+            return "for a cloud's credentials or those of a DNS provider"
         }
         if file.kind == .exposed, target.hasPrefix("/proc/") { return "a file of the kernel, which may hold secrets" }
         guard file.kind == .exposed || file.kind == .log || file.kind == .confidential, Disk.isRegularFile(path),

@@ -9,10 +9,10 @@ enum EnvironmentFile {
         case invalid(String)
     }
 
-    /// The lines that aren't empty or comments, numbered from 1.
+    /// The lines that aren't empty, comments or the heading of a Compose file's list, numbered from 1.
     static func lines(of text: String) -> [(number: Int, line: Line)] {
         zip(1..., text.split(omittingEmptySubsequences: false, whereSeparator: \.isNewline)).compactMap {
-            isComment($1) ? nil : ($0, parse($1.trimmed))
+            isComment($1) || $1.trimmed == "environment:" ? nil : ($0, parse($1.trimmed))
         }
     }
 

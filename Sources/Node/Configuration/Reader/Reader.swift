@@ -43,6 +43,8 @@ package struct ConfigurationReader {
     package var allowsLastGoodList: (String) -> Bool = { _ in false }
     /// A list without a good copy may be read as earlier versions did, so that an upgraded node starts.
     package var allowsAmbiguousLists = false
+    /// Unusable DNS credentials only stop certificate orders, so they must not keep a node from starting.
+    package var allowsBadDNSCredentials = false
     /// The data directory, known before the frontends are read.
     var dataDirectory = ""
     /// Set for a renewal: a certificate file that can't be loaded is then no error. The one in use stands in for it.

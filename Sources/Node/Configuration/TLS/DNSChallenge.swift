@@ -99,12 +99,6 @@ extension Configuration {
                 "If `_acme-challenge.NAME` is a CNAME, creates the record at its target. A wildcard CNAME is never followed.",
                 onChange: .harmless)
         }
-
-        /// Why this machine can't run the provider; nil if it can.
-        package var missingProgram: String? {
-            guard case .lexicon = provider, Subprocess.find("lexicon") == nil else { return nil }
-            return "lexicon is not installed, or not in the service's PATH; install it with `apt install lexicon`"
-        }
     }
 }
 
@@ -113,7 +107,8 @@ extension ConfigurationReader {
         guard let text = setting.string("a DNS provider, such as \"cloudflare\"", &report) else { return nil }
         if let provider = DNSProviderName(rawValue: text) { return provider }
         let near = Nearest.match(text, in: ["cloudflare", "rfc2136"]).map { "did you mean \"\($0)\"?" }
-        let known = "expected \"cloudflare\", \"rfc2136\", or \"lexicon:NAME\" with a name from `lexicon --help`"
+        let known =
+            "expected \"cloudflare\", \"rfc2136\", or \"lexicon:NAME\" for a name in `lexicon --help`, such as \"lexicon:route53\""
         report.add(setting, "unknown DNS provider \(setting.shown); \(near ?? known)")
         return nil
     }
@@ -121,13 +116,20 @@ extension ConfigurationReader {
     mutating func dnsSection(_ setting: Setting) -> Configuration.DNSSection? {
         guard let (found, fields) = object(setting, Configuration.DNSSection.keyTable) else { return nil }
         var dns = found
+        if let resolvers = fields.optional("resolvers"), resolvers.value.content == .array([]) {
+            report.add(resolvers, "is empty; remove it to use public resolvers, or set wait to query none")
+        }
         dns.hasFixedWait = fields.optional("wait") != nil
         if dns.provider == nil, fields.optional("command") == nil {
             if fields.optional("provider") == nil {
                 fields.reportMissing("provider", "provider: \"cloudflare\", or your own script as command", &report)
             }
         } else if let file = fields.optional("credentialsFile") {
+            let before = report
             dns.credentials = dnsCredentials(file, for: dns.provider)
+            if allowsBadDNSCredentials, before.count == 0, let error = report.problems.first {
+                (report, dns.credentials) = (before, DNSCredentials(problem: error.text))
+            }
             let hasOwnTimeout = dns.credentials.values.keys.contains { $0.hasSuffix("_PROPAGATION_TIMEOUT") }
             if hasOwnTimeout, dns.provider != nil, fields.optional("timeout") == nil {
                 report.warn(file, "its PROPAGATION_TIMEOUT has no effect; set acme.dns.timeout instead")

@@ -17,6 +17,8 @@ package struct DNSCredentials: Sendable, Equatable {
 
     /// By canonical name (`DNSVariables`). No value is empty.
     package var values: [String: String] = [:]
+    /// Why the file is unusable, on a node that has started without it.
+    package var problem: String?
 
     package subscript(name: String) -> String? { values[name] }
 

@@ -31,7 +31,7 @@ struct DNSVariables {
         "powerdns": ["PDNS_API_KEY": "AUTH_TOKEN", "PDNS_API_URL": "PDNS_SERVER"],
         "route53": [
             "AWS_ACCESS_KEY_ID": "AUTH_ACCESS_KEY", "AWS_SECRET_ACCESS_KEY": "AUTH_ACCESS_SECRET",
-            "AWS_HOSTED_ZONE_ID": "ZONE_ID", "AWS_REGION": "REGION",
+            "AWS_HOSTED_ZONE_ID": "ZONE_ID",
         ],
         "vultr": ["VULTR_API_KEY": "AUTH_TOKEN"],
     ]
@@ -62,7 +62,9 @@ struct DNSVariables {
             return (Self.update + Self.timing).contains(option) ? "RFC2136_\(option)" : nil
         case .lexicon(let provider):
             let prefix = "LEXICON_\(provider.uppercased())_"
-            if name.hasPrefix(prefix) || name == "LEXICON_DELEGATED" || name == "LEXICON_TTL" { return name }
+            if name.hasPrefix(prefix) || ["LEXICON_DELEGATED", "LEXICON_TTL", "AWS_REGION"].contains(name) {
+                return name
+            }
             return Self.lexicon[provider]?[name].map { prefix + $0 }
         case nil:
             let isCredential = (Self.secretWords + Self.plainWords).contains(Self.lastWord(of: name))
@@ -73,7 +75,7 @@ struct DNSVariables {
     /// Which names are accepted, for an error message.
     var advice: String {
         switch provider {
-        case .cloudflare: "cloudflare takes \(Self.cloudflare.map { "CF_\($0)" }.listed)"
+        case .cloudflare: "cloudflare takes \(Self.cloudflare.map { "CF_\($0)" }.listed), also with CLOUDFLARE_ for CF_"
         case .rfc2136: "rfc2136 takes \(Self.update.map { "RFC2136_\($0)" }.listed)"
         case .lexicon(let provider):
             "write an option of `lexicon \(provider) --help`, such as --auth-token, as LEXICON_\(provider.uppercased())_AUTH_TOKEN"

@@ -11,6 +11,7 @@ final class AgreedCertificates: Component {
     private let scout: any ScoutDriver
     private let dataPlane: any DataPlaneDriver
     private var decoder: DocumentDecoder
+    private var credentials: (digest: UInt64, key: UInt64) = (0, 0)
     @Output private var state: AgreedState
 
     init(_ drivers: Drivers, _ output: Output<AgreedState>) {
@@ -23,6 +24,7 @@ final class AgreedCertificates: Component {
         switch event {
         // A reload may change the gossip keys, which decrypt the documents.
         case .started, .core(.documentsChanged), .configurationChanged(.file):
+            credentials = view.configuration.dnsCredentialsDigest
             let documents = view.core.table.documents.published
             if !documents.isEmpty || view.configuration.acme.dns != nil { System.forbidCoreDumps() }
             decoder.update(documents, gossipKeys: view.documentKeys)
@@ -41,7 +43,20 @@ final class AgreedCertificates: Component {
         }
     }
 
+    override func addMetrics(to row: inout NodeRow, _ view: NodeView) {
+        (row[.dnsCredentials], row[.dnsCredentialsKey]) = credentials
+    }
+
     override func addFacts(to situation: inout Situation, _ view: NodeView) {
+        let differing = view.otherMembers.filter { member in
+            guard let row = view.freshMetrics(of: member) else { return false }
+            return row[.dnsCredentialsKey] == credentials.key && row[.dnsCredentials] != credentials.digest
+        }
+        let error = view.configuration.witness == nil ? view.configuration.acme.dns?.credentials.problem : nil
+        if error != nil || !differing.isEmpty {
+            situation.facts.append(
+                DNSCredentialsFact(node: view.name(view.me), error: error, others: differing.map(view.name)))
+        }
         let late = view.members(before: WireVersion.documents)
         if !late.isEmpty, !view.configuration.orderedSites.isEmpty { situation.late = late.map(view.name) }
     }
@@ -63,6 +78,17 @@ final class AgreedCertificates: Component {
 }
 
 extension Configuration {
+    /// Gossip isn't encrypted, so the digest is keyed, and comparable only between nodes with the same first key.
+    fileprivate var dnsCredentialsDigest: (digest: UInt64, key: UInt64) {
+        guard let values = acme.dns?.credentials.values, !values.isEmpty, let key = gossip.keys.first, witness == nil
+        else { return (0, 0) }
+        func digest(_ lines: [String]) -> UInt64 {
+            let text = "triad dns credentials 1\n\(lines.sorted().joined(separator: "\n"))"
+            return UInt64(HMAC(key: key).tag(Array(text.utf8)).number(0, count: 4) ?? 0)
+        }
+        return (digest(values.map { "\($0)=\($1)" }), digest([]))
+    }
+
     /// The ACME challenge types that the frontends can serve, best first. The CA connects to port 443 or 80, which may
     /// be forwarded to other ports.
     var challengeTypes: [ACMEProof.ChallengeType] {

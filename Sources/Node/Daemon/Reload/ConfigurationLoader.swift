@@ -60,6 +60,7 @@ final class ConfigurationLoader: Sendable {
         // Neither a damaged address list nor another certificate's file may hold up a renewed certificate.
         reader.addressFiles = used.source.addressFiles
         reader.certificatesInUse = used.fileCertificates
+        reader.allowsBadDNSCredentials = true
         let result = reader.read(used.source.text)
         let unreadable = reader.skippedCertificates.map { Self.text($0.explained(by: used.source.namedFiles)) }
         switch result {

@@ -3,6 +3,7 @@
 
 import Glibc
 import Gossip
+import NodeCertificates
 package import NodeConfiguration
 import NodeFence
 import NodeNetlink
@@ -31,7 +32,13 @@ package struct StartupCheck {
             }
         }
         let known = used.index(of: node).map { problems(of: used, at: $0, FileChanges()) } ?? []
-        return problems(of: fresh, at: index, files).filter { !known.contains($0) }
+        var added = problems(of: fresh, at: index, files).filter { !known.contains($0) }
+        if let dns = fresh.acme.dns, dns != used.acme.dns, !fresh.nodes[index].votesOnly,
+            let problem = Lexicon.problem(with: dns)
+        {
+            added.append(Finding(text: "acme.dns: \(problem)"))
+        }
+        return added
     }
 
     /// Why the node wouldn't start with this configuration; nil if it would.
@@ -60,9 +67,6 @@ package struct StartupCheck {
         }
         if let problem = FileAccess(.store, configuration.data).problem { fatal.append("data: \(problem)") }
         var others = configuration.statusAddressProblem(of: own).map { ["status.address: \($0)"] } ?? []
-        if !own.votesOnly, let problem = configuration.acme.dns?.missingProgram {
-            others.append("acme.dns: \(problem)")
-        }
         for file in configuration.source.namedFiles where [.log, .command].contains(file.kind) {
             guard let access = FileAccess(file), !own.votesOnly || !file.isForOwners else { continue }
             let change = Disk.relative(file.path, to: Disk.parent(of: configuration.file)).flatMap { files.byPath[$0] }

@@ -164,13 +164,14 @@ extension Configuration {
     /// - Parameter fallback: a directory in which to look for files that are missing beside the configuration.
     /// - Parameter asNode: replace a damaged address list with the node's last good copy. That is the default inside the
     ///   systemd service, where `triad check` precedes each reload.
-    /// - Parameter isStarting: without such a copy, accept the ambiguous lines that earlier versions accepted.
+    /// - Parameter isStarting: without such a copy, accept the ambiguous lines that earlier versions accepted. Also
+    ///   accept unusable DNS credentials.
     package static func loadExplaining(
         _ file: String, fallback: String? = nil, asNode: Bool = ServiceUnit.isOwn, isStarting: Bool = false
     ) -> Result<Configuration, ConfigurationProblems> {
         var reader = ConfigurationReader(file: file) { Environment.variable($0) }
         reader.allowsLastGoodList = { _ in asNode }
-        reader.allowsAmbiguousLists = isStarting
+        (reader.allowsAmbiguousLists, reader.allowsBadDNSCredentials) = (isStarting, isStarting)
         reader.readPath = { path in
             guard let fallback, Disk.mode(of: path) == nil, let name = Disk.relative(path, to: Disk.parent(of: file)),
                 Disk.mode(of: "\(fallback)/\(name)") != nil
@@ -188,6 +189,7 @@ extension Configuration {
     ) -> Result<Configuration, ConfigurationProblems> {
         var reader = ConfigurationReader(file: file) { Environment.variable($0) }
         reader.allowsLastGoodList = { _ in true }
+        reader.allowsBadDNSCredentials = true
         return reader.read(text).map { configuration in
             var placed = configuration
             placed.source.readPath = readPath

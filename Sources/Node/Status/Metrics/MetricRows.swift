@@ -57,6 +57,8 @@ package enum NodeField: Int, RowField, CaseIterable {
     /// For evacuations: a number that changes at a reboot; the applied index once an evacuated node has no clients; and 1
     /// from a node that is shutting down.
     case machineBoot, vacatedIndex, isStopping
+    /// Digests of the DNS credentials and of the gossip key that conceals them; 0 from a node that doesn't use any.
+    case dnsCredentials, dnsCredentialsKey
 
     package static let count = allCases.count
 

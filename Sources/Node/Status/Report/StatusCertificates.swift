@@ -25,6 +25,7 @@ extension SitePlan {
     /// The order's state for display: `renews 2027-01-30`.
     package var text: String {
         if failures > 0 { return "failed: \(problem); next attempt \(WallTime.text(ms: dueMs).prefix(16)) UTC" }
+        if order?.order.hasRecords == true { return "is being ordered: waiting for its DNS records" }
         if isInProgress || certificate == nil { return "is being ordered" }
         return order?.order.isWanted ?? false
             ? "is about to be renewed" : "renews \(WallTime.text(ms: dueMs).prefix(10))"
