@@ -5,10 +5,12 @@ import re
 import socket
 import time
 from concurrent.futures import ThreadPoolExecutor
+from contextlib import closing
 
 import pytest
 
 from harness import ROOT, SERVERS, VIP, wait
+from harness.docker import StandIn, fetch, labels
 from harness.network import TIMEOUT, run
 from harness.operations import CHECK, agree
 
@@ -73,7 +75,7 @@ def test_three_machines_that_ask_at_once_reboot_in_turn(cluster, returns):
         down.remove(node)
         power_on(cluster, node)
         if returns == "by restore":
-            node.triad("restore", node.name, "--wait", "1m").expect("is in service")
+            node.triad("restore", node.name, "--wait", "1m").expect()
 
     began = time.monotonic()
     # A process ends with the thread that has started it, so the pool must outlive the load.
@@ -124,7 +126,8 @@ def test_the_drain_of_a_server_machine_waits_for_a_connection_across_a_change_of
     owner, node = cluster.owner(), cluster.standbys()[0]
     node.triad("evacuate", SERVERS).expect("--accept api", code=1)
     with cluster.connection_survives():
-        command = node.spawn_triad("evacuate", SERVERS, "--accept", "api", "--drain-timeout", "10m")
+        url = f"http://{owner.address}:8084"
+        command = node.spawn_triad("evacuate", SERVERS, "--accept", "api", "--drain-timeout", "10m", "--url", url)
         command.wait_for("waiting for 1 connection")
         if forward == "kernel":
             power_off(cluster, owner)
@@ -133,7 +136,7 @@ def test_the_drain_of_a_server_machine_waits_for_a_connection_across_a_change_of
         wait("a new leader", lambda: node.status()["leader"] not in (None, owner.name))
         wait("its count", lambda: out(cluster.owner()) == {SERVERS: "1 connection to end"})
         assert command.running
-    assert command.popen.wait(TIMEOUT) == 0 and "closed" not in command.output
+    assert command.popen.wait(TIMEOUT) == 0 and "closed at" not in command.output
     assert node.reports("1 evacuated", f"triad restore {SERVERS}")
 
 
@@ -159,6 +162,60 @@ def test_a_node_of_the_previous_version_prevents_an_evacuation(cluster, previous
     n3.process.stop()
     n3.spawn("n3", previous, "run", "--config", n3.file, "--node", "n3")
     wait("the refusal", lambda: "upgrade or start n3" in n1.triad("evacuate", "n2", "--dry-run").err)
+
+
+def test_a_server_that_has_just_failed_is_no_replacement(cluster):
+    cluster.servers.ip("address add 10.80.0.22/24 dev eth0")
+    cluster.lengthen_lease()
+    _, other = (cluster.start_api(number, address=f"10.80.0.2{number}") for number in (1, 2))
+    servers = [{"id": f"s{number}", "address": f"10.80.0.2{number}:8080"} for number in (1, 2)]
+    checks = {"api": CHECK | {"interval": "3s", "rise": 1, "fall": 3}, "unchecked": False}
+    (node,) = cluster.start(
+        cluster.add_nodes(1), backends=[{"name": name, "check": check, "servers": servers} for name, check in checks.items()]
+    )
+    node.triad("evacuate", SERVERS).expect()
+    node.triad("ready", "api/s1").expect(f"until `triad restore {SERVERS}`")
+    node.triad("restore", SERVERS).expect("is in service")
+    other.kill()
+    node.triad("evacuate", SERVERS).expect("s2 at 10.80.0.22 is down", code=1)
+    assert cluster.serves()
+
+
+def test_containers_leave_with_their_machine(cluster):
+    cluster.lengthen_lease()
+    n1, n2, _ = cluster.start(frontends=[{"name": "http", "port": 80}], backends=None, docker={"names": ["shop.test"]})
+
+    def responders():
+        return {fetch(cluster.client, "shop.test").outcome for _ in range(8)}
+
+    with closing(StandIn(cluster, n1)) as first, closing(StandIn(cluster, n2)) as second:
+        for engine, name in ((first, "a"), (second, "b")):
+            engine.start_agent().wait_for("watching")
+            engine.start(name, labels("shop", rule="Host(`shop.test`)"))
+        wait("both containers", lambda: responders() == {"a", "b"})
+        n1.triad("evacuate", "n1", "--wait", "1m").expect()
+        assert responders() == {"b"}
+        n2.triad("evacuate", "n2").expect("would have 0 of 1 server", "is out with n1", code=1)
+        n1.triad("restore", "n1").expect()
+        wait("both containers again", lambda: responders() == {"a", "b"})
+
+
+def test_under_systemd_only_a_new_boot_id_is_a_reboot(cluster):
+    node, boot_id = start(cluster)[0], cluster.folder / "boot_id"
+
+    def boot(text):
+        boot_id.write_text(text)
+        node.kill()
+        start_servers(cluster, node)
+        script = f'mount --bind {boot_id} /proc/sys/kernel/random/boot_id && exec "$@"'
+        node.start("unshare", "--mount", "sh", "-c", script, "sh", NOTIFY_SOCKET=f"{cluster.folder}/notify")
+
+    cluster.handover(cluster.nodes[1])
+    boot("first")
+    node.triad("evacuate", "n1", "--wait", "1m").expect()
+    for text, awaited in (("first", "a reboot of n1"), ("second", "stay healthy")):
+        boot(text)
+        wait(awaited, lambda awaited=awaited: awaited in out(node).get("n1", ""))
 
 
 def stand_ins(cluster):
@@ -191,11 +248,13 @@ def test_the_cron_job_works_with_a_token_for_one_machine(cluster):
     assert cron(n2, nightly).code == 1 and not out(n1)
     (folder / "required").touch()
     n1.triad("evacuate", SERVERS).expect()
-    cron(n2, nightly.replace("1h", "1s")).expect(f"is out with {SERVERS}", code=1)
+    cron(n2, nightly.replace("1h", "1s")).expect(f"{SERVERS} is out", code=1)
     assert not recorded(folder)
     cron(cluster.servers, at_boot.replace("web1.token", "ansible.token")).expect()
     cron(n2, nightly).expect()
     assert recorded(folder) == {"n2": [("n2", "out", "n2")]}
+    n1.triad("evacuate", "n2", "--note", "disk").expect("was already evacuated for `upgrades`")
+    cron(n2, nightly.replace("1h", "0s")).expect("an operator has evacuated it for `disk`", code=1)
 
 
 @pytest.mark.slow

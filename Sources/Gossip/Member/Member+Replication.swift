@@ -189,7 +189,7 @@ extension Member {
     mutating func applyCommitted(now: Instant) {
         var changed: [ServerID] = []
         var hasNewSet = false
-        let (revisions, deploys) = (table.documents.revisions, table.deploys.digest)
+        let (revisions, withheld) = (table.documents.revisions, (table.deploys.digest, table.evacuations.digest))
         var newestVersion = table.wireVersion
         while appliedIndex < commitIndex, let entry = log[appliedIndex + 1] {
             let before = table.digest
@@ -215,8 +215,10 @@ extension Member {
         if table.documents.revisions != revisions { emit(.documentsChanged) }
         // Once the table needs no newer wire version, compact the newer entries off the disk to allow a downgrade.
         if newestVersion > WireVersion.oldest, table.wireVersion < newestVersion { return takeSnapshot(trailing: 0) }
-        // A restarted member serves from its snapshot until a leader commits, and must not use replaced servers then.
-        if appliedIndex > log.baseIndex + UInt64(Limits.logEntriesMax) || table.deploys.digest != deploys {
+        // A restarted member serves from its snapshot until a leader commits, and must not use replaced or evacuated servers.
+        if appliedIndex > log.baseIndex + UInt64(Limits.logEntriesMax)
+            || (table.deploys.digest, table.evacuations.digest) != withheld
+        {
             takeSnapshot(trailing: min(Self.trailingEntries, appliedIndex - log.baseIndex))
         }
     }

@@ -17,7 +17,8 @@ package struct EvacuationRequest: Sendable, Equatable {
         /// Somebody else has ended the evacuation.
         case restored
 
-        package func response(_ text: String, grant: UInt64? = nil) -> StatusResponse {
+        /// - Parameter nodes: the URLs at which the command can continue if this node fails.
+        package func response(_ text: String, grant: UInt64? = nil, nodes: [String] = []) -> StatusResponse {
             let isOK = self == .out || self == .safe
             var writer = JSONWriter()
             writer.object { writer in
@@ -25,6 +26,7 @@ package struct EvacuationRequest: Sendable, Equatable {
                 writer.field("text", text)
                 writer.field("result", rawValue)
                 writer.field("grant", grant)
+                writer.array("nodes") { writer in for url in nodes { writer.element(url) } }
             }
             return StatusResponse(
                 isOK ? 200 : self == .draining ? 202 : 409, type: "application/json", body: writer.bytes + [10])
@@ -34,7 +36,7 @@ package struct EvacuationRequest: Sendable, Equatable {
     package let machine: String
     package var isDryRun = false
     package var drainTimeout = Duration.seconds(30)
-    /// The backends that may be left with too few servers.
+    /// The backends that may be left with too few servers. A final `*` matches any rest of a name.
     package var accepted: [String] = []
     package var note = ""
     /// Asks for the progress of this grant instead of a new one.
@@ -53,12 +55,16 @@ package struct EvacuationRequest: Sendable, Equatable {
             drainTimeout = .milliseconds(span.nanoseconds / 1_000_000)
         }
         accepted = try fields.list("accept").map { JSONValue($0).text ?? "" }
-        guard accepted.allSatisfy({ Limits.isName($0) }) else {
+        guard accepted.allSatisfy({ $0 == "*" || Limits.isName($0.dropLast($0.last == "*" ? 1 : 0)) }) else {
             throw AdminRequest.ParseError(text: "\"accept\" must be a list of backends' names")
         }
         note = try Limits.cut((fields.text("note") ?? "").cut(toBytes: Limits.reasonBytesMax).printable)
         grant = try fields.integer("grant", in: 1...Int.max).map { UInt64(clamping: $0) }
         if isDryRun, grant != nil { throw AdminRequest.ParseError(text: "a dry run has no \"grant\"") }
+    }
+
+    package func accepts(_ backend: String) -> Bool {
+        accepted.contains { $0 == backend || $0.last == "*" && backend.starts(with: $0.dropLast()) }
     }
 
     package static func machine(_ text: String) throws(AdminRequest.ParseError) -> String {

@@ -25,7 +25,9 @@ import Testing
             try $0.request(.handover(to: "n1"))
             $0["n3"].kill(withFence: true)
         },
-        Case(description: "api would have 1 of 2 servers (s3 at 10.0.0.13 is out with n3)") { try $0.evacuate("n3") },
+        Case(description: "api would have 1 of 2 servers that minServers requires (s3 at 10.0.0.13 is out with n3)") {
+            try $0.evacuate("n3")
+        },
         Case(description: "n1 and n3 don't reach each other") {
             try $0.request(.handover(to: "n2"))
             $0.world.cuts = [["n1", "n3"]]
@@ -48,6 +50,22 @@ import Testing
             description: "takes out node n3, api/s3 and web/s3", machine: "pve",
             edit: ("'n3',", "'n3', machine: 'pve',")),
         Case(description: "api would have 1 of 2", edit: ("'10.0.0.13:8080'", "'10.0.0.43:8080', machine: 'n2'")),
+        Case(
+            description: "s3 at 10.0.0.13 is on an unreachable node", machine: "10.0.0.42",
+            edit: (".12:8080", ".42:8080")
+        ) {
+            $0["n3"].kill(withFence: true)
+        },
+        Case(
+            description: "takes out node n3, api/s3 and web/10.0.0.43", machine: "n3",
+            edit: ("13:8081'", "43:8081', machine: 'n3'")
+        ) {
+            try $0.request(.deploy("web", ["10.0.0.11:8081", "10.0.0.43:8082"], ["watch": "0s"]))
+            try $0.run(for: .seconds(4))
+        },
+        Case(description: "10.0.0.43 can be evacuated", machine: "10.0.0.43", edit: ("13:8081", "43:8081")) {
+            try $0.request(.remove(ServerID(backend: "web", server: "s3")))
+        },
         Case(description: "a deploy of web is in progress") { try $0.request(.deploy("web", ["10.0.0.31:80"])) },
         Case(description: "the configuration of n3 has other nodes or backends") {
             try $0.reload(EvacuationSimulation.site.replacing("minServers: 2,", with: ""), on: "n3")

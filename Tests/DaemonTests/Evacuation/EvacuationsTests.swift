@@ -94,6 +94,36 @@ import Testing
         }
     }
 
+    @Test func aDockerHostStaysOutWhileItsContainersComeAndGo() throws {
+        let cluster = try SimulatedCluster.settled(nodes: 1, SimulatedCluster.site + "docker: {names: ['*.test']},")
+        func usable(after request: AdminRequest) throws -> Int {
+            try cluster.request(request)
+            try cluster.run(for: .seconds(3))
+            return cluster["n1"].view.servers.table.backends.dropFirst().flatMap(\.servers).count(where: \.usable)
+        }
+        var accepting = EvacuationRequest(machine: "10.0.0.40")
+        accepting.accepted = ["docker.*"]
+        let requests: [AdminRequest] = [
+            .containers(["a"], sequence: 1), .evacuate("10.0.0.40"), .evacuate(accepting), .containers([], sequence: 2),
+            .containers(["a", "b"], sequence: 3),
+        ]
+        #expect(try requests.map(usable) == [1, 1, 0, 0, 0])
+        try cluster.run(within: .seconds(60)) { cluster["n1"].view.containers.hosts.values.contains(where: \.isSilent) }
+        #expect(try !cluster.problems().mention("Docker host"))
+        #expect(try usable(after: .restore(machine: "10.0.0.40")) == 2 && cluster.problems().mention("Docker host"))
+    }
+
+    @Test func neitherARestartNorARenamedMachineReleasesItsServers() throws {
+        let site = SimulatedCluster.site.replacing("id: \"b\",", with: "id: \"b\", machine: 'pve1',")
+        let cluster = try SimulatedCluster.settled(site)
+        try cluster.evacuate("pve1")
+        let renamed = SimulatedCluster.text(site.replacing("pve1", with: "pve2"))
+        let response = try cluster.request(.change(.apply, ["text": renamed]))
+        #expect(response.status == 409 && response.bodyText.contains("10.0.0.22 would return to service"))
+        for node in cluster.nodes { node.kill(withFence: true) }
+        #expect(try cluster.start("n1").view.servers.list.evacuatedHosts.count == 1)
+    }
+
     @Test func maintenanceBecomesAWarningAfterAnHour() {
         let reports = [3_599_000, 3_600_000].map {
             StatusReport.EvacuatedMachine(Evacuation(machine: "n2"), wallMs: $0)

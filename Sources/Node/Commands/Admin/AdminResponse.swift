@@ -55,6 +55,11 @@ package struct AdminResponse {
         }
     }
 
+    /// The nodes that the response offers in case `url` fails. A token that was sent over TLS goes nowhere without it.
+    func otherNodes(after url: StatusURL) -> [StatusURL] {
+        json["nodes"].elements.compactMap { try? StatusURL($0.text ?? "") }.filter { $0.isSecure || !url.isSecure }
+    }
+
     /// - Returns: the command's exit code.
     @discardableResult package func print(asJSON: Bool = false) -> Int32 {
         if asJSON, !json.isMissing {

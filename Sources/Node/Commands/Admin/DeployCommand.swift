@@ -108,11 +108,7 @@ package struct DeployCommand {
             return nil
         }
         if let deploy, deploy.id != status.id { return end(unknown: "a later deploy has replaced this one") }
-        if deploy == nil {
-            // A token that was sent over TLS must not go anywhere else without it.
-            let others = response.json["nodes"].elements.compactMap { try? StatusURL($0.text ?? "") }
-            urls += others.filter { [isSecure = urls[0].isSecure] in $0.isSecure || !isSecure }
-        }
+        if deploy == nil { urls += response.otherNodes(after: urls[0]) }
         let isNew = exchange(&deploy, with: status)?.text != status.text
         if exchange(&warning, with: response.json["warning"].text) != warning, let warning {
             Console.error("warning: \(warning)")

@@ -22,7 +22,9 @@ package enum EvacuateCommands {
             .flag("dry-run", "only ask whether it would be safe"),
             .value("wait", "DURATION", "wait this long for the machine's turn instead of failing"),
             .value("drain-timeout", "DURATION", "close the connections that remain after this time (30s)"),
-            .repeatable("accept", "BACKEND", "accept that this backend has too few servers, or none"),
+            .repeatable(
+                "accept", "BACKEND", "accept that this backend has too few servers, or none; `docker.*` matches several"
+            ),
             .value("note", "TEXT", "give a reason, which all readers of the status see"),
         ] + AdminCommands.options,
         details: [
@@ -42,7 +44,7 @@ package enum EvacuateCommands {
 
     private static let restore = Subcommand(
         name: "restore", summary: "put an evacuated machine back into service", positionals: machine,
-        options: [.value("wait", "DURATION", "keep trying this long while the node is down or has no quorum")]
+        options: [.value("wait", "DURATION", "keep trying this long while --url is unreachable or has no quorum")]
             + AdminCommands.options,
         details: [
             "Servers that an operator has drained stay drained. The command also succeeds if the machine is in service."
@@ -88,11 +90,12 @@ private struct Attempts {
     let waitEnd: Instant
     private let command: String
     private let arguments: Arguments
-    private let url: StatusURL
+    /// The first is asked next.
+    private var urls: [StatusURL]
     private var reported = ""
 
     init(_ command: String, _ arguments: Arguments) throws(UsageError) {
-        (self.command, self.arguments, url) = (command, arguments, try StatusURL(arguments["url"] ?? LocalNode.url))
+        (self.command, self.arguments, urls) = (command, arguments, [try StatusURL(arguments["url"] ?? LocalNode.url)])
         waitEnd = Instant.now.advanced(by: try arguments.duration("wait", in: .zero ... .seconds(7 * 86_400)) ?? .zero)
         // Waiting wouldn't fix the token's file.
         do { _ = try AdminCommands.token(arguments["token-file"]) } catch { throw UsageError(error.description) }
@@ -103,7 +106,8 @@ private struct Attempts {
         while true {
             let problem: String
             do throws(HTTPError) {
-                let response = try AdminResponse(to: request, command, arguments, url)
+                let response = try AdminResponse(to: request, command, arguments, urls[0])
+                if urls.count == 1 { urls += response.otherNodes(after: urls[0]) }
                 if response.status < 500 { return response }
                 problem = response.text
             } catch { problem = error.description }
@@ -111,6 +115,7 @@ private struct Attempts {
                 Console.error("triad \(command): \(Printable.lines(problem))")
                 return nil
             }
+            urls.append(urls.removeFirst())
             pause(because: problem)
         }
     }

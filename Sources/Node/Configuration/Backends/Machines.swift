@@ -12,6 +12,8 @@ package struct MachineMap: Sendable, Equatable {
     private var nodes: [String: SocketAddress] = [:]
     /// The addresses that `machine` keys put on each machine. A node appears under its address.
     private var guests: [String: Set<SocketAddress>] = [:]
+    /// The addresses that stand in the file.
+    private var listed: Set<SocketAddress> = []
 
     init(_ entries: [Configuration.NodeEntry]) {
         for node in entries { nodes[node.id] = node.gossipAddress?.at(0) }
@@ -23,9 +25,12 @@ package struct MachineMap: Sendable, Equatable {
         SocketAddress(address: text, port: 0)?.host ?? (Limits.isName(text) ? text : nil)
     }
 
-    mutating func place(_ address: SocketAddress, on machine: String?) {
+    mutating func place(_ address: SocketAddress, on machine: String?, isListed: Bool = true) {
+        if isListed { listed.insert(address.at(0)) }
         if let machine { guests[nodes[machine]?.host ?? machine, default: []].insert(address.at(0)) }
     }
+
+    package func lists(anyOf hosts: Set<SocketAddress>) -> Bool { hosts.contains(where: listed.contains) }
 
     /// A new record for the machine. A node's address stands for the node.
     package func evacuation(of machine: String) -> Evacuation {
@@ -55,21 +60,20 @@ extension Form where Value == String {
 
 extension ServerList {
     /// Why a backend can't do without the servers at these addresses; nil if it can.
-    package func shortage(in index: Int, without hosts: Set<SocketAddress>, minimum: Int) -> String? {
+    /// - Parameter doubt: why a usable server doesn't count.
+    package func shortage(
+        in index: Int, without hosts: Set<SocketAddress>, doubt: (ActiveServer) -> String?, minimum: Int
+    ) -> String? {
         let others = backends[index].filter { !hosts.contains($0.address.at(0)) }
-        let usable = others.count(where: \.isUsable)
-        let panics = Panic(others, threshold: thresholds[index]) != nil
-        guard usable < minimum || panics else { return nil }
-        let missing = others.filter { !$0.isUsable }.map { server in
-            let state =
-                server.evacuatedWith.map { "out with \($0)" }
-                ?? (server.admin != .ready
-                    ? "set to \(server.admin.rawValue)" : server.weight == 0 ? "at weight 0" : server.health.rawValue)
-            return "\(server.id.server) at \(server.address.host) is \(state)"
+        let missing = others.compactMap { server in
+            (server.unusableState ?? doubt(server)).map { "\(server.id.server) at \(server.address.host) is \($0)" }
         }
+        let usable = others.count - missing.count
+        guard usable < minimum || Panic(others, threshold: thresholds[index]) != nil else { return nil }
         let result =
             usable < minimum
-            ? "have \(usable) of \(StatusText.count(minimum, "server"))" : "fall below its panicThreshold"
+            ? "have \(usable) of \(StatusText.count(minimum, "server")) that minServers requires"
+            : "fall below its panicThreshold"
         let cause = missing.isEmpty ? "`--accept \(names[index])` accepts that" : missing.listed(atMost: 3)
         return "\(names[index]) would \(result) (\(cause))"
     }
@@ -77,5 +81,11 @@ extension ServerList {
 
 extension ActiveServer {
     /// The server gets requests by the agreed state, even without panic mode.
-    package var isUsable: Bool { health == .up && admin == .ready && weight > 0 }
+    package var isUsable: Bool { unusableState == nil }
+
+    fileprivate var unusableState: String? {
+        if let evacuatedWith { return evacuatedWith == address.host ? "out" : "out with \(evacuatedWith)" }
+        if admin != .ready { return "set to \(admin.rawValue)" }
+        return weight == 0 ? "at weight 0" : health == .up ? nil : health.rawValue
+    }
 }

@@ -104,12 +104,15 @@ package struct ServerList: Sendable, Equatable {
             for server in backend.servers {
                 let id = ServerID(backend: backend.name, server: server.id)
                 let record = table[id]
+                let address = record?.address.flatMap { SocketAddress($0) } ?? server.address
+                // The file says where an address is, also after a deploy has replaced its server.
+                if !backend.isDiscovered, address.unusableKind == nil {
+                    machines.place(address, on: server.machine, isListed: server.hostName == nil)
+                }
                 if record?.isRemoved ?? false { continue }
                 if server.hostName != nil { withHostName.insert(id) }
-                let address = record?.address.flatMap { SocketAddress($0) } ?? server.address
                 // The host name isn't resolved yet.
                 if address.unusableKind != nil { continue }
-                machines.place(address, on: server.machine)
                 servers.append(
                     Self.server(
                         id, address, server.names, weight: server.weight, isBackup: server.isBackup,

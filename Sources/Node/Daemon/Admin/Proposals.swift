@@ -52,6 +52,12 @@ final class Proposals: Component {
         case .remove(let id): command = .remove(id)
         default: return
         }
-        propose(command, .client(ticket, code: 200, text: "done: a majority of the nodes has it on disk"), view)
+        var text = "done: a majority of the nodes has it on disk"
+        if case .setAdmin(let id, .ready) = request, let position = view.servers.list.position(of: id),
+            let machine = view.servers.list.backends[position.backend][position.number].evacuatedWith
+        {
+            text += "; \(id) gets no requests until `triad restore \(machine)`"
+        }
+        propose(command, .client(ticket, code: 200, text: text), view)
     }
 }

@@ -61,7 +61,10 @@ final class PeerDiagnosis: Component {
         let others = peers.map { fact(of: $0, view) }
         let missing = zip(peers, others).filter { !$0.0.isAlive }.map(\.1)
         situation.facts.append(vipFact(missing: missing, view))
-        situation.facts += others as [any Fact] + duplicates(view)
+        let unexpected = zip(peers, others).filter {
+            $1.hearing != .silent || !view.isInMaintenance(view.host(of: $0.member))
+        }
+        situation.facts += unexpected.map(\.1) as [any Fact] + duplicates(view)
         situation.isCutOff = !view.hasQuorum && !view.servesClients
         // Rejected gossip that no other problem reports is the likeliest mistake at a first start.
         if let (reason, at) = gossip.refusal, Instant(nanoseconds: at).duration(to: view.now) < .seconds(5),

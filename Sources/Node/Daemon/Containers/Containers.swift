@@ -52,6 +52,7 @@ final class Containers: Component {
         guard view.configuration.docker != nil else { return }
         var fact = ContainersFact(view.configuration.discovery.sites.containers)
         for host in inventory.hosts.values where host.isSilent ? host.listsContainers : !host.problem.isEmpty {
+            if view.isInMaintenance(host.address) { continue }
             let seconds = max(0, Double(view.wallMs) - Double(host.sinceMs)) / 1_000
             fact.hosts.append(
                 (view.configuration.name(ofDockerHost: host.address), host.isSilent ? nil : host.problem, seconds))

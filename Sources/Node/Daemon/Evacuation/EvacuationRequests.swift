@@ -29,8 +29,13 @@ final class EvacuationRequests: Component {
         var wasSafe = false
     }
 
+    private let scout: any ScoutDriver
+    /// By grant, from the end of its drain.
+    private var rechecks: [UInt64: Recheck] = [:]
     private var calls: [Call] = []
     private var reviewAt = Instant(nanoseconds: 0)
+
+    init(_ scout: any ScoutDriver) { self.scout = scout }
 
     override var deadline: Instant? { calls.isEmpty ? nil : reviewAt }
 
@@ -39,7 +44,9 @@ final class EvacuationRequests: Component {
         case .request(.evacuate(let request), let ticket):
             guard let record = find(request.machine, ticket, view) else { return }
             let backends = view.servers.list.names
-            if request.grant == nil, let unknown = request.accepted.first(where: { !backends.contains($0) }) {
+            if request.grant == nil,
+                let unknown = request.accepted.first(where: { $0.last != "*" && !backends.contains($0) })
+            {
                 return respond(ticket, 404, "there is no backend \(unknown) to accept; `triad status` lists them")
             }
             calls.append(Call(ticket: ticket, request: request, record: record, arrivedAt: view.now))
@@ -47,6 +54,9 @@ final class EvacuationRequests: Component {
             if let record = find(machine, ticket, view) { restore(record, ticket, view) }
         case .proposalDecided(let ticket, let outcome):
             calls = calls.compactMap { $0.ticket == ticket ? resume($0, after: outcome, view) : $0 }
+        case .core(.tableChanged):
+            rechecks = rechecks.filter { grant, _ in view.core.table.evacuations.records.contains { $0.grant == grant }
+            }
         case .tick where !calls.isEmpty && view.now >= reviewAt:
             reviewAt = view.now.advanced(by: Self.interval)
             calls = calls.compactMap { $0.isProposing ? $0 : review($0, view) }
@@ -64,7 +74,7 @@ final class EvacuationRequests: Component {
         let hosts = address.map { [$0] } ?? Array(contents.hosts)
         if let scope = ticket.scope, hosts.isEmpty || !hosts.allSatisfy(scope.covers) {
             respond(ticket, 403, "the token \(scope.name) isn't valid for \(machine); see its entry in status.tokens")
-        } else if agreed == nil, contents.isEmpty {
+        } else if agreed == nil, contents.isUnknown {
             let text =
                 "no node or server is on \(machine); give a server's IP address, or one of the nodes \(view.configuration.memberNames)"
             // A node that has just started knows only the servers in its file.
@@ -83,22 +93,29 @@ final class EvacuationRequests: Component {
     private func restore(_ record: Evacuation, _ ticket: AdminTicket, _ view: NodeView) {
         let (machine, table) = (record.machine, view.core.table.evacuations)
         guard view.hasQuorum else { return respond(ticket, 503, lackOfQuorum(view)) }
-        let hosts = view.servers.list.machines.hosts(of: record)
+        let contents = MachineContents(record, view)
+        let hosts = contents.hosts
         let outer = table.records.first {
             $0.machine != machine && !hosts.isEmpty && hosts.isSubset(of: view.servers.list.machines.hosts(of: $0))
         }
-        let text = outer.map { "\(machine) stays out with \($0.machine); run `triad restore \($0.machine)`" }
+        let text = outer.map {
+            "\(machine) has no evacuation of its own now, but stays out with \($0.machine); run `triad restore \($0.machine)`"
+        }
         if view.core.wireVersion < WireVersion.evacuations {
             let isBehind = view.peers.contains { $0.isAlive && $0.applied ?? .max > view.core.appliedIndex }
             return respond(
                 ticket, isBehind ? 503 : 200, isBehind ? "\(view.node.id) is catching up" : "\(machine) is in service")
         }
         // The entry is needed even without a record, because this node may not have applied the grant yet.
+        let down =
+            contents.nodes.filter { !view.isAlive($0) }.map(view.name)
+            + contents.servers.filter { $0.health == .down }.map(\.name)
+        let state = down.isEmpty ? "is in service" : "is no longer evacuated; still down: \(down.listed(atMost: 3))"
         let reason = "restored by \(ticket.scope.map { "token \($0.name)" } ?? "an operator")"
         announce(
             .propose(
                 .evacuation(.end(machine: machine, grant: 0, reason: reason)),
-                .client(ticket, code: text == nil ? 200 : 409, text: text ?? "\(machine) is in service")))
+                .client(ticket, code: text == nil ? 200 : 409, text: text ?? "\(machine) \(state)")))
     }
 
     // MARK: Calls. Each function returns nil when the call has its response.
@@ -117,20 +134,14 @@ final class EvacuationRequests: Component {
             view.peers.filter { $0.isAlive && $0.lastAlive ?? age < age - Self.transitTime }.map(\.member) + [view.me]
         let unsettled = view.members.filter {
             view.isAlive($0)
-                && (!present.contains($0) || view.freshMetrics(of: $0) == nil || view.core.wireVersion(of: $0) == nil)
+                && (!present.contains($0) || view.freshMetrics(of: $0) == nil
+                    || view.core.wireVersion(of: $0) ?? 0 < WireVersion.evacuations)
         }
         guard isDue || unsettled.isEmpty else { return call }
         let machine = MachineContents(call.record, view)
-        let hazards = view.hazards(without: machine, present: present, accepting: call.request.accepted)
-        if let grant = call.request.grant { return follow(call, grant, machine, hazards, isDue: isDue, view) }
-        let old = view.members(before: WireVersion.evacuations).map(view.name)
-        let obstacle =
-            !old.isEmpty
-            ? "every node needs a version with `triad evacuate`; upgrade or start \(old.listed)"
-            : machine.nodes.first { present.contains($0) && unsettled.contains($0) }.map {
-                "\(view.name($0)) has sent no metrics yet"
-            } ?? view.change(affecting: machine)
-        let reasons = hazards.isEmpty ? [obstacle].compactMap(\.self) : hazards
+        if let grant = call.request.grant { return follow(call, grant, machine, present, isDue: isDue, view) }
+        let hazards = view.hazards(without: machine, present: present, accepting: call.request.accepts)
+        let reasons = hazards.isEmpty ? [obstacle(to: call, machine, view)].compactMap(\.self) : hazards
         if !reasons.isEmpty { return finish(call, .refused, refusal(call, reasons)) }
         if call.request.isDryRun {
             let parts = machine.nodes.map { "node \(view.name($0))" } + machine.servers.map(\.name)
@@ -140,27 +151,51 @@ final class EvacuationRequests: Component {
         return propose(.grant(record(for: call, machine, view), basis: view.core.table.evacuationBasis), for: call)
     }
 
+    /// Why a grant has to wait although the cluster could do without the machine.
+    private func obstacle(to call: Call, _ machine: MachineContents, _ view: NodeView) -> String? {
+        let old = view.members(before: WireVersion.evacuations).map(view.name)
+        if !old.isEmpty { return "every node needs a version with `triad evacuate`; upgrade or start \(old.listed)" }
+        if let member = machine.nodes.first(where: { view.isAlive($0) && view.metrics(of: $0) == nil }) {
+            return "\(view.name(member)) has sent no metrics yet"
+        }
+        // A nightly job must not reboot and restore a machine that a person is working on.
+        if let scope = call.ticket.scope, let agreed = view.core.table.evacuations[call.record.machine],
+            agreed.token != scope.name
+        {
+            return "\(agreed.token.isEmpty ? "an operator" : "token \(agreed.token)") has evacuated it"
+                + (agreed.note.isEmpty ? "" : " for `\(agreed.note)`")
+        }
+        return view.change(affecting: machine)
+    }
+
     private func record(for call: Call, _ machine: MachineContents, _ view: NodeView) -> Evacuation {
         var record = call.record
         if !call.request.note.isEmpty { record.note = call.request.note }
         (record.token, record.atMs) = (call.ticket.scope?.name ?? "", view.wallMs)
         record.drainTimeout = call.request.drainTimeout
         record.boots = machine.nodes.compactMap { view.metrics(of: $0)?[.machineBoot] }
-        record.isConfigured =
-            !machine.nodes.isEmpty || machine.servers.contains { view.core.table[$0.id]?.origin ?? .file == .file }
+        record.isConfigured = machine.isConfigured
         return record
     }
 
     private func follow(
-        _ before: Call, _ grant: UInt64, _ machine: MachineContents, _ hazards: [String], isDue: Bool, _ view: NodeView
+        _ before: Call, _ grant: UInt64, _ machine: MachineContents, _ present: [MemberID], isDue: Bool,
+        _ view: NodeView
     ) -> Call? {
         var call = before
         let name = call.record.machine
         guard let record = view.core.table.evacuations[name], record.firstGrant <= grant else {
             return finish(call, .restored, "\(name) was restored meanwhile, and must not go down")
         }
+        let hazards = view.hazards(without: machine, present: present, accepting: call.request.accepts)
         call.wasSafe = call.wasSafe || hazards.isEmpty
-        if record.phase == .out, hazards.isEmpty, view.leader.map(machine.nodes.contains) == false {
+        if record.phase == .out, hazards.isEmpty, view.leader.map(machine.nodes.contains) == false,
+            view.hazards(
+                without: machine, present: present, accepting: call.request.accepts,
+                recheck: recheck(record, machine, view)
+            ).isEmpty
+        {
+            rechecks[record.grant] = nil
             let closed = " (\(StatusText.count(record.closed, "connection")) closed at the drain timeout)"
             let next = machine.nodes.isEmpty ? "Afterwards run" : "It returns by itself after a reboot, or with"
             let text =
@@ -169,13 +204,25 @@ final class EvacuationRequests: Component {
         }
         guard isDue else { return call }
         if call.wasSafe {
-            let obstacle = view.drainObstacle(of: record, machine) ?? "the leader"
+            let obstacle = view.drainObstacle(of: record, machine) ?? "the remaining servers to pass a health check"
             return finish(call, .draining, "waiting for \(obstacle)", grant: grant)
         }
         // After a second grant, another command may have been told that the machine may go down.
         guard record.firstGrant == record.grant else { return finish(call, .refused, refusal(call, hazards)) }
         call.withdrawal = refusal(call, hazards, isWithdrawn: true)
         return propose(.end(machine: name, grant: record.grant, reason: "the cluster needs it again"), for: call)
+    }
+
+    private func recheck(_ record: Evacuation, _ machine: MachineContents, _ view: NodeView) -> Recheck? {
+        if rechecks[record.grant] == nil {
+            let affected = Set(machine.servers.map(\.id.backend))
+            let remaining = view.servers.list.backends.joined().filter {
+                affected.contains($0.id.backend) && $0.isUsable
+            }
+            rechecks[record.grant] = Recheck(remaining.map(\.name), scout, now: view.now)
+        }
+        rechecks[record.grant]?.update(scout, now: view.now)
+        return rechecks[record.grant]
     }
 
     private func propose(_ change: EvacuationChange, for before: Call) -> Call {
@@ -192,8 +239,13 @@ final class EvacuationRequests: Component {
         switch outcome {
         case .done:
             if let withdrawal { return finish(call, .refused, withdrawal) }
-            let text = "\(name) is being evacuated; `triad restore \(name)` undoes that"
-            return finish(call, .draining, text, grant: view.core.appliedIndex)
+            let note = call.record.note.isEmpty ? "" : " for `\(call.record.note)`"
+            let state = call.record.grant > 0 ? "was already evacuated\(note)" : "is being evacuated"
+            let response = EvacuationRequest.Result.draining.response(
+                "\(name) \(state); `triad restore \(name)` undoes that", grant: view.core.appliedIndex,
+                nodes: view.otherMembers.map(view.configuration.statusURL))
+            emit(.respond(call.ticket, response))
+            return nil
         case .refused where call.arrivedAt.duration(to: view.now) < Self.holdTime * 3: return call
         case .refused(let reason): return finish(call, .refused, refusal(call, [reason]))
         case .unacknowledged(let reason):

@@ -10,15 +10,17 @@ struct MachineContents {
     let hosts: Set<SocketAddress>
     let nodes: [MemberID]
     let servers: [ActiveServer]
+    let isConfigured: Bool
 
     init(_ record: Evacuation, _ view: NodeView) {
         let hosts = view.servers.list.machines.hosts(of: record)
         self.hosts = hosts
         nodes = view.members.filter { view.host(of: $0).map(hosts.contains) ?? false }
         servers = view.servers.list.servers(at: hosts)
+        isConfigured = view.servers.list.machines.lists(anyOf: hosts)
     }
 
-    var isEmpty: Bool { nodes.isEmpty && servers.isEmpty }
+    var isUnknown: Bool { !isConfigured && servers.isEmpty }
 }
 
 extension NodeView {
@@ -29,14 +31,27 @@ extension NodeView {
 
     /// The harm that the loss of the machine would do, after the absent nodes that contribute to it; empty if there is none.
     /// - Parameter present: the members that are known to run.
-    func hazards(without machine: MachineContents, present: [MemberID], accepting accepted: [String]) -> [String] {
+    func hazards(
+        without machine: MachineContents, present: [MemberID], accepting isAccepted: (String) -> Bool,
+        recheck: Recheck? = nil
+    )
+        -> [String]
+    {
         let others = members.filter { !machine.nodes.contains($0) }
         let absences = others.map { absence(of: $0, isPresent: present.contains($0)) }
         let remaining = zip(others, absences).filter { $1 == nil }.map(\.0)
         let affected = Set(machine.servers.map(\.id.backend))
+        // The health checks take seconds to notice that a node's whole machine has failed.
+        let lost = Set(others.filter { !present.contains($0) }.compactMap(host))
+        func doubt(_ server: ActiveServer) -> String? {
+            if lost.contains(server.address.at(0)) { return "on an unreachable node" }
+            return recheck?.awaits(server.name) == true ? "being checked" : nil
+        }
         var hazards = machine.nodes.isEmpty ? [] : [clusterHazard(remaining: remaining)].compactMap(\.self)
         for (index, backend) in configuration.backends.enumerated() where affected.contains(backend.name) {
-            if let hazard = hazard(to: index, without: machine.hosts, isAccepted: accepted.contains(backend.name)) {
+            if let hazard = hazard(
+                to: index, without: machine.hosts, doubt: doubt, isAccepted: isAccepted(backend.name))
+            {
                 hazards.append(hazard)
             }
         }
@@ -107,7 +122,9 @@ extension NodeView {
         return isConnected ? nil : "\(remaining.map(name).listed) don't reach each other, so they would have no quorum"
     }
 
-    private func hazard(to index: Int, without hosts: Set<SocketAddress>, isAccepted: Bool) -> String? {
+    private func hazard(
+        to index: Int, without hosts: Set<SocketAddress>, doubt: (ActiveServer) -> String?, isAccepted: Bool
+    ) -> String? {
         let (backend, list) = (configuration.backends[index], servers.list)
         if let selected = core.table.selections[backend.name], let address = SocketAddress(selected.address),
             hosts.contains(address.at(0))
@@ -119,6 +136,6 @@ extension NodeView {
                 : "it has \(selected.name), the selected server of \(backend.name) (switch over first"
                     + (canSwitch ? ")" : ", or accept the outage with `--accept \(backend.name)`)")
         }
-        return isAccepted ? nil : list.shortage(in: index, without: hosts, minimum: backend.minServers)
+        return isAccepted ? nil : list.shortage(in: index, without: hosts, doubt: doubt, minimum: backend.minServers)
     }
 }

@@ -76,7 +76,7 @@ final class Evacuations: Component {
         -> EvacuationChange?
     {
         let (name, grant) = (record.machine, record.grant)
-        if record.isConfigured, machine.isEmpty, view.differingNodes.isEmpty {
+        if record.isConfigured, machine.isUnknown, view.differingNodes.isEmpty {
             return .end(machine: name, grant: grant, reason: "it was removed from the configuration")
         }
         if let since = timer.healthySince, since.duration(to: view.now) >= Self.probation {
@@ -126,6 +126,12 @@ final class Evacuations: Component {
                 return "\(id) to catch up"
             }
         }
+        // Stopped containers leave the list of servers.
+        if let docker = machine.hosts.compactMap({ view.containers.hosts[$0] }).first(where: {
+            $0.isSilent || !$0.problem.isEmpty
+        }) {
+            return "Docker and `triad docker` to run on \(docker.address.host), or \(command)"
+        }
         let missing = machine.servers.filter { server in
             if server.health == .up || server.operatorState != .ready || server.isSpare { return false }
             // A replica always counts as down, so only the latest check shows that it is back.
@@ -143,9 +149,7 @@ final class Evacuations: Component {
     }
 
     override func addFacts(to situation: inout Situation, _ view: NodeView) {
-        let machines = reports(view)
-        situation.facts += machines as [any Fact]
-        situation.inMaintenance = machines.filter { !$0.isOverdue }.flatMap(\.nodes)
+        situation.facts += reports(view) as [any Fact]
     }
 
     override func addStatus(to report: inout StatusReport, _ view: NodeView) {
@@ -168,6 +172,12 @@ final class Evacuations: Component {
 }
 
 extension NodeView {
+    /// The machine with this address is expected to be down, so that is no problem.
+    func isInMaintenance(_ host: SocketAddress?) -> Bool {
+        let record = host.flatMap { servers.list.evacuatedHosts[$0] }.flatMap { core.table.evacuations[$0] }
+        return record.map { !StatusReport.EvacuatedMachine($0, wallMs: wallMs).isOverdue } ?? false
+    }
+
     /// What the drain waits for; nil if it is complete.
     func drainObstacle(of record: Evacuation, _ machine: MachineContents) -> String? {
         guard let leader, !machine.nodes.contains(leader), configuration.vips.isEmpty || owner == leader else {

@@ -54,7 +54,7 @@ func makeComponents(_ start: NodeStart, _ drivers: Drivers, _ outputs: Outputs) 
         Names(scout, outputs.names),
         Autoscaling(),
         Evacuations(drivers),
-        EvacuationRequests(),
+        EvacuationRequests(scout),
         // These two combine the outputs above.
         Workers(dataPlane, outputs.workers),
         Fitness(),

@@ -202,6 +202,17 @@ extension Comparison {
         }
     }
 
+    /// The addresses that stay in use but leave an evacuated machine, because a `machine` key changes.
+    var evacuationChanges: [Plan.Change] {
+        old.servers.evacuatedHosts.sorted { $0.key.host < $1.key.host }.compactMap { host, machine in
+            guard new.servers.evacuatedHosts[host] == nil,
+                new.servers.machines.lists(anyOf: [host]) || !new.servers.servers(at: [host]).isEmpty
+            else { return nil }
+            let text = "\(host.host) would return to service, although it is evacuated with \(machine) and may go down"
+            return Plan.Change(kind: .serverState, text: text, isDisruptive: true)
+        }
+    }
+
     /// The backends with `balance: "single"` whose connections would be reset.
     func selectionChanges(_ table: BackendTable?) -> [Plan.Change] {
         new.servers.singleBackends.compactMap { backend in

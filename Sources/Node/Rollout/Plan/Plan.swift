@@ -75,6 +75,7 @@ package struct Plan: Sendable {
         changes += comparison.adminChanges + comparison.memberChanges + comparison.containerChanges
         changes +=
             comparison.unusedListenerChanges(tally.localAddresses) + comparison.serverChanges(table)
+            + comparison.evacuationChanges
             + comparison.selectionChanges(table)
         changes += comparison.deployChanges(table) + comparison.ignoredAddresses(table)
         keys = comparison.keyChanges(replacedFiles: replacedFiles)

@@ -17,8 +17,6 @@ package struct Situation: Sendable {
     package var late: [String] = []
     /// This node has no quorum and serves no clients, so servers of unknown health don't indicate an outage.
     package var isCutOff = false
-    /// The evacuated nodes that are expected to go down.
-    package var inMaintenance: [String] = []
     /// This node's latest health checks.
     package var checks: Prober.Views = [:]
     /// The problems that other nodes report.
@@ -46,10 +44,7 @@ package struct Situation: Sendable {
 
     private var ordered: [any Fact] {
         func rank(_ fact: any Fact) -> Int { Self.order.firstIndex { $0 == type(of: fact) } ?? .max }
-        let unexpected = facts.filter { fact in
-            (fact as? PeerFact).map { $0.hearing != .silent || !inMaintenance.contains($0.id) } ?? true
-        }
-        return (unexpected + [node]).map { (rank($0), $0) }.sorted { $0.0 < $1.0 }.map(\.1)
+        return (facts + [node]).map { (rank($0), $0) }.sorted { $0.0 < $1.0 }.map(\.1)
     }
 
     /// All problems, the most severe first.
