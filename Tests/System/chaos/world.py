@@ -57,7 +57,7 @@ class World:
         self.build_network()
         self.docker = StandIn(cluster, cluster.host("docker", DOCKER_HOST))
         self.clients, self.ownership = Clients(self.history, self.hosts, seed), Ownership(cluster)
-        self.certificate = cluster.certify("site", "DNS:shop.test,DNS:wiki.test,DNS:blog.test,DNS:box.test")
+        self.certificate = cluster.certify("site", "DNS:shop.test,DNS:wiki.test,DNS:blog.test,DNS:release.test,DNS:box.test")
         self.blocklist, self.names = cluster.folder / "blocked.txt", cluster.folder / "names"
         # The functions that end the current faults.
         self.remedies: list[Callable[[], None]] = []
