@@ -126,24 +126,24 @@ def test_a_site_outlives_the_leader_and_the_agents(cluster, docker):
 def test_replicas_share_requests_and_none_fails_while_they_stop_or_are_recreated(cluster, docker):
     cluster.start()
     first, second = map(docker.on, cluster.standbys())
-    first.start("a", labels("shop"))
-    second.start("b", labels("shop"), published=8001)
-    docker.expect("a", "served")
+    first.start("web1", labels("shop"))
+    second.start("web2", labels("shop"), published=8001)
+    docker.expect("web1", "served")
     with docker.load() as outcomes:
-        wait("both replicas", lambda: outcomes >= {"a", "b"})
+        wait("both replicas", lambda: outcomes >= {"web1", "web2"})
         assert f"{second.host.address}:8001" in [one["address"] for one in cluster.owner().servers()]
-        second.remove("b")
-        docker.expect("b", "gone")
-        first.remove("a")
-        docker.expect("a", "gone")
-        first.start("c", labels("shop", rule=f"Host(`{SHOP}`) || Host(`www.apps.test`)"))
-        wait("the new container", lambda: "c" in outcomes)
+        second.remove("web2")
+        docker.expect("web2", "gone")
+        first.remove("web1")
+        docker.expect("web1", "gone")
+        first.start("web3", labels("shop", rule=f"Host(`{SHOP}`) || Host(`www.apps.test`)"))
+        wait("the new container", lambda: "web3" in outcomes)
         first.agent.stop()
         first.start_agent().wait_for("watching")
         cluster.handover(first.host)
-        second.start("d", labels("shop", rule=f"Host(`{SHOP}`) || Host(`www.apps.test`)"))
-        wait("a container that the new leader has learned of", lambda: "d" in outcomes)
-    assert outcomes == {"a", "b", "c", "d"}
+        second.start("web4", labels("shop", rule=f"Host(`{SHOP}`) || Host(`www.apps.test`)"))
+        wait("a container that the new leader has learned of", lambda: "web4" in outcomes)
+    assert outcomes == {"web1", "web2", "web3", "web4"}
 
 
 def test_a_stopping_container_finishes_its_requests_and_gets_no_more(cluster, docker):
