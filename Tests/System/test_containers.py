@@ -302,6 +302,23 @@ def test_certificates_are_ordered_within_the_limit(cluster, docker):
     assert ca.orders() == 1
 
 
+@stand_in_only
+def test_the_file_supplies_what_traefiks_configuration_did(docker):
+    node, lab = docker.with_lab(
+        ["*.apps.test"], docker={"names": ["*.apps.test"], "requireEnable": False, "defaultHost": "{container}.apps.test"}
+    )
+    lab.start("my_db", {"traefik.docker.network": "bridge"})
+    lab.start("my_wiki", {"traefik.enable": "true"})
+    lab.start("shop", {"traefik.http.routers.any.entrypoints": "web"})
+    docker.expect("shop", "served")
+    assert [docker.get(f"{name}.apps.test") for name in ("my-db", "my-wiki", "shop")] == [404, "my_wiki", "shop"]
+    node.triad("evacuate", LAB, "--dry-run").expect("docker.any", code=1)
+    node.triad("evacuate", LAB, "--accept", "docker.*").expect()
+    docker.expect("shop", "waiting", "drained")
+    node.triad("restore", LAB).expect()
+    assert docker.get() == "shop"
+
+
 def test_one_machine_needs_no_file(cluster, docker):
     engine, folder = docker.engine(cluster.servers), cluster.folder / "etc"
     engine.start("shop", labels("shop"), published=8001)

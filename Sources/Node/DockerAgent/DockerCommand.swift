@@ -68,8 +68,8 @@ package enum DockerCommand {
             throw HTTPError(
                 description: "\(configuration.file) has no docker section; add docker: { names: [\"*.example.com\"] }")
         }
-        var (settings, report) = (AgentReply(), AgentReport())
-        (settings.host, settings.relayPorts) = (SocketAddress("127.0.0.1:0") ?? .nowhere, docker.relayPorts)
+        let settings = AgentReply(docker, host: SocketAddress("127.0.0.1:0") ?? .nowhere)
+        var report = AgentReport()
         let listed = try containers(of: engine, settings)
         report.containers = listed
         if file == nil { configuration.docker?.names = listed.flatMap(\.labels.names) }

@@ -88,7 +88,7 @@ SECTIONS: dict[str, tuple[str, dict[str, Any], dict[str, Any]]] = {
         "notify": {"command": TRUE}, "docker": {"names": ["a.example"]}}),
     "docker": ("docker", {"/docker": {"names": ["a.example"]}}, {
         "names": ["b.example"], "shared": ["a.example"], "entrypoints": {"web": "http"}, "acme": True, "relayClients": OWN,
-        "policies": {"lan": [{"notFrom": OWN, "answer": 403}]}, "relayPorts": "21000-21999"}),
+        "policies": {"lan": [{"notFrom": OWN, "answer": 403}]}, "relayPorts": "21000-21999", "defaultHost": "{service}.example"}),
     "nodes[]": ("nodes/0", {}, {
         "id": With([PEERS[0], PEERS[1] | {"id": "n4"}, PEERS[2]], {}), "address": "127.0.0.9", "gossipPort": 7947,
         "statusPort": 8085, "machine": "pve1", "interface": With("eth1", {"/vip": VIP}),

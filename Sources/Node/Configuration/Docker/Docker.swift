@@ -3,6 +3,26 @@
 import NodeSupport
 package import Proxy
 
+/// Stands in for labels that Traefik's own configuration makes optional. The agents apply it.
+package struct LabelDefaults: Sendable, Equatable {
+    package var requiresEnable = true
+    /// With the placeholders of `host(service:project:container:)`.
+    package var host: String?
+
+    package init() {}
+
+    package func host(service: String, project: String, container: String) -> String? {
+        [("{service}", service), ("{project}", project), ("{container}", container)].reduce(host) {
+            $0?.replacing($1.0, with: Self.normalized($1.1))
+        }
+    }
+
+    /// Traefik's form of a name: letters and digits, with hyphens between them.
+    package static func normalized(_ name: String) -> String {
+        name.lowercased().split { !$0.isLetter && !$0.isNumber }.joined(separator: "-")
+    }
+}
+
 extension Configuration {
     package struct DockerSection: Sendable, Equatable {
         package var names: [String] = []
@@ -16,6 +36,7 @@ extension Configuration {
         package var relayPorts: ClosedRange<UInt16> = 20_000...20_999
         package var relayClients: [Network] = []
         package var usesPublishedPorts = true
+        package var defaults = LabelDefaults()
 
         static let keyTable = KeyTable(
             "docker", "Serves the containers that `triad docker` reports, by their Traefik labels.", DockerSection()
@@ -37,6 +58,14 @@ extension Configuration {
                 "policies", \.policies, Form("{ TEXT: [ RULE… ] … }", digested: { digested($0) }),
                 "Named lists of backend rules, which labels use as `middlewares=NAME@file`.",
                 onChange: .sample.consent(if: .memberAltered, Impact.altersGuard))
+            Key(
+                "requireEnable", \.defaults.requiresEnable, .flag,
+                "Serves only containers with `traefik.enable=true`. With `false`, the labels of a router are enough.",
+                onChange: .trial.consent(if: .changed, "publish or withdraw sites"))
+            Key(
+                "defaultHost", optional: \.defaults.host, .hostTemplate,
+                "The host name of a router without a rule, such as `{service}.example.com`. It may also use `{project}` and `{container}`. By default such a router is refused.",
+                onChange: .trial.consent(if: .changed, "publish or withdraw sites"))
             Key(
                 "acme", optional: \.acme, .acme,
                 "Orders a certificate for each name that a container serves over HTTPS, unless another certificate covers it. Off by default.",
@@ -66,6 +95,20 @@ extension Configuration {
 
 extension Impact.Trigger {
     fileprivate static let memberAltered = Self { old, new, _ in (old.members ?? [:]).contains { new[$0] != $1 } }
+}
+
+extension Form where Value == String {
+    fileprivate static var hostTemplate: Form {
+        Form("NAME", digested: { .text($0) }) { setting, reader in
+            let expected = "a host name with {service}, {project} or {container}, such as \"{service}.example.com\""
+            var defaults = LabelDefaults()
+            defaults.host = setting.string(expected, &reader.report)
+            guard let host = defaults.host(service: "a", project: "a", container: "a") else { return nil }
+            if host != defaults.host, Configuration.Route.isHost(host), !host.hasPrefix("*") { return defaults.host }
+            reader.report.add(setting, "\(setting.shown) isn't \(expected)")
+            return nil
+        }
+    }
 }
 
 extension Form where Value == ClosedRange<UInt16> {

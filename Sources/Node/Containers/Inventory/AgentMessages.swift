@@ -65,12 +65,18 @@ package struct AgentReply: Sendable, Equatable {
     package var clients: [Network] = []
     package var relayPorts: ClosedRange<UInt16> = 0...0
     package var usesPublishedPorts = true
+    package var defaults = LabelDefaults()
     /// The relay ports that a node may still use, by `key(_:port:)`.
     package var reserved: [String: UInt16] = [:]
     /// The result of a check.
     package var containers: [ContainerStatus] = []
 
     package init() {}
+
+    package init(_ docker: Configuration.DockerSection, host: SocketAddress) {
+        (relayPorts, usesPublishedPorts) = (docker.relayPorts, docker.usesPublishedPorts)
+        (defaults, self.host) = (docker.defaults, host)
+    }
 
     package static func key(_ container: String, port: UInt16) -> String { "\(container):\(port)" }
 
@@ -83,6 +89,7 @@ package struct AgentReply: Sendable, Equatable {
         nodes = json["nodes"].elements.compactMap(\.text).compactMap { SocketAddress($0) }
         clients = json["clients"].elements.compactMap(\.text).compactMap { Network($0) }
         (usesPublishedPorts, reserved) = (json["publishedPorts"].flag, json["reserved"].dictionary.mapValues(\.port))
+        (defaults.requiresEnable, defaults.host) = (!json["enableIsOptional"].flag, json["defaultHost"].text)
         (containers, hasLeader) = (ContainerStatus.all(in: json), json["hasLeader"].flag)
     }
 
@@ -97,6 +104,8 @@ package struct AgentReply: Sendable, Equatable {
             writer.field("firstPort", relayPorts.lowerBound)
             writer.field("lastPort", relayPorts.upperBound)
             writer.field("publishedPorts", usesPublishedPorts)
+            writer.field("enableIsOptional", !defaults.requiresEnable)
+            writer.field("defaultHost", defaults.host)
             writer.object("reserved") { for (key, port) in reserved.sorted(by: <) { $0.field(key, port) } }
             ContainerStatus.write(containers, to: &writer)
         }

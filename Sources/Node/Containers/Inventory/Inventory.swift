@@ -59,7 +59,7 @@ package struct Inventory: Sendable {
         }
     }
 
-    /// The writes that store `hosts`. Each may be the last, so those that withdraw a server come first: no two
+    /// The writes that store `hosts`. Each may be the last, so those that may withdraw a server come first: no two
     /// containers then have the same published port.
     func changes(_ vault: Vault) throws(DocumentError) -> [DocumentChange] {
         var wanted: [String: (number: Int, page: DockerHost)] = [:]
@@ -70,7 +70,7 @@ package struct Inventory: Sendable {
         }
         let changed = Set(wanted.keys).union(pages.keys).filter { wanted[$0]?.page != pages[$0] }.map { name in
             let kept = wanted[name]?.page.containers ?? []
-            let withdraws = pages[name]?.containers.contains { $0.state == .running && !kept.contains($0) } ?? false
+            let withdraws = pages[name]?.containers.contains { !kept.contains($0) } ?? false
             return (withdraws ? 0 : 1, name)
         }
         var changes: [DocumentChange] = []

@@ -82,6 +82,8 @@ package struct InventoryEditor {
         if container.finding == .unverified {
             (container.labels, container.finding, container.remark) = (stored.labels, stored.finding, stored.remark)
         }
+        // Its page may have no room for more labels.
+        if container.labels.all != stored.labels.all { container.page = nil }
         if container.labels.names != stored.labels.names || container.project != stored.project {
             container.standing = Container.Standing(changedMs: nowMs)
         }

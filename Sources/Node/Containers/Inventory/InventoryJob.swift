@@ -117,9 +117,8 @@ package struct InventoryJob: Sendable {
     }
 
     private func settings(_ docker: Configuration.DockerSection, for host: SocketAddress) -> AgentReply {
-        var reply = AgentReply()
-        (reply.cluster, reply.host, reply.hasLeader) = (configuration.cluster, host, leader != nil)
-        (reply.relayPorts, reply.usesPublishedPorts) = (docker.relayPorts, docker.usesPublishedPorts)
+        var reply = AgentReply(docker, host: host)
+        (reply.cluster, reply.hasLeader) = (configuration.cluster, leader != nil)
         let members = configuration.members
         reply.nodes = (members.filter { $0 == leader } + members.filter { $0 != leader }).compactMap {
             SocketAddress(

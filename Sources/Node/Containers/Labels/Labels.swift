@@ -60,11 +60,18 @@ package struct Labels: Sendable, Equatable {
 
     package static func isTraefik(_ key: String) -> Bool { key.prefix(8).lowercased() == "traefik." }
 
-    /// nil if `traefik.enable` is missing or malformed.
-    package var isEnabled: Bool? { value("traefik.enable").flatMap(LabelOptions.flag) }
+    /// nil if `traefik.enable` is missing.
+    package var isEnabled: Bool? { value("traefik.enable").map { LabelOptions.flag($0) == true } }
     package var network: String? { value("traefik.docker.network") }
     package var firstRouter: String? { routers.first?.name }
     package var isTooLarge: Bool { JSONWriter.object(write).count > Self.bytesMax }
+
+    /// With a rule for each router that has none.
+    /// - Parameter router: the name of the router to add if there is none.
+    package func completed(host: String, router: String) -> Labels {
+        let keys = (routers.isEmpty ? [router] : routers.map(\.name)).map { "traefik.http.routers.\($0).rule" }
+        return Labels(all.merging(keys.filter { value($0) == nil }.map { ($0, "Host(`\(host)`)") }) { own, _ in own })
+    }
 
     /// The container's ports that get requests.
     /// - Parameter exposed: the port of a service that names none; 0 if there is none.
@@ -110,7 +117,8 @@ package struct Labels: Sendable, Equatable {
         (router.middlewares, router.service) = (options.list("middlewares"), options.text("service")?.lowercased())
         router.usesTLS = options.has("tls")
         guard let text = options.text("rule") else {
-            throw options.error("rule", "is missing; add one, such as Host(`app.example.com`)")
+            throw options.error(
+                "rule", "is missing; add one, such as Host(`app.example.com`), or set docker.defaultHost")
         }
         let rule: RouterRule
         do { rule = try RouterRule(text) } catch { throw options.error("rule", error.text) }

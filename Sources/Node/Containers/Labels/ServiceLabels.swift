@@ -12,9 +12,7 @@ struct ServiceLabels {
         let services = container.labels.services
         let name = router.service?.replacing("@docker", with: "")
         // Traefik creates a service if the labels define none, and names it after the container.
-        let implicit = [container.name, "\(container.service)-\(container.project)"].map {
-            $0.lowercased().split { !$0.isLetter && !$0.isNumber }.joined(separator: "-")
-        }
+        let implicit = [container.name, "\(container.service)-\(container.project)"].map(LabelDefaults.normalized)
         if let name, services.isEmpty ? !implicit.contains(name) : services[name] == nil {
             throw router.error(
                 "service",

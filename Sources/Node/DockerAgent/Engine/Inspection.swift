@@ -2,6 +2,7 @@
 // of the environment nothing. Pure.
 
 import Gossip
+import NodeConfiguration
 import NodeContainers
 import NodeSupport
 import Proxy
@@ -44,7 +45,8 @@ struct Inspection: Sendable, Equatable {
     /// - Parameters:
     ///   - network: the container whose network this one uses; usually `json` itself.
     ///   - image: the labels of its image; nil if they are unknown.
-    init?(_ json: JSONValue, network: JSONValue, image: [String: String]?) {
+    init?(_ json: JSONValue, network: JSONValue, image: [String: String]?, _ defaults: LabelDefaults = LabelDefaults())
+    {
         let (config, state) = (json["Config"], json["State"])
         guard let id = json["Id"].text, Limits.isName(id), state["Running"].flag || state["Status"].text == "running"
         else { return nil }
@@ -58,18 +60,24 @@ struct Inspection: Sendable, Equatable {
         container.state = state["Paused"].flag ? .paused : state["Restarting"].flag ? .starting : health ?? .running
         let exposed = [config["ExposedPorts"], json["NetworkSettings"]["Ports"]].flatMap(\.members)
         container.exposedPort = exposed.compactMap { Self.tcpPort($0.key) }.min() ?? 0
-        read(config["Labels"].dictionary.compactMapValues(\.text), image: image)
+        read(config["Labels"].dictionary.compactMapValues(\.text), image: image, defaults)
         if !container.labels.all.isEmpty { ports = container.labels.ports(exposed: container.exposedPort) }
         (run.process, run.startedAt) = (network["State"]["Pid"].integer, state["StartedAt"].text ?? "")
         locate(network)
     }
 
-    private mutating func read(_ all: [String: String], image: [String: String]?) {
-        let labels = Labels(all.filter { Labels.isTraefik($0.key) && image?[$0.key] != $0.value })
+    private mutating func read(_ all: [String: String], image: [String: String]?, _ defaults: LabelDefaults) {
+        var labels = Labels(all.filter { Labels.isTraefik($0.key) && image?[$0.key] != $0.value })
         let inherited = all.keys.filter { Labels.isTraefik($0) && labels.all[$0] == nil }.sorted()
+        let isEnabled = labels.isEnabled ?? (!defaults.requiresEnable && labels.firstRouter != nil)
+        let (project, service) = (all["com.docker.compose.project"], all["com.docker.compose.service"])
+        let name = container.name
+        if isEnabled, let host = defaults.host(service: service ?? name, project: project ?? name, container: name) {
+            labels = labels.completed(host: host, router: LabelDefaults.normalized(service ?? name))
+        }
         // As with Traefik, containers outside Compose are replicas if their routers have the same name.
-        container.project = all["com.docker.compose.project"] ?? labels.firstRouter ?? container.name
-        container.service = all["com.docker.compose.service"] ?? container.project
+        container.project = project ?? labels.firstRouter ?? container.name
+        container.service = service ?? container.project
         func subject(_ key: String) -> [Substring] { Array(key.lowercased().split(separator: ".").prefix(4)) }
         let subjects = Set(labels.all.keys.map(subject))
         (container.finding, container.remark) =
@@ -78,13 +86,13 @@ struct Inspection: Sendable, Equatable {
                     labels.all.isEmpty ? .ignored : .refused,
                     "belongs to the Swarm service \(service), and Triad doesn't support Swarm"
                 )
-            } else if inherited.contains(where: { $0.lowercased() == "traefik.enable" }), labels.isEnabled != true {
+            } else if inherited.contains(where: { $0.lowercased() == "traefik.enable" }), !isEnabled {
                 (
                     .refused,
                     "traefik.enable comes from the image, whose labels don't count; set traefik.enable=1 on the container"
                 )
-            } else if labels.isEnabled != true {
-                (.ignored, "lacks the label traefik.enable=true")
+            } else if !isEnabled {
+                (.ignored, "lacks the label traefik.enable=true; add it, or set docker.requireEnable: false")
             } else if labels.isTooLarge {
                 (.refused, "has more than \(Quantity.text(bytes: Labels.bytesMax)) of Traefik labels")
             } else if image == nil {

@@ -6,6 +6,7 @@
 
 import Glibc
 import Gossip
+import NodeConfiguration
 import NodeContainers
 import NodeHTTPClient
 import NodeSupport
@@ -17,6 +18,7 @@ struct Survey: Sendable {
     private static let proxyMs: Int32 = 30
 
     private var engine: Engine
+    private var defaults = LabelDefaults()
     /// By id. Before `run`: those that are known.
     var containers: [String: Inspection] = [:]
     /// The new subscription, if `run` has made one.
@@ -34,6 +36,7 @@ struct Survey: Sendable {
 
     /// - Parameter changed: the containers to inspect again; nil makes no list, and only tries the awaited ports.
     mutating func run(subscribes: Bool, changed: Set<String>?, _ settings: AgentReply) {
+        if exchange(&defaults, with: settings.defaults) != defaults { summaries = [:] }
         do {
             if subscribes {
                 try engine.negotiate()
@@ -78,7 +81,7 @@ struct Survey: Sendable {
                     \.text)
             } catch is Engine.Unavailable {}
         }
-        var inspection = Inspection(json, network: network ?? json, image: images[image])
+        var inspection = Inspection(json, network: network ?? json, image: images[image], defaults)
         if let known = containers[id], known.run == inspection?.run { inspection?.accepted = known.accepted }
         return inspection
     }

@@ -180,13 +180,16 @@ package final class RelayProcess {
                 complain("is out of file descriptors; raise LimitNOFILE")
                 return System.rest(microseconds: 1_000)
             }
-            do {
+            do throws(SystemError) {
                 if clients.contains(where: { $0.contains(peer) }) {
                     try begin(node, System.connecting(to: listener.target), port, reactor)
                     continue
                 }
                 complain("refused a connection from \(peer.host); if that is a node, add it to docker.relayClients")
-            } catch { complain("can't connect to \(listener.target): \(error)") }
+            } catch {
+                complain("can't connect to \(listener.target): \(error)")
+                if [ENETUNREACH, EHOSTUNREACH].contains(error.code) { withdraw(port) }
+            }
             System.resetOnClose(node)
             System.close(node)
         }
