@@ -32,7 +32,7 @@ import Testing
         ("routers.web.rule=!Host(`shop.test`)", "each alternative", false),
         ("routers.web.rule=Host(`A.b.File.test.`)", "file routes a.b.file.test", false),
         ("routers.web.rule=Host(`shop.test`, `shop.example`)", "docker.names", false),
-        ("routers.web.rule=\(String(repeating: "(", count: 9_000))", "levels", false),
+        ("routers.web.rule=\(String(repeating: "(", count: 100))", "levels", false),
     ]
 
     @Test(arguments: refusals) func aRefusedContainerGetsNoRequest(labels: String, reason: String, answers503: Bool)

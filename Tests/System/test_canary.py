@@ -10,6 +10,7 @@ from http.client import HTTPConnection, HTTPException
 import pytest
 
 from harness import TOKEN, VIP, wait
+from harness.docker import StandIn, labels
 from harness.network import TIMEOUT
 from harness.site import CHECK, FAILS_POST, GOOD, HANGS, NOT_FOUND, OTHER, SLOW, Client, backend
 
@@ -257,3 +258,20 @@ def test_icmp_errors_still_reach_the_servers_of_a_kernel_frontend(cluster, site)
         connection.connect_ex((VIP, 81))
         wait("the ICMP error", lambda: "packets 0 " not in cluster.servers.run("nft", "list table ip test").expect())
     assert command.running
+
+
+def test_its_clients_follow_containers(cluster, site):
+    coordinator = cluster.standbys()[0]
+    cluster.config["docker"] = {"names": ["*.apps.test"]}
+    coordinator.apply("--yes", "--no-canary").expect()
+    with closing(StandIn(cluster, coordinator)) as engine:
+        engine.start_agent().wait_for("watching")
+        command, canary = start_canary(cluster, coordinator)
+        client = diverted_client(site, canary)
+        engine.start("shop", labels("shop"))
+        wait("the site", lambda: '"shop"' in client.ask(host="shop.apps.test"))
+        assert client.ask() == NEW
+        coordinator.triad("cancel").expect()
+        command.popen.wait(TIMEOUT)
+        cluster.handover(canary)
+        assert site.ask() == OLD and '"shop"' in Client(site).ask(host="shop.apps.test")

@@ -14,9 +14,10 @@ from pathlib import Path
 
 import pytest
 
-from harness import VIP, wait
+from harness import ROOT, VIP, wait
 from harness.docker import RealEngine, StandIn, fetch, labels
 from test_certificates import CA, CA_ADDRESS
+from test_joining import install
 
 REAL = pytest.param(RealEngine, marks=[pytest.mark.slow, pytest.mark.needs("dockerd", "docker")])
 stand_in_only = pytest.mark.parametrize("docker", [StandIn], indirect=True)
@@ -328,6 +329,30 @@ def test_one_machine_needs_no_file(cluster, docker):
     )
     engine.start_agent("--token-file", folder / "admin.token")
     wait("the site", lambda: fetch(cluster.client, SHOP, at=engine.host.address).outcome == "shop")
+
+
+@stand_in_only
+@pytest.mark.slow
+@pytest.mark.needs("systemd-nspawn", "socat")
+def test_three_machines_need_init_join_and_the_unit(cluster, docker):
+    first, second, third = (install(cluster, number) for number in (1, 2, 3))
+    init = first.triad("init", "--vip", f"{VIP}/24", "--docker", "*.apps.test")
+    for machine in (second, third):
+        machine.triad("join", "-", stdin=init.out).expect()
+    engine = docker.engine(third)
+    engine.start("shop", labels("shop"))
+    # The machine has its own processes and files.
+    engine.api.containers["shop"]["State"]["Pid"] = 1
+    third.spawn("socket", "socat", f"UNIX-LISTEN:{third.root}/run/docker.sock,fork,mode=600", f"UNIX:{engine.api.path}")
+    unit = (ROOT / "cluster/triad-docker.service").read_text()
+    third.sh("cat >/etc/systemd/system/triad-docker.service; systemctl enable --now triad-docker", unit).expect()
+    journal = third.background("agent", "journalctl", "--follow", "--unit", "triad-docker")
+    wait("the site", lambda: docker.get() == "shop")
+    with docker.load() as outcomes:
+        third.sh("systemctl restart triad-docker").expect()
+        wait("the new agent", lambda: journal.output.count("watching") == 2)
+        time.sleep(3)
+    assert outcomes == {"shop"}
 
 
 @stand_in_only

@@ -5,21 +5,26 @@ import os
 import re
 import shutil
 import signal
+from contextlib import closing
 
 import pytest
 
 from harness import ROOT, Host, wait
 from harness.arp import single_owner
+from harness.docker import RealEngine, fetch, labels
 from harness.network import run
 
 pytestmark = [pytest.mark.slow, pytest.mark.needs("docker")]
 NODES, VIP = ["n1", "n2", "n3"], "10.99.84.100"
 
 
+def compose_program():
+    return ["docker", "compose"] if run("docker", "compose", "version").code == 0 else ["docker-compose"]
+
+
 def compose(*arguments):
-    program = ["docker", "compose"] if run("docker", "compose", "version").code == 0 else ["docker-compose"]
     project = ["--project-name", "triad-test", "--project-directory", ROOT, "--file", ROOT / "compose.yaml"]
-    result = run(*program, *project, *arguments, timeout=3600, COMPOSE_HTTP_TIMEOUT="300")
+    result = run(*compose_program(), *project, *arguments, timeout=3600, COMPOSE_HTTP_TIMEOUT="300")
     result.expect()
     return result.out.strip()
 
@@ -102,3 +107,20 @@ def test_orphans_are_reaped_without_an_init_process(containers):
         run("docker", "exec", containers[node], "sh", "-c", "(sleep 0 &)").expect()
         states = ["docker", "exec", containers[node], "sh", "-c", "cat /proc/[0-9]*/status 2>/dev/null | grep ^State"]
         wait("no zombie", lambda: "zombie" not in run(*states).expect("State"))
+
+
+@pytest.mark.needs("dockerd")
+def test_one_compose_file_serves_labelled_containers(cluster, image):
+    def is_served():
+        return fetch(cluster.client, "shop.apps.test", at=cluster.servers.address).outcome == "shop"
+
+    with closing(RealEngine(cluster, cluster.servers)) as engine:
+        run("sh", "-c", f"docker save triad:local | docker --host {engine.url} load", timeout=600).expect()
+        engine.start("shop", labels("shop"))
+        settings = {"DOCKER_HOST": engine.url, "DOCKER_SOCKET": f"{engine.folder}/socket", "NAMES": "*.apps.test"}
+        for command in (["up", "--detach"], ["up", "--detach", "--force-recreate"]):
+            run(*compose_program(), "--file", ROOT / "cluster/compose.labels.yaml", *command, **settings).expect()
+            wait("the site", is_served)
+        text = engine.docker("exec", "triad", "triad", "show").replace("*.apps.test", "*.other.test")
+        engine.docker("exec", "-i", "triad", "triad", "apply", "-", "--yes", stdin=text)
+        wait("the refusal", lambda: "docker.names" in run("docker", "-H", engine.url, "exec", "triad", "triad", "containers").out)
