@@ -14,7 +14,7 @@ from pathlib import Path
 
 import pytest
 
-from harness import ROOT, VIP, wait
+from harness import ROOT, SERVERS, VIP, wait
 from harness.docker import RealEngine, StandIn, fetch, labels
 from test_certificates import CA, CA_ADDRESS
 from test_joining import install
@@ -318,6 +318,36 @@ def test_the_file_supplies_what_traefiks_configuration_did(docker):
     docker.expect("shop", "waiting", "drained")
     node.triad("restore", LAB).expect()
     assert docker.get() == "shop"
+
+
+@stand_in_only
+def test_a_guarded_path_never_falls_to_another_container(cluster, docker):
+    cluster.start_api()
+    cluster.config["timeouts"] = {"queue": "100ms"}
+    engine, guard = docker.alone(), "middlewares.lan.ipallowlist.sourcerange=::1"
+
+    def start(name, rule, *lines):
+        found = labels("shop", f"routers.{name}.rule=Host(`{SHOP}`){rule}", *lines)
+        del found["com.docker.compose.service"], found["traefik.http.routers.web.rule"]
+        engine.start(name, found)
+
+    start("shop", "")
+    start("admin", " && PathPrefix(`/admin`)", "routers.admin.middlewares=lan", guard)
+    docker.expect("admin", "served")
+    engine.remove("admin")
+    docker.expect("admin", "gone")
+    assert [docker.get(), docker.get(f"{SHOP}/admin")] == ["shop", 403]
+    start("staff", " && PathRegexp(`^/staff`)", "routers.staff.middlewares=lan", guard)
+    docker.expect("staff", "refused")
+    assert docker.get(f"{SHOP}/staff") == 503
+
+    # Neither of the two blocks a file that adds `docker` again.
+    node, http = cluster.owner(), {"name": "http", "port": 80, "backend": "api"}
+    cluster.config |= {"frontends": [http], "backends": [{"name": "api", "servers": [f"{SERVERS}:8080"]}]}
+    node.apply("--yes", "--at-once", docker=None).expect()
+    wait("the file's site", cluster.serves)
+    node.apply("--yes").expect()
+    assert "docker.relayPorts" in node.apply("--yes", frontends=[http, http | {"name": "more", "port": 20000}]).text
 
 
 def test_one_machine_needs_no_file(cluster, docker):

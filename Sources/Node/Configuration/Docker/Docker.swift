@@ -149,6 +149,12 @@ extension ConfigurationReader {
             checkGuards(ofPolicy: policy.map(\.settings), rules)
             docker.policies[name] = policy
         }
+        if let frontend = configuration.frontends.first(where: { !$0.isUDP && docker.relayPorts.contains($0.port) }) {
+            report.add(
+                setting.member("relayPorts") ?? setting,
+                "a relay could take port \(frontend.port) of frontend \(frontend.settings.name); change that port, or docker.relayPorts"
+            )
+        }
         docker.entrypoints = entrypoints(setting, configuration.frontends.filter { $0.mode == .http })
         configuration.docker = docker
     }

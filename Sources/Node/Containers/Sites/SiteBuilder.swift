@@ -124,7 +124,9 @@ struct SiteBuilder {
                 ?? (member.container.isListed ? "" : ", which is gone"))
         add(member.error == nil ? definition.backend : nil, as: name, origin: origin, ready)
         // All routers of a container are equally alive, so a guarded one never yields to an open one of lower priority.
-        let life = member.isReady ? 2 : member.container.isListed ? 1 : 0
+        // A refused router with middlewares keeps its requests, which another container might serve without them.
+        let isClosed = member.error != nil && member.container.isListed && !router.middlewares.isEmpty
+        let life = member.isReady || isClosed ? 2 : member.container.isListed ? 1 : 0
         let rank = [life, router.usesTLS ? 1 : 0, router.priority, index, router.middlewares.count]
         return Site(backend: name, definition: definition, rank: rank)
     }

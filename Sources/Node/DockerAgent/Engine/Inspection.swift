@@ -77,7 +77,7 @@ struct Inspection: Sendable, Equatable {
         }
         // As with Traefik, containers outside Compose are replicas if their routers have the same name.
         container.project = project ?? labels.firstRouter ?? container.name
-        container.service = service ?? container.project
+        container.service = service ?? labels.firstRouter ?? container.name
         func subject(_ key: String) -> [Substring] { Array(key.lowercased().split(separator: ".").prefix(4)) }
         let subjects = Set(labels.all.keys.map(subject))
         (container.finding, container.remark) =
