@@ -156,6 +156,7 @@ def test_records_are_deleted_after_a_crash_although_their_certificate_is_gone(cl
     wait("the cleanup", lambda: bind.texts() == [])
 
 
+@pytest.mark.slow
 def test_new_settings_end_a_backoff_or_a_wait_and_the_former_provider_deletes_its_records(cluster, bind, cloudflare):
     def limit(_):
         raise ApiError(429, 971, "Please wait")
@@ -192,6 +193,7 @@ def test_a_dead_leaders_request_takes_effect_after_the_cleanup(cluster, bind, cl
     wait("the second cleanup", lambda: bind.texts() == [])
 
 
+@pytest.mark.slow
 def test_the_status_names_a_wrong_token_and_records_that_cannot_be_deleted(cluster, bind, cloudflare):
     def refuse_deletions(method):
         if method == "DELETE":
@@ -223,7 +225,8 @@ def test_each_certificate_has_its_own_challenge(cluster, bind, cloudflare):
     wait("the cleanup of the failed order", lambda: bind.texts() == [])
 
 
-@pytest.mark.parametrize("resolver", [PRIMARY, pytest.param("127.0.0.1:1", marks=pytest.mark.slow)])
+@pytest.mark.parametrize("resolver", [PRIMARY, "127.0.0.1:1"])
+@pytest.mark.slow
 def test_the_ca_decides_when_polling_fails(cluster, bind, resolver):
     node = configure(cluster, f"TSIG_SECRET={SECRET}", command=script(cluster), resolvers=[resolver], timeout="1s")
     lagging_secondary(cluster, bind)
@@ -252,6 +255,10 @@ def test_apply_needs_the_credentials_on_every_node_and_never_sends_them(cluster)
         n3.write("dns.env", credentials)
         n3.triad("reload").expect("changed the DNS credentials")
         wait("the comparison", lambda differs=differs: n1.reports("DNS credentials of n3 differ") == differs)
+    n3.write("dns.env", "junk")
+    wait("the warning", lambda: n1.reports("n3", "would lose its DNS credentials", "line 1"))
+    n1.triad("restart", "n3").expect()
+    wait("the problem", lambda: n1.reports("n3", "can't order certificates"))
 
 
 @pytest.mark.parametrize("typo", ["RFC2136_NAMESERVR=a", pytest.param(None, marks=pytest.mark.slow)])
@@ -260,7 +267,7 @@ def test_a_node_starts_without_usable_credentials(cluster, bind, typo):
     if not typo:
         (node.folder / "dns.env").unlink()
     start(cluster)
-    wait("the site and the problem", lambda: cluster.serves() and node.reports("n1 can't order certificates", "dns.env"))
+    wait("the site and the problem", lambda: cluster.serves() and node.reports("can't order certificates", "dns.env"))
     node.reload().expect("dns.env", code=1)
     node.write("dns.env", UPDATE)
     node.reload().expect()

@@ -92,7 +92,9 @@ extension Installation {
             loaded = Configuration.read(used.source.text, of: NodeFile(used).usual)
             if case .success = loaded { fact.fileError = error } else { fact.failureReason = error }
         }
-        if case .success(let configuration) = loaded { fact.failureReason = startupError(configuration, node: node) }
+        guard case .success(let configuration) = loaded else { return fact }
+        fact.failureReason = startupError(configuration, node: node)
+        if used.acme.dns?.credentials.problem == nil { fact.dnsError = configuration.acme.dns?.credentials.problem }
         return fact
     }
 

@@ -51,7 +51,9 @@ package enum InstalledBinary {
             throw PeerRequestError(
                 description: "the installed binary can't start with an address list: \(error.printable)")
         }
-        guard let error = errors.first(where: { $0.contains(": unknown ") || $0.contains(": expected ") }) else {
+        // A node starts despite a bad line in its DNS credentials.
+        let settings = errors.filter { !($0.contains("acme.dns.credentialsFile: ") && $0.contains(": line ")) }
+        guard let error = settings.first(where: { $0.contains(": unknown ") || $0.contains(": expected ") }) else {
             return
         }
         throw PeerRequestError(

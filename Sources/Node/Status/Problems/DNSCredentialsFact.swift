@@ -18,7 +18,7 @@ package struct DNSCredentialsFact: Fact {
         if let error {
             return [
                 Problem(
-                    .warning, "\(node) can't order certificates through DNS: \(error); then run `triad reload` there")
+                    .warning, "this node can't order certificates through DNS: \(error); then run `triad reload`")
             ]
         }
         if others.isEmpty { return [] }

@@ -7,6 +7,8 @@ package struct RestartFact: Fact, Equatable {
     package var failureReason: String?
     /// The first error in the configuration file, if the node could still start with its last good configuration.
     package var fileError: String?
+    /// Why the file of the DNS credentials in use can't be loaded again.
+    package var dnsError: String?
     /// The version of the installed binary, if it isn't the running one.
     package var installed: String?
 
@@ -19,6 +21,7 @@ package struct RestartFact: Fact, Equatable {
         return [
             failureReason.map { Problem(.warning, "this node couldn't restart as it is now: \($0)") },
             fileError.map { Problem(.warning, "this node's configuration file is invalid: \(fallback); \($0)") },
+            dnsError.map { Problem(.warning, "this node would lose its DNS credentials at a restart: \($0)") },
             installed.map {
                 Problem(
                     .notice,
