@@ -131,7 +131,8 @@ package struct Labels: Sendable, Equatable {
         }
         if try options.flag("tls") == false { router.usesTLS = false }
         if let part = rule.unsupported {
-            throw options.error("rule", "Triad doesn't support \(part); use Host, Path and PathPrefix")
+            let effect = router.middlewares.isEmpty ? "" : ", so all requests that it might match get 503"
+            throw options.error("rule", "Triad doesn't support \(part)\(effect); use Host, Path and PathPrefix")
         }
         if let name = options.text("tls.options"), !["default", "default@file"].contains(name) {
             throw options.error("tls.options", "labels can't change TLS options; set them on the frontend")
