@@ -24,6 +24,9 @@ from sites import Figures
 sys.path.append(str(Path(__file__).resolve().parents[2] / "Tests/System/harness"))
 from docker_api import DockerAPI
 
+# Its other modules would hide those of cluster/comparing.
+sys.path.pop()
+
 SITES = 200
 LUA = f"""
 local requests, turn = {{}}, 0
