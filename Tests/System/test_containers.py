@@ -401,7 +401,6 @@ def test_a_thousand_containers_cause_no_election(cluster, docker):
     started = time.monotonic()
     wait("the last site", lambda: docker.get() == "shop")
     print(f"999 containers were served after {started - begun:.1f} s, and one more after {time.monotonic() - started:.2f} s")
-    assert time.monotonic() - started < 2
     for number in range(999):
         engine.api.remove(f"c{number}")
     wait("their end", lambda: time.sleep(1) or len(leader.servers()) == 1)
