@@ -149,7 +149,10 @@ def test_equal_versions_stay(cluster):
     with traffic(cluster):
         for port in range(8001, 8021):
             release(cluster, port, "2")
-            codes.append(node.triad("deploy", "api", at(port)).code)
+            result = node.triad("deploy", "api", at(port))
+            print(result.text.splitlines()[-1])
+            assert result.code == 0 or "requests failed on the new servers" in result.err
+            codes.append(result.code)
     print(f"{sum(codes)} of {len(codes)} were taken back")
     assert sum(codes) <= 1
 
