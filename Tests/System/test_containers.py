@@ -96,6 +96,19 @@ def docker(cluster, request):
         yield Docker(cluster, request.param, stack)
 
 
+@pytest.mark.parametrize("docker", [REAL], indirect=True)
+def test_a_new_container_is_served_promptly(cluster, docker):
+    cluster.start()
+    engine, delays = docker.on(cluster.standbys()[0]), []
+    for name in (f"site{number}" for number in range(7)):
+        engine.start(name, labels(name))
+        begun = time.monotonic()
+        wait("the site", lambda: docker.get(f"{name}.apps.test") == name)
+        delays.append(round(time.monotonic() - begun, 2))
+    print(f"served after {delays} s")
+    assert max(delays) < 2
+
+
 def test_a_site_outlives_the_leader_and_the_agents(cluster, docker):
     cluster.start()
     leader, follower = cluster.owner(), cluster.standbys()[0]
@@ -104,10 +117,7 @@ def test_a_site_outlives_the_leader_and_the_agents(cluster, docker):
     engines[leader].start("blog", labels("blog"))
     assert docker.get() == 404
     engines[follower].start("shop", labels("shop"))
-    begun = time.monotonic()
     wait("the site", lambda: docker.get() == "shop")
-    print(f"served after {time.monotonic() - begun:.2f} s")
-    assert docker.kind is StandIn or time.monotonic() - begun < 2
     for node in cluster.nodes:
         docker.expect("shop", "served", node=node)
     leader.process.kill()
