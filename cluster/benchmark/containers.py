@@ -87,7 +87,7 @@ def _traefik(bench: Bench, engine: DockerAPI) -> Process:
 def _wait_for_sites(process: Process) -> None:
     command = ["curl", "-skf", "--noproxy", "*", "-H", f"Host: site{SITES}.example", f"https://127.0.0.1:{process.port}/small"]
     deadline = time.monotonic() + 60
-    while subprocess.run(command, capture_output=True).returncode:
+    while subprocess.run(command, capture_output=True, check=False).returncode:
         if time.monotonic() > deadline:
             raise Failure(f"{process.name} doesn't serve the containers:\n{Path(process.log).read_text()}")
         time.sleep(0.5)
