@@ -50,12 +50,6 @@ import Testing
         #expect(credentials.redacting("6789abcdef, xyz: no a.example") == "…, …: no a.example")
     }
 
-    /// The first bytes of what sha512sum prints, around the lengths at which the padding needs another block.
-    @Test(arguments: [(0, "cf83e1357eef"), (111, "77ddd3a542e5"), (112, "2be2e788c8a8"), (128, "ab942f526272")])
-    func sha512(count: Int, start: String) {
-        #expect(SHA512.digest([UInt8](repeating: 0, count: count)).hexadecimal().hasPrefix(start))
-    }
-
     private let vault = Vault(gossipKeys: [[1]])
     private let site = OrderedSite(names: ["a.example"])
     private var id: String { DocumentID.site(site.names, directory: "") }

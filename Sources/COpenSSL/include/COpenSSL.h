@@ -202,6 +202,7 @@ typedef struct stack_st_GENERAL_NAME GENERAL_NAMES;
     /* Session ticket encryption. */ \
     F(crypto, int, RAND_bytes, (unsigned char *bytes, int length), (bytes, length)) \
     F(crypto, const EVP_MD *, EVP_sha256, (void), ()) \
+    F(crypto, const EVP_MD *, EVP_get_digestbyname, (const char *name), (name)) \
     F(crypto, int, EVP_Digest, \
       (const void *bytes, size_t length, unsigned char *digest, unsigned int *digest_length, const EVP_MD *kind, \
        ENGINE *engine), \

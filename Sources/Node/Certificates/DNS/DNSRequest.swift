@@ -37,10 +37,11 @@ struct DNSRequest {
 
     /// The message after its length, as TCP carries it.
     /// - Parameter now: seconds since 1970.
-    func frame(id: Int, key: TSIGKey?, now: Int) -> [UInt8] {
-        let unsigned = message(id: id, signature: [])
+    func frame(id: Int, key: TSIGKey?, now: Int) throws(DNSError) -> [UInt8] {
+        var bytes = message(id: id, signature: [])
+        if let key { bytes = message(id: id, signature: try Self.signature(of: bytes, id, key, now)) }
         var frame = ByteWriter()
-        frame.sized(key.map { message(id: id, signature: Self.signature(of: unsigned, id, $0, now)) } ?? unsigned)
+        frame.sized(bytes)
         return frame.bytes
     }
 
@@ -51,7 +52,9 @@ struct DNSRequest {
     }
 
     /// The TSIG record (RFC 8945, 4.2 and 4.3).
-    private static func signature(of message: [UInt8], _ id: Int, _ key: TSIGKey, _ now: Int) -> [UInt8] {
+    private static func signature(of message: [UInt8], _ id: Int, _ key: TSIGKey, _ now: Int) throws(DNSError)
+        -> [UInt8]
+    {
         var (data, signed, record) = (ByteWriter(), ByteWriter(), ByteWriter())
         data.raw(DNSName.bytes(key.algorithm.rawValue))
         data.words(now >> 32, now >> 16, now, fudgeSeconds)
@@ -61,7 +64,7 @@ struct DNSRequest {
         signed.raw(data.bytes)
         signed.words(0, 0)
 
-        data.sized(key.tag(signed.bytes))
+        data.sized(try key.tag(signed.bytes))
         data.words(id, 0, 0)
         record.raw(DNSName.bytes(key.name))
         record.words(DNSResponse.Kind.signature.rawValue, Class.any, 0, 0)
@@ -75,22 +78,12 @@ struct TSIGKey {
     let secret: [UInt8]
     let algorithm: TSIGAlgorithm
 
-    /// The HMAC of a message (RFC 2104).
-    func tag(_ message: [UInt8]) -> [UInt8] {
-        let blockBytes = algorithm == .sha1 || algorithm == .sha256 ? 64 : SHA512.blockBytes
-        var block = secret.count > blockBytes ? hash(secret) : secret
-        block += repeatElement(0, count: blockBytes - block.count)
-        let (inner, outer) = (block.map { $0 ^ 0x36 }, block.map { $0 ^ 0x5c })
-        return hash(outer + hash(inner + message))
-    }
-
-    private func hash(_ bytes: [UInt8]) -> [UInt8] {
-        switch algorithm {
-        case .sha1: SHA1.hash(bytes)
-        case .sha256: SHA256.digest(bytes)
-        case .sha384: SHA512.digest384(bytes)
-        case .sha512: SHA512.digest(bytes)
-        }
+    func tag(_ message: [UInt8]) throws(DNSError) -> [UInt8] {
+        let hash = String(algorithm.rawValue.trimmingPrefix("hmac-"))
+        if let tag = MessageTag.of(message, key: secret, hash: hash) { return tag }
+        throw DNSError(
+            description: "OpenSSL can't sign with \(algorithm.rawValue); set RFC2136_TSIG_ALGORITHM, or use another key"
+        )
     }
 }
 

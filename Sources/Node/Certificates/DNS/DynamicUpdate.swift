@@ -66,7 +66,7 @@ final class DynamicUpdate: DNSProvider {
     /// Throws if the server doesn't respond, or rejects the signature.
     private func send(_ request: DNSRequest) throws(DNSError) -> DNSResponse {
         let id = Int.random(in: 0...0xffff)
-        let frame = request.frame(id: id, key: keys.first, now: Int(clamping: System.wallMilliseconds() / 1_000))
+        let frame = try request.frame(id: id, key: keys.first, now: Int(clamping: System.wallMilliseconds() / 1_000))
         let bytes: [UInt8]
         do throws(HTTPError) {
             bytes = try HTTPCall(timeoutMs: Self.timeoutMs).sendRaw(frame, to: server) {
