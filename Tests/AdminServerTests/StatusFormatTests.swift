@@ -94,7 +94,7 @@ import Testing
                 "id", "alive", "lastHeardMs", "rttMs", "role", "index", "configDigest", "configDiffers", "draining",
                 "vipConnections",
                 "gate", "unfit", "figures", "loss", "disagrees", "version", "wireVersion", "url", "votesOnly",
-                "isolated", "checks",
+                "evacuated", "isolated", "checks",
             ])
         #expect(root["nodes"].elements[1]["configDiffers"].elements.map(\.text) == ["backends", "limits"])
         #expect(node["lastHeardMs"].isMissing)

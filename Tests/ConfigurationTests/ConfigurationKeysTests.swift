@@ -18,6 +18,7 @@ import Testing
     private func file(_ section: DocumentedSection, _ text: String) throws -> String {
         let certificate = site.scratch.file("whole.pem")
         let accountKey = site.scratch.file("account.key")
+        let token = "name: \"a\", file: \"\(accountKey)\", may: [\"docker\"], address: \"10.0.0.3\""
         let (node, vip, frontend, backend, server, top): (String, String, String, String, String, String)
         (node, vip, frontend, backend, server, top) =
             switch section.path {
@@ -72,6 +73,8 @@ import Testing
             case "log.syslog": ("", "", "", "", "", "log: { syslog: { \(text) } }")
             case "leadership.checks[]":
                 ("", "", "", "", "", "leadership: { checks: [{ name: \"a\", command: [\"/bin/true\"], \(text) }] }")
+            case "status.tokens[]": ("", "", "", "", "", "status: { tokens: [{ \(token), \(text) }] }")
+            case "docker": ("", "", "", "", "", "docker: { names: [\"a.example\"], \(text) }")
             case "notify": ("", "", "", "", "", "notify: { command: [\"/bin/true\"], \(text) }")
             default: ("", "", "", "", "", "\(section.path): { \(text) }")
             }

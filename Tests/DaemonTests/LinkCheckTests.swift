@@ -55,7 +55,7 @@ struct LinkCheckTests {
         let bench = try FenceBench()
         defer { bench.close() }
         let node = try ComponentBench(SimulatedCluster.text(nodes: 1).replacing("10.0.0.", with: "10.88.0."))
-        let machine = try LinuxMachine(node.node.start, Inputs())
+        let machine = try LinuxMachine(node.node.start, Inputs(), boot: 1)
         let links = Links(machine, node.outputs.links)
         node.outputs.vips.wrappedValue.addresses = try ["eth0", "far0", "eth0"].map {
             FenceAddress(address: try host("10.88.0.100"), prefix: 24, interface: $0)

@@ -42,7 +42,7 @@ import Testing
             for line in text.split(separator: "\n") where line.hasPrefix("    ") {
                 let command = line.drop { $0 == " " }
                 guard command.hasPrefix("triad ") else { continue }
-                let end = ["  ", " #", " >", " |"].compactMap { command.firstRange(of: $0)?.lowerBound }.min()
+                let end = ["  ", " #", " >", " |", " &&"].compactMap { command.firstRange(of: $0)?.lowerBound }.min()
                 let words = command[..<(end ?? command.endIndex)].split(separator: " ").dropFirst().map(String.init)
                 let known = try #require(Commands.all.first { $0.name == words[0] }, "\(page): \(command)")
                 #expect(throws: Never.self, "\(page): \(command)") { try known.parse(Array(words.dropFirst())) }

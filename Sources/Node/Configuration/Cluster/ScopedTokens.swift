@@ -57,12 +57,12 @@ package struct ScopedToken: Sendable, Equatable {
             "backends", \.scope.backends,
             .list("[ NAME… ]", "a list of backends, such as [\"web\"]", \.self) { $0.name("a backend", &$1.report) },
             "For `deploy`: the backends that the token may deploy.", onChange: .harmless
-        ).unless(lacks(.deploy))
+        ).defaultInMeaning.unless(lacks(.deploy))
         Key(
             "networks", \.scope.networks, .networks("a list of networks, such as [\"10.0.0.0/24\"]"),
             "For `deploy`: the networks of the new servers. For `evacuate` without `address`: those of the machines.",
             onChange: .harmless
-        ).unless(lacks(.deploy, .evacuate))
+        ).defaultInMeaning.unless(lacks(.deploy, .evacuate))
         Key(
             "address", optional: \.scope.address, .host,
             "For `docker` and `evacuate`: the one machine that the token stands for.", onChange: .harmless
@@ -70,7 +70,7 @@ package struct ScopedToken: Sendable, Equatable {
         Key(
             "names", \.scope.names, .hostNames,
             "For `docker`: limits the host names that this machine's labels may claim.", onChange: .harmless
-        ).unless(lacks(.docker))
+        ).defaultInMeaning.unless(lacks(.docker))
     }
 
     /// Refuses a limit that would have no effect, because the operator may rely on it.
