@@ -80,7 +80,7 @@ import Testing
             }
         return """
             { cluster: "web", nodes: [{ id: "n1", address: "10.0.0.1", \(node) }], \(vip)
-              frontends: [{ name: "http", port: 8000, backend: "api", \(frontend) }],
+              frontends: [{ name: "http", port: 80, backend: "api", \(frontend) }],
               backends: [{ name: "api", servers: [{ id: "api_1", address: "10.0.0.2:9001", \(server) }], \(backend) }],
               \(top) }
             """
