@@ -61,7 +61,7 @@ package struct AgentReply: Sendable, Equatable {
     /// The nodes' status ports, the leader's first.
     package var nodes: [SocketAddress] = []
     package var hasLeader = false
-    /// Who may use the relay.
+    /// The clients that may use the relay.
     package var clients: [Network] = []
     package var relayPorts: ClosedRange<UInt16> = 0...0
     package var usesPublishedPorts = true
