@@ -18,20 +18,25 @@ def name(case: ElementTree.Element) -> str:
     return f"{case.get('classname')}.{case.get('name')}"
 
 
+def ends(text: str) -> str:
+    """The beginning and the end of a long text. A program usually names the cause of its failure last."""
+    return text if len(text) <= 1500 else f"{text[:400]} […] {text[-1100:]}"
+
+
 def seconds(case: ElementTree.Element) -> float:
     return float(case.get("time", 0))
 
 
 for log in folder.glob("*.log") if status else []:
     problems = r"^.*(?:recorded an issue|error: |Fatal error|unexpected signal).*\n(?:(?![✔◇]).*\n){0,25}"
-    print(*re.findall(problems, log.read_text(errors="replace"), re.MULTILINE)[:10], sep="")
+    print(*map(ends, re.findall(problems, log.read_text(errors="replace"), re.MULTILINE)[:10]), sep="")
 print("== slowest")
 for case in sorted(cases, key=seconds, reverse=True)[:10]:
     print(f"{seconds(case):6.1f} s  {name(case)}")
 if skipped:
     print("== skipped", *(f"{count:6}    {reason}" for reason, count in skipped.most_common()), sep="\n")
 if failed:
-    print("== failed", *(f"{name(case)}\n    {found.get('message', '')[:400]}" for case, found in failed), sep="\n")
+    print("== failed", *(f"{name(case)}\n    {ends(found.get('message', ''))}" for case, found in failed), sep="\n")
 elif status:
     print(f"== failed\nthe build or the test runner exited with {status}: see above")
 print(f"{len(cases) - len(failed) - skipped.total()} passed, {len(failed)} failed, {skipped.total()} skipped")

@@ -103,6 +103,9 @@ import Testing
             var explicit = try read(try file(section, "\(key.name): \(standard)"))
             // This key has no effect, so any value gets a warning.
             if key.name == "ownRecords" { explicit.warnings.removeAll { $0.path.hasSuffix(".ownRecords") } }
+            // Equal dictionaries may be described in different orders.
+            #expect(explicit.docker == plain.docker, "\(path).\(key.name) \(standard)")
+            explicit.docker = plain.docker
             #expect(String(describing: explicit) == String(describing: plain), "\(path).\(key.name) \(standard)")
         }
         #expect(Set(section.keys.map(\.name)).count == section.keys.count)

@@ -247,7 +247,7 @@ def test_the_cron_job_works_with_a_token_for_one_machine(cluster):
 
     assert cron(n2, nightly).code == 1 and not out(n1)
     (folder / "required").touch()
-    n1.triad("evacuate", SERVERS).expect()
+    n1.triad("evacuate", SERVERS, "--token-file", n1.folder / "ansible.token").expect()
     cron(n2, nightly.replace("1h", "1s")).expect(f"{SERVERS} is out", code=1)
     assert not recorded(folder)
     cron(cluster.servers, at_boot.replace("web1.token", "ansible.token")).expect()
@@ -255,6 +255,8 @@ def test_the_cron_job_works_with_a_token_for_one_machine(cluster):
     assert recorded(folder) == {"n2": [("n2", "out", "n2")]}
     n1.triad("evacuate", "n2", "--note", "disk").expect("was already evacuated for `upgrades`")
     cron(n2, nightly.replace("1h", "0s")).expect("an operator has evacuated it for `disk`", code=1)
+    n2.triad("restore", "n2", *token).expect("n2 stays out: an operator has evacuated it", code=1)
+    assert list(out(n2)) == ["n2"]
 
 
 @pytest.mark.slow

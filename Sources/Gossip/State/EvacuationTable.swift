@@ -10,12 +10,16 @@ public struct Evacuation: Equatable, Sendable {
     public enum Phase: UInt8, Sendable { case draining, closing, out }
 
     public static let countMax = 256
+    /// As many addresses as fit into one log entry.
+    public static let pinsPerChangeMax = 16
     public static let drainTimeoutMax = Duration.seconds(86_400)
 
     /// A node's id, an IP address, or the value of `machine` keys.
     public let machine: String
     /// The machine's own IP address, which still applies if its node is removed. It may be empty.
     public var address = ""
+    /// The machine's other IP addresses during its drain. They stay out even if a `machine` key changes afterwards.
+    public fileprivate(set) var pinned: [String] = []
     /// The configuration file names the machine, so removing it there ends the evacuation.
     public var isConfigured = false
     public var note = ""
@@ -34,6 +38,15 @@ public struct Evacuation: Equatable, Sendable {
     public fileprivate(set) var closed: UInt64 = 0
 
     public init(machine: String) { self.machine = machine }
+
+    /// Why a token can neither repeat nor end this evacuation: a nightly job must not touch a machine that a person is
+    /// working on. Nil if it can.
+    public func refusal(of other: String) -> String? {
+        other.isEmpty || other == token
+            ? nil : "\(Self.holder(of: token)) has evacuated it" + (note.isEmpty ? "" : " for `\(note)`")
+    }
+
+    fileprivate static func holder(of token: String) -> String { token.isEmpty ? "an operator" : "token \(token)" }
 }
 
 public enum EvacuationChange: Equatable, Sendable {
@@ -41,8 +54,10 @@ public enum EvacuationChange: Equatable, Sendable {
     /// - Parameter basis: `BackendTable.evacuationBasis` of the state in which that was found to be safe.
     case grant(Evacuation, basis: UInt64)
     case advance(machine: String, grant: UInt64, to: Evacuation.Phase, closed: UInt64)
-    /// - Parameter grant: 0 for any.
     case end(machine: String, grant: UInt64, reason: String)
+    case pin(machine: String, grant: UInt64, addresses: [String])
+    /// - Parameter token: the name of a scoped token, which can end only its own evacuation; empty for the admin token.
+    case restore(machine: String, token: String)
 
     package var text: String {
         switch self {
@@ -53,6 +68,10 @@ public enum EvacuationChange: Equatable, Sendable {
         case .advance(let machine, _, _, let closed):
             "\(machine) has reached its drain timeout; connections to close: \(closed)"
         case .end(let machine, _, let reason): "\(machine) is no longer evacuated: \(reason)"
+        case .pin(let machine, _, let addresses):
+            "the evacuation of \(machine) includes \(addresses.joined(separator: ", "))"
+        case .restore(let machine, let token):
+            "\(machine) is no longer evacuated: restored by \(Evacuation.holder(of: token))"
         }
     }
 }
@@ -77,7 +96,7 @@ public struct EvacuationTable: Equatable, Sendable {
                 return .refused("\(Evacuation.countMax) machines are out already")
             }
             (record.firstGrant, record.atMs) = (former?.firstGrant ?? index, former?.atMs ?? record.atMs)
-            (record.grant, record.phase, record.closed) = (index, .draining, 0)
+            (record.grant, record.phase, record.closed, record.pinned) = (index, .draining, 0, former?.pinned ?? [])
             set(record, of: record.machine)
         case .advance(let machine, let grant, let phase, let closed):
             guard var record = self[machine], record.grant == grant, record.phase.rawValue < phase.rawValue else {
@@ -86,7 +105,19 @@ public struct EvacuationTable: Equatable, Sendable {
             (record.phase, record.closed) = (phase, max(record.closed, closed))
             set(record, of: machine)
         case .end(let machine, let grant, _):
-            guard grant == 0 || self[machine]?.grant == grant else { return outdated }
+            guard self[machine]?.grant == grant else { return outdated }
+            set(nil, of: machine)
+        case .pin(let machine, let grant, let addresses):
+            guard var record = self[machine], record.grant == grant else { return outdated }
+            guard records.reduce(addresses.count, { $0 + $1.pinned.count }) <= Limits.serversMax else {
+                return .refused("\(Limits.serversMax) addresses are out already")
+            }
+            record.pinned = Set(record.pinned + addresses).sorted()
+            set(record, of: machine)
+        case .restore(let machine, let token):
+            if let refusal = self[machine]?.refusal(of: token) {
+                return .refused("\(machine) stays out: \(refusal). Restore it with the admin token")
+            }
             set(nil, of: machine)
         }
         return .done
@@ -109,10 +140,14 @@ extension BackendTable {
 // MARK: - Bytes
 
 extension EvacuationTable {
-    func write(to writer: inout ByteWriter) { writer.list(records) { $1.write(to: &$0) } }
+    func write(to writer: inout ByteWriter) { writer.list(records) { $1.writeWithPins(to: &$0) } }
 
     init(from reader: inout ByteReader) {
-        records = reader.list(limit: Evacuation.countMax) { Evacuation(from: &$0) }
+        records = reader.list(limit: Evacuation.countMax) { reader in
+            var record = Evacuation(from: &reader)
+            record.pinned = reader.list(limit: Limits.serversMax) { $0.string(limit: Limits.addressBytesMax) }
+            return record
+        }
         if !zip(records, records.dropFirst()).allSatisfy({ $0.machine < $1.machine }) { reader.fail() }
         digest = records.reduce(0) { $0 &+ $1.hash }
     }
@@ -121,8 +156,13 @@ extension EvacuationTable {
 extension Evacuation {
     fileprivate var hash: UInt64 {
         var writer = ByteWriter()
-        write(to: &writer)
+        writeWithPins(to: &writer)
         return writer.bytes.fnv
+    }
+
+    fileprivate func writeWithPins(to writer: inout ByteWriter) {
+        write(to: &writer)
+        writer.list(pinned) { $0.string($1) }
     }
 
     fileprivate func write(to writer: inout ByteWriter) {
@@ -174,20 +214,36 @@ extension EvacuationChange {
             writer.string(machine)
             writer.varint(grant)
             writer.string(Limits.cut(reason))
+        case .pin(let machine, let grant, let addresses):
+            writer.byte(3)
+            writer.string(machine)
+            writer.varint(grant)
+            writer.list(addresses) { $0.string($1) }
+        case .restore(let machine, let token):
+            writer.byte(4)
+            writer.string(machine)
+            writer.string(token)
         }
     }
 
     init(from reader: inout ByteReader) {
-        switch reader.count(limit: 2) {
+        switch reader.count(limit: 4) {
         case 0: self = .grant(Evacuation(from: &reader), basis: reader.fixed64())
         case 1:
             self = .advance(
                 machine: reader.string(limit: Limits.nameBytesMax), grant: reader.ordinal(),
                 to: Evacuation.Phase(from: &reader), closed: reader.varint())
-        default:
+        case 2:
             self = .end(
                 machine: reader.string(limit: Limits.nameBytesMax), grant: reader.ordinal(),
                 reason: reader.string(limit: Limits.reasonBytesMax))
+        case 3:
+            self = .pin(
+                machine: reader.string(limit: Limits.nameBytesMax), grant: reader.ordinal(),
+                addresses: reader.list(limit: Evacuation.pinsPerChangeMax) { $0.string(limit: Limits.addressBytesMax) })
+        default:
+            self = .restore(
+                machine: reader.string(limit: Limits.nameBytesMax), token: reader.string(limit: Limits.nameBytesMax))
         }
     }
 }

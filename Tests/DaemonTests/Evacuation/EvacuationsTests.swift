@@ -75,9 +75,10 @@ import Testing
         try cluster.evacuate("10.0.0.22")
         let table = cluster["n1"].view.core.table
         #expect(BackendTable.decode(table.encode()) == table && table.wireVersion == WireVersion.evacuations)
-        for node in cluster.nodes {
-            try cluster.reload(SimulatedCluster.site.replacing(".22:", with: ".23:"), on: node.id)
-        }
+        let site = SimulatedCluster.site.replacing(".22:", with: ".23:")
+        let plan = try cluster.request(.change(.plan, ["text": SimulatedCluster.text(site)]))
+        #expect(plan.bodyText.contains("the evacuation of 10.0.0.22 ends"))
+        for node in cluster.nodes { try cluster.reload(site, on: node.id) }
         try cluster.run { cluster["n1"].view.core.table.wireVersion < WireVersion.evacuations }
     }
 
@@ -113,13 +114,16 @@ import Testing
         #expect(try usable(after: .restore(machine: "10.0.0.40")) == 2 && cluster.problems().mention("Docker host"))
     }
 
-    @Test func neitherARestartNorARenamedMachineReleasesItsServers() throws {
+    @Test func neitherARenamedMachineNorARestartReleasesItsAddresses() throws {
         let site = SimulatedCluster.site.replacing("id: \"b\",", with: "id: \"b\", machine: 'pve1',")
         let cluster = try SimulatedCluster.settled(site)
         try cluster.evacuate("pve1")
-        let renamed = SimulatedCluster.text(site.replacing("pve1", with: "pve2"))
-        let response = try cluster.request(.change(.apply, ["text": renamed]))
-        #expect(response.status == 409 && response.bodyText.contains("10.0.0.22 would return to service"))
+        let joined = SimulatedCluster.text(site).replacing("id: 'n3',", with: "id: 'n3', machine: 'pve1',")
+        let response = try cluster.request(.change(.apply, ["text": joined]))
+        #expect(response.status == 409 && response.bodyText.contains("10.0.0.13 would go out of service"))
+        for node in cluster.nodes { try cluster.reload(site.replacing("pve1", with: "pve2"), on: node.id) }
+        try cluster.run(for: .seconds(3))
+        #expect(try cluster.request(.evacuate("10.0.0.21")).bodyText.contains("10.0.0.22 is out with pve1"))
         for node in cluster.nodes { node.kill(withFence: true) }
         #expect(try cluster.start("n1").view.servers.list.evacuatedHosts.count == 1)
     }

@@ -343,6 +343,14 @@ extension ConfigurationReader {
             }
             let servers = servers(fields.optional("servers"), check: backend.check)
             backend.servers = servers.map(\.server)
+            if let setting = fields.optional("minServers"), backend.discovery == nil, backend.autoscale == nil,
+                !servers.isEmpty, backend.minServers > servers.count
+            {
+                report.warn(
+                    setting,
+                    "the backend has only \(StatusText.count(servers.count, "server")), so `triad evacuate` refuses all its machines; write \(servers.count - 1) or less"
+                )
+            }
             if let setting = fields.optional("http2"), backend.speaksHTTP2 {
                 backend.settings.tls?.protocols = ["h2"]
                 if backend.sendProxy != nil {

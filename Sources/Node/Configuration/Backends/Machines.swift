@@ -41,8 +41,8 @@ package struct MachineMap: Sendable, Equatable {
     }
 
     package func hosts(of record: Evacuation) -> Set<SocketAddress> {
-        let own = nodes[record.machine] ?? SocketAddress(address: record.address, port: 0)
-        var open = Array(guests[record.machine] ?? []) + [own].compactMap(\.self)
+        let known = ([record.address] + record.pinned).map { SocketAddress(address: $0, port: 0) }
+        var open = Array(guests[record.machine] ?? []) + (known + [nodes[record.machine]]).compactMap(\.self)
         var found: Set<SocketAddress> = []
         while let host = open.popLast() { if found.insert(host).inserted { open += guests[host.host] ?? [] } }
         return found
@@ -59,6 +59,11 @@ extension Form where Value == String {
 }
 
 extension ServerList {
+    /// The file names one of the addresses, or a server has it.
+    package func uses(anyOf hosts: Set<SocketAddress>) -> Bool {
+        machines.lists(anyOf: hosts) || !servers(at: hosts).isEmpty
+    }
+
     /// Why a backend can't do without the servers at these addresses; nil if it can.
     /// - Parameter doubt: why a usable server doesn't count.
     package func shortage(

@@ -111,10 +111,9 @@ final class EvacuationRequests: Component {
             contents.nodes.filter { !view.isAlive($0) }.map(view.name)
             + contents.servers.filter { $0.health == .down }.map(\.name)
         let state = down.isEmpty ? "is in service" : "is no longer evacuated; still down: \(down.listed(atMost: 3))"
-        let reason = "restored by \(ticket.scope.map { "token \($0.name)" } ?? "an operator")"
         announce(
             .propose(
-                .evacuation(.end(machine: machine, grant: 0, reason: reason)),
+                .evacuation(.restore(machine: machine, token: ticket.scope?.name ?? "")),
                 .client(ticket, code: text == nil ? 200 : 409, text: text ?? "\(machine) \(state)")))
     }
 
@@ -158,14 +157,8 @@ final class EvacuationRequests: Component {
         if let member = machine.nodes.first(where: { view.isAlive($0) && view.metrics(of: $0) == nil }) {
             return "\(view.name(member)) has sent no metrics yet"
         }
-        // A nightly job must not reboot and restore a machine that a person is working on.
-        if let scope = call.ticket.scope, let agreed = view.core.table.evacuations[call.record.machine],
-            agreed.token != scope.name
-        {
-            return "\(agreed.token.isEmpty ? "an operator" : "token \(agreed.token)") has evacuated it"
-                + (agreed.note.isEmpty ? "" : " for `\(agreed.note)`")
-        }
-        return view.change(affecting: machine)
+        let agreed = view.core.table.evacuations[call.record.machine]
+        return agreed?.refusal(of: call.ticket.scope?.name ?? "") ?? view.change(affecting: machine)
     }
 
     private func record(for call: Call, _ machine: MachineContents, _ view: NodeView) -> Evacuation {

@@ -83,6 +83,10 @@ final class Evacuations: Component {
             return .end(machine: name, grant: grant, reason: "it has rebooted and is healthy")
         }
         if record.phase == .out { return nil }
+        let unpinned = Set(machine.hosts.map(\.host)).subtracting(record.pinned + [record.address]).sorted()
+        guard unpinned.isEmpty else {
+            return .pin(machine: name, grant: grant, addresses: Array(unpinned.prefix(Evacuation.pinsPerChangeMax)))
+        }
         if view.drainObstacle(of: record, machine) == nil {
             return .advance(machine: name, grant: grant, to: .out, closed: 0)
         }

@@ -202,14 +202,18 @@ extension Comparison {
         }
     }
 
-    /// The addresses that stay in use but leave an evacuated machine, because a `machine` key changes.
-    var evacuationChanges: [Plan.Change] {
-        old.servers.evacuatedHosts.sorted { $0.key.host < $1.key.host }.compactMap { host, machine in
-            guard new.servers.evacuatedHosts[host] == nil,
-                new.servers.machines.lists(anyOf: [host]) || !new.servers.servers(at: [host]).isEmpty
-            else { return nil }
-            let text = "\(host.host) would return to service, although it is evacuated with \(machine) and may go down"
-            return Plan.Change(kind: .serverState, text: text, isDisruptive: true)
+    /// The evacuations that end with their machines, and the addresses in use that join an evacuated machine.
+    func evacuationChanges(_ table: BackendTable?) -> [Plan.Change] {
+        (table?.evacuations.records ?? []).compactMap { record in
+            let hosts = new.servers.machines.hosts(of: record)
+            if record.isConfigured, !new.servers.uses(anyOf: hosts) {
+                let text = "the evacuation of \(record.machine) ends, because the machine is removed"
+                return Plan.Change(kind: .serverState, text: text)
+            }
+            let joining = hosts.filter { old.servers.evacuatedHosts[$0] == nil && old.servers.uses(anyOf: [$0]) }
+            let text =
+                "\(joining.map(\.host).sorted().listed) would go out of service with the evacuated \(record.machine)"
+            return joining.isEmpty ? nil : Plan.Change(kind: .serverState, text: text, isDisruptive: true)
         }
     }
 

@@ -75,8 +75,7 @@ package struct Plan: Sendable {
         changes += comparison.adminChanges + comparison.memberChanges + comparison.containerChanges
         changes +=
             comparison.unusedListenerChanges(tally.localAddresses) + comparison.serverChanges(table)
-            + comparison.evacuationChanges
-            + comparison.selectionChanges(table)
+            + comparison.evacuationChanges(table) + comparison.selectionChanges(table)
         changes += comparison.deployChanges(table) + comparison.ignoredAddresses(table)
         keys = comparison.keyChanges(replacedFiles: replacedFiles)
         changes += keys.compactMap { key in key.harm.map { Change("\(key.path): \(key.text)", can: $0) } }
