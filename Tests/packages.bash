@@ -19,14 +19,6 @@ venv=.build/venv
 unset PYTHONDONTWRITEBYTECODE
 export PYTHONPYCACHEPREFIX=$PWD/.build/pycache
 
-# For a program that Debian doesn't have. Without it, and without micromamba, its test is skipped.
-install_from_conda() { # PROGRAM VERSION
-    local prefix=$PWD/.build/$1
-    PATH=$PATH:$prefix/bin
-    command -v "$1" >/dev/null || ! command -v micromamba >/dev/null \
-        || micromamba create --quiet --yes --prefix "$prefix" --channel conda-forge "$1=$2"
-}
-
 # Creates the virtual environment, unless it has the pinned versions already.
 install_python_packages() (
     local pinned=Tests/System/requirements.txt

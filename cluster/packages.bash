@@ -37,3 +37,11 @@ install_missing() {
         trap - EXIT
     fi
 }
+
+# For a program that Debian lacks, or has only in an old version. Without micromamba it stays missing, and the caller skips it.
+install_from_conda() { # PROGRAM VERSION [PROJECT_DIRECTORY]
+    local prefix=${3-$PWD}/.build/$1
+    PATH=$PATH:$prefix/bin
+    command -v "$1" >/dev/null || ! command -v micromamba >/dev/null \
+        || micromamba create --quiet --yes --prefix "$prefix" --channel conda-forge "$1=$2"
+}

@@ -5,6 +5,7 @@ workers: all cores), load and servers have the others. Order rotates per round, 
 round: its ratio to itself (`haproxy-control`) shows the noise, and differences smaller than its distance from 1 mean
 nothing. CPU per request is user + system time of all the proxy's threads ÷ requests. Everything runs on free loopback
 ports (the idle clusters in network namespaces), under the same kernel settings, and is ended by process id.
+`realistic` adds Traefik and Caddy, and measures latency at a fixed rate.
 """
 
 import argparse
@@ -23,12 +24,13 @@ import loads
 import machine
 import pairs
 import proxies
+import realistic
 import report
 import sites
 from machine import Failure
 
 CASES = [load.name for load in loads.LOADS]
-ONCE = ["syscalls", "idle", "idlenodes", "servers", "sites", "backendrules", "containers", "pairs", "kernel"]
+ONCE = ["syscalls", "idle", "idlenodes", "servers", "sites", "backendrules", "realistic", "containers", "pairs", "kernel"]
 
 
 def arguments():
@@ -168,6 +170,8 @@ class Bench:
             extra["sites"] = sites.measure(self)
         if "backendrules" in self.given.only:
             extra["backendRules"] = backend_rules.measure(self)
+        if "realistic" in self.given.only:
+            extra["realistic"] = realistic.measure(self)
         if "containers" in self.given.only:
             extra["containers"] = containers.measure(self)
         if "pairs" in self.given.only:
@@ -197,6 +201,8 @@ def say_once(extra):
         sites.say(extra["sites"])
     if "backendRules" in extra:
         backend_rules.say(extra["backendRules"])
+    if "realistic" in extra:
+        realistic.say(extra["realistic"])
     if "containers" in extra:
         containers.say(extra["containers"])
     if "pairs" in extra:

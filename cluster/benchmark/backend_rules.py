@@ -30,6 +30,7 @@ class Bench(Protocol):
     given: Namespace
     work: str
     proxy_core: int
+    load_cores: list[int]
     running: list[Process]
 
     def addresses(self, count: int) -> list[tuple[str, int]]: ...

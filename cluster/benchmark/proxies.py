@@ -103,6 +103,7 @@ def start_servers(work, on_cores):
             server {{
                 listen {port} backlog=4096; root {www}; default_type application/json;
                 location /upload {{ return 200 "taken"; }}
+                location /address {{ return 200 "$server_addr:$server_port"; }}
                 location /page.html {{ default_type text/html; }}
                 location /verify {{ add_header Remote-User ann; return 204; }}
             }}

@@ -97,7 +97,7 @@ def svg(path, description, found):
     """CPU per request as bars, haproxy's best configuration being 1; readable on light and dark pages."""
     loads = list(dict.fromkeys(row["load"] for row in found if row["base"] in HAPROXY))
     shown = [("triad", "Triad", "t"), ("nginx", "nginx", "n")]
-    left, unit, bar, step = 200, 340, 13, 46
+    left, unit, bar, step = 310, 280, 13, 46
     height = 70 + step * len(loads) + 40
     width = left + int(unit * 1.9) + 60
     parts = [
