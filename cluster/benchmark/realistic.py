@@ -151,18 +151,18 @@ def _at_fixed_rate(bench: Bench, process: Process, servers: dict[str, str]) -> F
     with ExitStack() as stack:
         stack.callback(os.sched_setaffinity, 0, os.sched_getaffinity(0))
         os.sched_setaffinity(0, bench.load_cores)
-        connections = [
-            fixed_rate.Connection(fixed_rate.connect(stack, process.port, host), "/address", f"{HEADER}: {VALUE}", server)
-            for host, server in servers.items()
-        ]
-        if (cipher := connections[0].stream.cipher()) and cipher[0] != proxies.CIPHER:
-            raise Failure(f"{process.name} chose {cipher[0]} instead of {proxies.CIPHER}")
+        connections = []
         try:
-            # The proxy may have closed its connections to the servers since the last round.
-            fixed_rate.run(connections, RATE, SITES)
+            for host, server in servers.items():
+                stream = fixed_rate.connect(stack, process.port, host)
+                if (cipher := stream.cipher()) and cipher[0] != proxies.CIPHER:
+                    raise Failure(f"the cipher is {cipher[0]} instead of {proxies.CIPHER}")
+                connections.append(fixed_rate.Connection(stream, "/address", f"{HEADER}: {VALUE}", server))
+                # An uncounted request opens the connection to the server, and keeps a silent client from timing out.
+                fixed_rate.run(connections[-1:], RATE, 1)
             before = process.cpu_us()
             latencies = fixed_rate.run(connections, RATE, RATE * bench.given.seconds)
-        except Failure as problem:
+        except (Failure, OSError) as problem:
             raise Failure(f"{process.name}: {problem}") from problem
         return {"cpu": (process.cpu_us() - before) / len(latencies), "memory": process.memory_bytes(), "latencies": latencies}
 
