@@ -1,6 +1,5 @@
 """With the files in routed.md, a router follows the VIP's owner by BGP, and spreads clients over clusters by ECMP."""
 
-import ast
 import re
 import select
 import signal
@@ -14,6 +13,7 @@ import pytest
 
 from harness import ROOT, SERVERS, program, wait
 from harness.cluster import Node
+from harness.manual import parse
 from harness.network import TIMEOUT
 from test_connections import lose_power, send, wait_for_counts
 
@@ -24,9 +24,13 @@ VIP, VIP6, PORT = "192.0.2.100", "2001:db8::100", 7000
 REAL_TIME = ["chrt", "--rr", "1"]
 
 
-def manual_settings():
-    text = "{" + "".join(re.findall(r"^```json5\n(.*?)^```", PAGE, re.DOTALL | re.MULTILINE)) + "}"
-    return ast.literal_eval(re.sub(r"([{,]\s*)(\w+):", r'\1"\2":', text).replace("true", "True"))
+def manual_settings(folder):
+    """The nodes share a file system, so each one's check must find its own BIRD."""
+    settings = parse("".join(re.findall(r"^```json5\n(.*?)^```", PAGE, re.DOTALL | re.MULTILINE)))
+    command = settings["leadership"]["checks"][-1]["command"]
+    script = command[0].replace("/usr/share/triad", str(ROOT / "cluster"))
+    command[:1] = ["/bin/sh", "-c", f'cd {folder} && BIRD_SOCKET=$TRIAD_NODE.ctl exec "$0" "$@"', script]
+    return settings
 
 
 class Network:
@@ -48,7 +52,7 @@ class Network:
         echo = {"name": "echo", "check": {"type": "tcp", "timeout": "1s", "interval": "1s"}}
         cluster.config["frontends"].append({"name": "echo", "port": PORT, "mode": "tcp", "backend": "echo"})
         cluster.config["backends"].append(echo | {"servers": [{"id": "a", "address": f"{SERVERS}:{PORT}"}]})
-        cluster.config |= manual_settings() | {"timeouts": {"drain": "200ms"}}
+        cluster.config |= manual_settings(cluster.folder) | {"timeouts": {"drain": "200ms"}}
 
     def plug(self, host, interface, subnet, number):
         self.cluster.plug(host, interface, f"10.0.{subnet}.{number}/24")
@@ -204,6 +208,29 @@ def test_a_node_without_a_bgp_session_is_unfit(cluster, network, fault):
     network.birds[owner].kill()
     network.start_bird(owner)
     network.handover(owner)
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(
+    ("right", "wrong", "problem"),
+    [
+        ("192.0.2.0/24+", "192.0.2.0/24", f"VIPS4 in BIRD's file doesn't match {VIP}"),
+        ("export where net ~ VIPS4", "export none", f"doesn't export {VIP}"),
+        ("export where net ~ VIPS6", "export none", f"doesn't export {VIP6}"),
+        ("as 65000", "as 65002", "no BGP session"),
+    ],
+    ids=["set", "filter", "filter6", "session"],
+)
+def test_a_mistake_in_birds_file_is_reported_and_moves_the_vip(cluster, network, right, wrong, problem):
+    network.start(1, 2, 3)
+    owner = cluster.owner()
+    file = cluster.folder / f"{owner}.conf"
+    file.write_text(file.read_text().replace(right, wrong))
+    network.birds[owner].popen.send_signal(signal.SIGHUP)
+    owner.process.wait_for(problem)
+    wait("another owner", lambda: cluster.owner() is not owner)
+    network.wait_for_route(cluster.owner())
+    assert cluster.serves(VIP)
 
 
 @pytest.mark.slow
