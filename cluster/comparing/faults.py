@@ -51,16 +51,16 @@ def others_than(owner):
     return [node for node in NODES if node != owner]
 
 
-CRASH = Fault("crash", "the machine dies: all is killed, its link is down", SECONDS, crash, plug_in)
-CUT_OFF = Fault("cut-off", "it is cut off from the other nodes, and not from the clients", SECONDS,
+CRASH = Fault("crash", "the owner's machine dies", SECONDS, crash, plug_in)
+CUT_OFF = Fault("cut-off", "the owner is cut off from the other nodes, but not from clients", SECONDS,
                 lambda system, owner: cut(system, owner, others_than(owner)), heal)
 ALL = [
-    Fault("kill", "kill -9 of what moves the VIP", SECONDS, lambda system, owner: system.kill_director(owner)),
-    Fault("proxy", "kill -9 of what balances", SECONDS, lambda system, owner: system.kill_proxy(owner)),
+    Fault("kill", "the VIP process is killed", SECONDS, lambda system, owner: system.kill_director(owner)),
+    Fault("proxy", "the proxy process is killed", SECONDS, lambda system, owner: system.kill_proxy(owner)),
     CRASH,
-    Fault("freeze", f"all its processes stand still for {FROZEN} s, then go on", FROZEN + 2, freeze),
+    Fault("freeze", f"the owner freezes for {FROZEN} s", FROZEN + 2, freeze),
     CUT_OFF,
-    Fault("cut-link", "the link between it and one other node is cut", SECONDS,
+    Fault("cut-link", "the owner's link to one node is cut", SECONDS,
           lambda system, owner: cut(system, owner, others_than(owner)[:1]), heal),
-    Fault("stop", "it is stopped for maintenance", SECONDS, lambda system, owner: system.stop(owner)),
+    Fault("stop", "the owner is stopped for maintenance", SECONDS, lambda system, owner: system.stop(owner)),
 ]

@@ -42,13 +42,14 @@ def lane(window, name, seconds, top):
     if ticks:
         path = "".join(f"M{LEFT + (tick + 0.5) * 5e7 * scale:.1f} {top + BAR + 2}v4" for tick in ticks)
         parts.append(f'<path d="{path}" stroke="{BOTH}" stroke-width="1.2"/>')
-    return parts + [text(LEFT + WIDTH + 8, top + 11, ms(window.outage_ms) if ticks else "none failed")]
+    outage = "two owners" if window.goes_on else ms(window.outage_ms) if ticks else "none failed"
+    return parts + [text(LEFT + WIDTH + 8, top + 11, outage)]
 
 
 def legend():
     parts, x = [], 8
-    for colour, words in [(OLD, "the owner before"), (NEW, "another node"),
-                          (BOTH, "two nodes at once; below: requests fail"), (NOBODY, "nobody answers for the VIP")]:
+    for colour, words in [(OLD, "old owner of the VIP"), (NEW, "new owner"), (NOBODY, "no owner"),
+                          (BOTH, "two owners (split brain); ticks: failed requests")]:
         parts += [f'<rect x="{x}" y="8" width="12" height="12" fill="{colour}" stroke="#999"/>', text(x + 17, 18, words)]
         x += 34 + 6 * len(words)
     return parts + [text(LEFT + WIDTH + 8, 18, "outage")]
