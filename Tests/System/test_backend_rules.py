@@ -1,14 +1,12 @@
 """A backend's rules hold for every way to it, rules see only verified identity, and every response gets its rules."""
 
-import json
 import re
 from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 
-from harness import ROOT, wait
+from harness import wait
 from harness.mirror import backends
-from harness.network import run
 from test_rules import ANN, AUTH, VERSIONS, receive, stage, values
 
 __all__ = ["stage"]
@@ -305,54 +303,3 @@ def test_a_slash_evades_no_guard_and_widens_no_exception(stage):
     }.items():
         assert {target: stage.get(target).status for target in targets.split()} == dict.fromkeys(targets.split(), status)
     assert [stage.get("/", f"Cookie: a=b; {name}=1").status for name in ("beta[]", "beta%5Bx]", "betas[]")] == [403, 403, 200]
-
-
-def examples():
-    """The code blocks of the manual that have frontends, routes or rules."""
-    for page in [ROOT / "README.md", *sorted((ROOT / "cluster/docs").glob("*.md"))]:
-        for fenced, indented in re.findall(r"(?s:```json5\n(.*?)```)|\n\n((?:    .*\n)+)", page.read_text()):
-            block = (fenced or indented).strip()
-            is_rule = re.match(r"\{ (host|path|method|from|notFrom|header|query|unless|forwardAuth|users)\w*:", block)
-            if is_rule or re.search(r"(?m)^ *(frontends|routes|rules): |^\{ name: .* port: |^backends: .*rules: ", block):
-                yield page.name, f"rules: [\n{block}\n]," if is_rule else block
-
-
-@pytest.mark.needs("openssl")
-def test_the_manuals_examples_have_no_warning_about_guards(cluster):
-    certificate, found = cluster.certify("site", "DNS:a.example"), list(examples())
-    assert len(found) >= 20, found
-    for page, block in found:
-        text = re.sub(r",? …|(?<=\")/(var|etc)/[\w/-]*/", "", block)
-        if re.match("routes:|rules:", text):
-            text = f'{{ name: "f", port: 8000, backend: "default",\n{text}\n}}'
-        if text.startswith("{ name:"):
-            text = f"frontends: [\n{text}\n],"
-        if "cluster:" not in text:
-            if "frontends:" not in text:
-                tls = 'tls: { clientCA: "ca.pem" },' * ("X-Client-Cert" in text)
-                text += f'\nfrontends: [{{ name: "f", port: 8000, {tls} backend: {re.findall(r"name: (.*?),", text)[0]} }}],'
-            named = set(re.findall(r'backend: "(\w+)"', text)) - set(
-                re.findall(r'name: "(\w+)"', text.partition("backends:")[2].partition("frontends:")[0])
-            )
-            missing = "".join(f'{{ name: "{name}", servers: [] }},' for name in named)
-            text = (
-                text.replace("backends: [", f"backends: [{missing}") if "backends:" in text else f"backends: [{missing}],\n{text}"
-            )
-            text = text if "certificates:" in text else f"certificates: [{json.dumps(certificate)}],\n{text}"
-            vip = 'vip: { address: "10.0.0.100/32", interface: "eth0" },' * ("vip:" not in text)
-            text = f'{{ cluster: "c", nodes: [{{ id: "n", address: "10.0.0.11" }}], {vip}\n{text}\n}}'
-        for name in re.findall(r'"([\w-]+\.(?:txt|json|htpasswd|html|pem|crt|key))"', text):
-            pem = "".join((cluster.folder / f"site.{kind}").read_text() for kind in ("crt", "key"))
-            (cluster.folder / name).touch(0o600)
-            (cluster.folder / name).write_text(
-                {"htpasswd": "ann:{PLAIN}a\n", "pem": pem, "crt": pem, "key": pem}.get(name.split(".")[1], "10.1.0.0/16\n")
-            )
-        (cluster.folder / "example.json5").write_text(text)
-        check = run(
-            cluster.binary, "check", cluster.folder / "example.json5", TRIAD_GOSSIP_KEY=cluster.key.strip(), TRIAD_TOKEN="t" * 32
-        )
-        assert check.code == 0 and not re.search(r"rules\[\d+\]|\.redirect:|port of (plain )?HTTP", check.text), (
-            page,
-            text,
-            check.text,
-        )

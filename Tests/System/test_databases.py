@@ -1,4 +1,4 @@
-"""The files in cluster/docs/databases.md work with real Patroni, Galera and Sentinel. `-rP` prints a comparison."""
+"""The recipes in cluster/docs/databases.md work with real Patroni, Galera and Sentinel. `-rP` prints a comparison."""
 
 import itertools
 import json
@@ -13,6 +13,7 @@ import pytest
 
 from harness import ROOT, wait
 from harness.cluster import VIP
+from harness.manual import parse
 
 pytestmark = pytest.mark.slow
 
@@ -28,7 +29,7 @@ def recipe(heading, language="json5"):
 
 def start_triad(cluster, heading):
     for node in cluster.add_nodes():
-        node.file.write_text(recipe(heading))
+        node.configure(**parse(recipe(heading)))
         node.start()
     wait("a selected server", lambda: all("selected" in node.status().get("backends", [{}])[0] for node in cluster.nodes))
     return cluster.owner()

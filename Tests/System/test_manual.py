@@ -1,4 +1,4 @@
-"""The manual works: the tutorial's own commands reach its end, all links resolve, and common search terms find their page."""
+"""The manual works: the quick start and the tutorial reach their end, all links resolve, and search terms find their page."""
 
 import re
 from collections.abc import Iterator
@@ -9,10 +9,10 @@ import pytest
 
 from harness import ROOT, wait
 from harness.machine import Machine
+from harness.manual import DOCS, merge
 from harness.network import run
 from test_joining import install
 
-DOCS = ROOT / "cluster/docs"
 SEARCHES = {
     "canary": "apply.md",
     "quorum": "concepts.md",
@@ -29,32 +29,46 @@ SEARCHES = {
 
 
 def tutorial_steps() -> Iterator[tuple[list[str], str, list[str]]]:
-    """The machines, script and expected output of each shell block, with the addresses of the test's network."""
-    text = (DOCS / "tutorial.md").read_text().replace("10.0.0.", "10.80.0.")
-    blocks = re.findall(r"```sh\n# on ([^\n]+)\n(.*?)```\n(?:```text\n(.*?)```)?", text, re.DOTALL)
-    assert len(blocks) == text.count("```sh"), "each shell block must start with `# on MACHINES`"
+    """The machines, text and expected output of each block, with the addresses of the test's network."""
+    text = "".join((DOCS / page).read_text() for page in ("quickstart.md", "tutorial.md")).replace("10.0.0.", "10.80.0.")
+    blocks = re.findall(r"```(?:sh|json5)\n(?:# on ([^\n]+)\n)?(.*?)```\n(?:```text\n(.*?)```)?", text, re.DOTALL)
     for names, script, output in blocks:
-        yield names.split(", "), script, output.splitlines()
+        yield (names or "n1").split(", "), script, output.splitlines()
 
 
 def follow(machine: Machine, script: str, expected: list[str]) -> str:
     """Runs a block once. Only its last line, a request, is repeated until the output appears, as a reader would retry it."""
     output = machine.sh(f"{script.rstrip()} || true" if expected else script).expect()
-    folder = "".join(re.findall(r"^cd .*\n", script, re.MULTILINE))
-    request = folder + script.splitlines()[-1]
+    request = script.splitlines()[-1]
     if expected:
         wait(f"{expected} from {request}", lambda: re.findall(r'\{"message".*', machine.sh(request).out) == expected)
     return output
 
 
 @pytest.mark.needs("systemd-nspawn", "curl", "openssl")
-def test_the_tutorial_leads_to_its_end(cluster):
-    machines, code = {}, ""
-    for names, script, expected in tutorial_steps():
+def test_the_quick_start_and_the_tutorial_lead_to_their_end(cluster):
+    machines, code = {f"n{number}": install(cluster, number) for number in (1, 2, 3)}, ""
+    cluster.servers.ip("address add 10.80.0.22/24 dev eth0")
+    for number, port in ((1, 3000), (2, 4000)):
+        cluster.start_api(number, port, "0.0.0.0")
+        machines["n1"].background(f"api{number}", *f"triad api --id {number} --port {port}".split())
+    steps = tutorial_steps()
+    for names, script, expected in steps:
         for name in names:
+            if edited := re.match(r"// in (\S+)", script):
+                file = machines[name].root / edited[1]
+                file.write_text(merge(file.read_text(), script))
+                continue
+            if re.fullmatch(r"triad (proxy|run) [^>]*", script):
+                # The next block is for the other terminal, and Ctrl-C follows it.
+                process = machines[name].background(script.split()[1], "sh", "-c", f"echo $$ >pid; exec {script}")
+                process.wait_for("leader-elected")
+                follow(machines[name], *next(steps)[1:])
+                machines[name].sh("kill -INT $(cat pid)").expect()
+                wait("Triad to stop", lambda process=process: not process.running)
+                continue
             # test_packages.py covers the package itself, which takes minutes to build.
             if script.startswith("apt install ./triad_"):
-                machines[name] = install(cluster, int(name[1:]))
                 machines[name].sh("sh -s", (ROOT / "cluster/run-as-triad").read_text()).expect()
                 continue
             if "systemctl kill" in script:

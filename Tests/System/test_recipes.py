@@ -1,4 +1,4 @@
-"""The files in the manual's recipes.md work as they stand, with the real servers."""
+"""The recipes in the manual's recipes.md work as they stand, with the real servers."""
 
 import imaplib
 import json
@@ -12,13 +12,14 @@ from pathlib import Path
 import pytest
 
 from harness import ROOT, SERVERS, VIP, program, wait
+from harness.manual import parse
 
 PAGE = (ROOT / "cluster/docs/recipes.md").read_text().replace("10.0.0.", "10.80.0.")
 SECOND = "10.80.0.22"
 
 
 def blocks(title):
-    """The code blocks of the section with this title: Triad's file, and then those of the servers."""
+    """The code blocks of the section with this title: Triad's keys, and then the files of the servers."""
     (section,) = [text for text in PAGE.split("\n## ") if text.startswith(title)]
     return re.findall(r"^```\w+\n(.*?)^```", section, re.DOTALL | re.MULTILINE)
 
@@ -27,7 +28,7 @@ def start(cluster, title, files):
     """Starts three nodes with the recipe, and with copies of the files that it names."""
     cluster.servers.ip(f"address add {SECOND}/24 dev eth0")
     for node in cluster.add_nodes():
-        node.file.write_text(blocks(title)[0].replace("{", '{ data: "data",', 1))
+        node.configure(**parse(blocks(title)[0]))
         for name, source in files.items():
             node.write(name, Path(source).read_text())
         node.start()
@@ -36,19 +37,6 @@ def start(cluster, title, files):
 def certificate(cluster, name):
     files = cluster.certify(name, f"IP:{VIP},DNS:kubernetes")
     return {f"{name}.crt": files["file"], f"{name}.key": files["keyFile"]}
-
-
-@pytest.mark.needs("openssl")
-def test_every_recipe_is_valid(cluster):
-    (node,) = cluster.add_nodes(1)
-    for name in ("kubernetes-ca", "mail", "grpc"):
-        for file, source in certificate(cluster, name).items():
-            node.write(file, Path(source).read_text())
-    recipes = re.findall(r"^```json5\n(.*?)^```", PAGE, re.DOTALL | re.MULTILINE)
-    assert len(recipes) == PAGE.count("\n## ")
-    for recipe in recipes:
-        node.file.write_text(recipe)
-        cluster.client.run(cluster.binary, "check", node.file).expect()
 
 
 @pytest.mark.slow

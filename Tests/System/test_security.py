@@ -1,4 +1,4 @@
-"""What clients, status readers, token holders and strangers can't do. cluster/docs/security.md names a test for each promise."""
+"""What clients, status readers, token holders and strangers can't do. Sources/Node/AdminServer/THREATS.md lists the promises."""
 
 import fcntl
 import http.client

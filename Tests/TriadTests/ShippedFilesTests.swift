@@ -19,18 +19,6 @@ import Testing
         #expect(configuration.vips.count == 1)
     }
 
-    @Test func theDocumentsExample() throws {
-        let file = "cluster/docs/configuration.md"
-        let text = try Project.text(file)
-        let blocks = text.components(separatedBy: "```json5\n").dropFirst().compactMap {
-            $0.components(separatedBy: "```").first
-        }
-        #expect(!blocks.isEmpty)
-        for block in blocks {
-            _ = try Example(text: block, file: Project.file(file), environment: Examples.secrets).load()
-        }
-    }
-
     /// The lines of the documents that begin with `triad`, without what stands behind them: a comment, `> file`, `| man -l -`.
     @Test func printedCommandsAreUnderstood() throws {
         var found = 0

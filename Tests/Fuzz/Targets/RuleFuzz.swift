@@ -108,7 +108,7 @@ enum RuleFuzz {
     }
 }
 
-/// Servers as cluster/docs/paths.md has them, each written down plainly: the segments of a path that its programs get, without parameters.
+/// Servers as Sources/Proxy/READINGS.md has them, each written down plainly: the segments of a path that its programs get, without parameters.
 private enum PathReaders {
     typealias Segments = [[UInt8]]
 

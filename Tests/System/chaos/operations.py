@@ -422,7 +422,7 @@ def downgrade_and_upgrade(world: World, extent: str) -> None:
 
 
 def prepare_downgrade(world: World) -> None:
-    """As upgrade.md says: removes the new settings, and leaves each address at most one ban."""
+    """As upgrade-older.md says: removes the new settings, and leaves each address at most one ban."""
     if world.settings() & NEW_SETTINGS:
         agree(world, world.settings() & NEW_SETTINGS)
     for client in BLOCKED:
