@@ -3,12 +3,19 @@
 import json
 import os
 import re
+import socket
 import time
+from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 import pytest
+from h2.config import H2Configuration
+from h2.connection import H2Connection
+from h2.errors import ErrorCodes
+from h2.events import RequestReceived
 
 from harness import SERVERS, VIP, program, wait
+from harness.network import TIMEOUT
 
 pytestmark = pytest.mark.needs("curl", "h2load", "nghttp", "openssl")
 TLS = {"defaultCertificate": "shop.example"}
@@ -30,6 +37,32 @@ def test_common_clients(cluster, scheme):
     assert run("curl", "-sk", version, "-w", " %{http_version}", url).expect('"API #1"').endswith(" 2")
     run("h2load", "-n", "20000", "-c", "16", "-m", "32", url).expect("20000 succeeded, 0 failed, 0 errored")
     assert len(re.findall(r"\b200\b", run("nghttp", "-nsa", url, f"{url}?again").out)) == 2
+
+
+def test_a_request_that_the_server_resets_is_not_repeated_for_ever(cluster):
+    codes, paths = {b"/panic": ErrorCodes.INTERNAL_ERROR, b"/busy": ErrorCodes.REFUSED_STREAM}, []
+
+    def serve(listener):
+        session = H2Connection(H2Configuration(client_side=False))
+        session.initiate_connection()
+        with listener.accept()[0] as connection:
+            while b"/last" not in paths and (data := connection.recv(65536)):
+                for event in (one for one in session.receive_data(data) if isinstance(one, RequestReceived)):
+                    paths.append(dict(event.headers)[b":path"])
+                    if paths[-1] in codes:
+                        session.reset_stream(event.stream_id, codes[paths[-1]])
+                    else:
+                        session.send_headers(event.stream_id, [(":status", "200")], end_stream=True)
+                connection.sendall(session.data_to_send())
+
+    backend = {"name": "api", "http2": True, "check": False, "servers": [f"{SERVERS}:9000"]}
+    cluster.start(cluster.add_nodes(1), backends=[backend], workers=1)
+    with cluster.servers.entered(), socket.create_server(("", 9000)) as listener, ThreadPoolExecutor() as pool:
+        listener.settimeout(TIMEOUT)
+        pool.submit(serve, listener)
+        curl = ["curl", "-so/dev/null", "-m10", "-w%{http_code}"]
+        statuses = [cluster.client.run(*curl, f"http://{VIP}/{path}").out for path in ("first", "panic", "busy", "last")]
+    assert statuses == ["200", "502", "502", "200"] and [paths.count(path) for path in codes] == [1, 9]
 
 
 def test_clients_that_disconnect_leave_no_work_behind(cluster):

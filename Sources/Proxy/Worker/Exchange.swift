@@ -120,6 +120,8 @@ struct Exchange: BitwiseCopyable {
     var nextRoundMs: UInt64 = 0
     /// Attempts after the first.
     var retries: UInt8 = 0
+    /// The retries after a stale link that remain exempt from the budget. With HTTP/2, the next link can be stale too.
+    var freeRetries: UInt8 = 8
     /// The last failure was a timeout (504) rather than a broken connection (502).
     var timedOut = false
 

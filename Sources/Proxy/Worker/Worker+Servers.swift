@@ -267,8 +267,10 @@ extension Worker {
     mutating func linkBroke(_ slot: ExchangeSlot) {
         let link = exchanges[slot].link
         let server = Int(links[link].server)
-        let wasReused = links[link].isReused
         let isUntouched = links[link].channel.isUntouched
+        // An HTTP/2 server that keeps its connection has failed this one request.
+        let isClosed = !links[link].parent.isThere || links[links[link].parent].isRetired
+        let isStale = links[link].isReused && (isClosed || isUntouched)
         logCause(slot, .server, .head)
         // The server was reached, so an earlier connect timeout no longer justifies trying the same servers again.
         exchanges[slot].timedOut = false
@@ -280,9 +282,9 @@ extension Worker {
         let mayRepeat =
             exchanges[slot].request.hasBuffer
             && (exchanges[slot].requestSent == 0 || exchanges[slot].isIdempotent || isUntouched)
-        if wasReused && mayRepeat {
-            // Not a server failure: the link was closed while idle. This retry is exempt from the budget, and cannot
-            // repeat, because a new connection cannot be stale.
+        if isStale, mayRepeat, exchanges[slot].freeRetries > 0 {
+            // Not a server failure: the link was closed while idle, or had no room for the stream.
+            exchanges[slot].freeRetries -= 1
             counters.add(.retries, slot: server)
             exchanges[slot].requestSent = 0
             if servers[server].isUsable, connect(slot, server) { return }

@@ -21,7 +21,7 @@ from h2.events import (
 from h2.exceptions import ProtocolError
 from messages import Fields, Incomplete, Message, Reader
 
-PATIENCE = 5.0
+PATIENCE = 15.0
 
 
 @dataclass
@@ -46,6 +46,7 @@ class Talk:
     answer: Said
     method: bytes = b"GET"
     received: Message | None = None
+    deliveries: int = 0
     told: Message | None = None
     interims: int = 0
 
@@ -169,7 +170,7 @@ class Origin:
         def one(connection: socket.socket) -> None:
             try:
                 with connection:
-                    connection.settimeout(PATIENCE)
+                    connection.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
                     serve(connection)
             except (OSError, ProtocolError, Incomplete):
                 pass
@@ -187,6 +188,7 @@ class Origin:
             return None
         talk = self.talks[int(found[1])]
         talk.received = message
+        talk.deliveries += 1
         return talk
 
     def _serve1(self, connection: socket.socket) -> None:

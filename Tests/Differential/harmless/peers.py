@@ -46,7 +46,7 @@ def triad(binary: Path, folder: Path, origins: list[int]) -> Proxy:
         "workers": 1,
         "nodes": [{"id": "n", "address": "127.0.0.1", "gossipPort": free_port()}],
         "status": {"address": "127.0.0.1", "port": free_port()},
-        "timeouts": {"request": "2s", "client": "2s", "server": "3s", "drain": "0s"},
+        "timeouts": {"connect": "10s", "server": "10s", "drain": "0s"},
         "frontends": frontends,
         "backends": backends,
     }
@@ -59,6 +59,7 @@ def haproxy(folder: Path, origins: list[int]) -> Proxy:
     text = """
 defaults
     mode http
+    http-reuse never
     timeout connect 1s
     timeout client 2s
     timeout http-request 2s
