@@ -30,8 +30,14 @@ def pytest_addoption(parser: pytest.Parser) -> None:
     parser.addoption("--keep-going", action="store_true", help="the random test continues after a violation")
 
 
+@pytest.hookimpl(trylast=True)
 def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
-    items.sort(key=lambda item: not item.get_closest_marker("long"))
+    """Spreads the long tests over the first three quarters of the run. Together they would starve each other."""
+    long = [item for item in items if item.get_closest_marker("long")]
+    spacing = len(items) * 3 // 4 // max(len(long), 1)
+    items[:] = [item for item in items if item not in long]
+    for number, item in enumerate(long):
+        items.insert(number * spacing, item)
 
 
 def pytest_runtest_setup(item: pytest.Item) -> None:
