@@ -72,6 +72,6 @@ extension Container {
         }
         (self.project, service, createdMs, exposedPort) = (project, "web", created, 8_000)
         labels = Labels(Dictionary(pairs) { $1 })
-        endpoints = [Endpoint(port: 8_000, relayPort: 20_000, hostPort: 20_000)]
+        endpoints = [Endpoint(port: 8_000, relay: RelayPort(text: "20000-1-2"), hostPort: 20_000)]
     }
 }

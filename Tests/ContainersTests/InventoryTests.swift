@@ -47,6 +47,18 @@ import Testing
         #expect(found.sorted().joined(separator: ", ") == servers)
     }
 
+    @Test(arguments: [
+        ("!PathPrefix(`/z`)", "/z rival, /z excluded, / shop"), ("PathPrefix(`/`)", "/z shop, / shop"),
+        ("PathPrefix(`/a`) && !(Path(`/a/b`) || Path(`/c`))", "/z rival, /a/b excluded, /a shop"),
+    ]) func eachPathGoesToTheFirstRouterThatMatches(rule: String, routes: String) throws {
+        var bench = try InventoryBench("shared: ['shop.test']")
+        try bench.report([Container("a", "shop", "routers.web.rule=Host(`shop.test`) && \(rule)"), rival])
+        let found = bench.served.discovery.sites.routes["http"]?.map {
+            "\($0.path ?? "/") \($0.backendName.split(separator: ".")[1])"
+        }
+        #expect(found?.joined(separator: ", ") == routes)
+    }
+
     @Test func queuedRequestsDontReachAContainerWithANewGuard() throws {
         var (bench, names) = (try InventoryBench(), [String]())
         for container in [Container("a"), Container("b"), Container("c", "shop", "routers.web.middlewares=lan@file")] {

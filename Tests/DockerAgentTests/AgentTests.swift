@@ -12,7 +12,10 @@ import Testing
     private let now = Instant(nanoseconds: 0)
     private var settings = AgentReply()
 
-    init() { (settings.host, settings.relayPorts) = (SocketAddress("10.0.0.1:0") ?? .nowhere, 20_000...20_001) }
+    init() {
+        (settings.host, settings.relayPorts) = (SocketAddress("10.0.0.1:0") ?? .nowhere, 20_000...20_001)
+        settings.usesPublishedPorts = true
+    }
 
     private func json(_ text: String) -> JSONValue { JSONValue(JSON5.parse(Array(text.utf8)).value) }
 
@@ -65,9 +68,10 @@ import Testing
         func step(_ change: (inout HostState) throws -> Void) rethrows {
             try change(&host)
             lines.append(
-                host.updateRoutes().map { $0.line.split(separator: " ").prefix(2).joined(separator: " ") }.joined())
+                host.updateRoutes().map { $0.line.split { " -".contains($0) }.prefix(2).joined(separator: " ") }
+                    .joined())
         }
-        settings.reserved = ["a:80": 20_000]
+        settings.reserved = ["a:80": RelayPort(number: 20_000)]
         host.adopt(settings)
         try step { $0.finishSurvey(["a": try inspect()], now: now) }
         for signal in [1, 15, 3] { step { $0.apply(EngineEvent(container: "a", kind: .signal(signal)), now: now) } }

@@ -50,7 +50,7 @@ import Testing
             try ["a", "b"].map { (server: String) in
                 ProbeTarget(
                     id: "\(index)/\(server)", address: try address("10.0.0.1:80"), settings: settings,
-                    names: ServerNames(host: server, certificate: "c"))
+                    names: ServerNames(host: server, certificate: "c", relayKey: RelayKey(high: 1, low: .max)))
             }
         }
     }

@@ -135,6 +135,7 @@ def test_a_site_outlives_the_leader_and_the_agents(cluster, docker):
 
 
 def test_replicas_share_requests_and_none_fails_while_they_stop_or_are_recreated(cluster, docker):
+    cluster.config["docker"]["publishedPorts"] = True
     cluster.start()
     first, second = map(docker.on, cluster.standbys())
     first.start("web1", labels("shop"))
@@ -194,21 +195,40 @@ def test_no_site_disappears_without_the_engine_or_the_agent(cluster, docker):
     docker.expect("blog", "served")
 
 
-@pytest.mark.parametrize("published", [0, 8001])
-def test_no_request_reaches_the_next_owner_of_an_address_or_port(docker, published):
+@pytest.mark.parametrize("is_direct", [False, True])
+def test_no_request_reaches_the_next_owner_of_an_address_or_port(cluster, docker, is_direct):
+    cluster.config["docker"] |= {"publishedPorts": True} if is_direct else {}
     engine = docker.alone(timeouts={"queue": "1s"})
-    engine.start("shop", labels("shop"), published)
+    engine.start("shop", labels("shop"), published=8001)
     docker.expect("shop", "served")
     engine.agent.kill()
     engine.remove("shop")
-    if published:
+    if is_direct:
         docker.expect("shop", "waiting", "hasn't confirmed")
-    engine.start("blog", labels("blog"), published)
+    engine.start("blog", labels("blog"), published=8001)
     assert docker.get() == 503
+    if not is_direct:
+        wait("the relay's port to be free", lambda: ":20000" not in engine.host.run("ss", "-ltn").out)
+        engine.start("other", {}, published=20000)
+        # The nodes' check only connects.
+        docker.expect("shop", "served")
+        assert docker.get() in (502, 503, 504) and SHOP not in engine.log("other")
     engine.start_agent()
     docker.expect("blog", "served")
     assert (docker.get(), docker.get("blog.apps.test")) == (503, "blog")
     assert SHOP not in engine.log("blog")
+
+
+@pytest.mark.parametrize("docker", [REAL], indirect=True)
+def test_no_request_reaches_an_address_that_a_running_container_has_lost(docker):
+    engine = docker.alone(timeouts={"queue": "1s"})
+    engine.start("shop", labels("shop"))
+    docker.expect("shop", "served")
+    engine.agent.kill()
+    engine.docker("network", "disconnect", "bridge", "shop")
+    engine.start("blog", labels("blog"))
+    wait("the same address", lambda: "blog" in engine.host.get("http://172.17.0.2:8000/"))
+    assert docker.get() == 503 and SHOP not in engine.log("blog")
 
 
 def test_labels_take_nothing_from_others(cluster, docker):
@@ -246,7 +266,7 @@ def test_labels_take_nothing_from_others(cluster, docker):
     assert not any("request" in engine.log(name) for name in attempts)
     assert "a:hash" not in json.dumps(node.status())
     (relay,) = [one["address"] for one in node.servers() if one["id"] == "n1.shop"]
-    assert "shop" in node.get(f"http://{relay}/") and not cluster.client.get(f"http://{relay}/")
+    assert not any(host.get(f"http://{relay}/past") for host in (node, cluster.client)) and "/past" not in engine.log("shop")
     agent = engine.agent.popen.pid
     (child,) = Path(f"/proc/{agent}/task/{agent}/children").read_text().split()
     assert "Uid:\t65534" in Path(f"/proc/{child}/status").read_text()
@@ -267,7 +287,7 @@ def test_operators_see_the_sites_and_change_the_file_around_them(cluster, docker
     node = engine.host
     assert node.get(f"{node.url}/ready") == "ready\n"
     node.triad("explain", f"http://{SHOP}/").expect("404")
-    engine.start("shop", labels("shop", "routers.web.middlewares=office@file"))
+    engine.start("shop", labels("shop", "routers.web.middlewares=office@file", "services.web.loadbalancer.healthcheck.path=/"))
     docker.expect("shop", "served")
     assert (docker.get(), docker.get(f"{SHOP}/admin")) == ("shop", 403)
     node.triad("containers").expect("n1", SHOP, "served")
@@ -321,6 +341,8 @@ def test_the_file_supplies_what_traefiks_configuration_did(docker):
     lab.start("my_db", {"traefik.docker.network": "bridge"})
     lab.start("my_wiki", {"traefik.enable": "true"})
     lab.start("shop", {"traefik.http.routers.any.entrypoints": "web"})
+    lab.api.add("hidden", labels("hidden"), "172.17.0.2", [8000], pid=1 << 30)
+    docker.expect("hidden", "waiting", "pid: host")
     docker.expect("shop", "served")
     assert [docker.get(f"{name}.apps.test") for name in ("my-db", "my-wiki", "shop")] == [404, "my_wiki", "shop"]
     node.triad("evacuate", LAB, "--dry-run").expect("docker.any", code=1)
@@ -350,8 +372,17 @@ def test_a_guarded_path_never_falls_to_another_container(cluster, docker):
     start("staff", " && PathRegexp(`^/staff`)", "routers.staff.middlewares=lan", guard)
     docker.expect("staff", "refused")
     assert docker.get(f"{SHOP}/staff") == 503
+    docker.expect("shop", "waiting", "container staff on n1, which is refused")
+    engine.start("blog", labels("blog", rule="Host(`blog.apps.test`) && !PathPrefix(`/admin`)"))
+    docker.expect("blog", "served")
+    assert [docker.get(f"blog.apps.test/{path}") == "blog" for path in ("", "admin", "%61dmin", "x/../admin")] == [
+        True,
+        *[False] * 3,
+    ]
 
-    # Neither of the two blocks a file that adds `docker` again.
+    # No dead container blocks a file that adds `docker` again, even if no agent has reported its end.
+    engine.agent.popen.send_signal(signal.SIGINT)
+    docker.expect("blog", "down")
     node, http = cluster.owner(), {"name": "http", "port": 80, "backend": "api"}
     cluster.config |= {"frontends": [http], "backends": [{"name": "api", "servers": [f"{SERVERS}:8080"]}]}
     node.apply("--yes", "--at-once", docker=None).expect()
@@ -410,8 +441,10 @@ def test_a_thousand_containers_cause_no_election(cluster, docker):
     engine.start("shop", labels("shop"))
     started = time.monotonic()
     wait("the last site", lambda: docker.get() == "shop")
-    print(f"999 containers were served after {started - begun:.1f} s, and one more after {time.monotonic() - started:.2f} s")
+    delay = time.monotonic() - started
+    print(f"999 containers were served after {started - begun:.1f} s, and one more after {delay:.2f} s")
     for number in range(999):
         engine.api.remove(f"c{number}")
     wait("their end", lambda: time.sleep(1) or len(leader.servers()) == 1)
     assert [node.status()["term"] for node in cluster.nodes] == [term] * 3
+    assert delay < 2

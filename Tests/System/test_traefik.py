@@ -44,6 +44,8 @@ SERVED = {
     "prefix": second("HOST && PathPrefix(`/api`)"),
     "exact": second('HOST && (Path("/api") || Path(`/`) || PathPrefix(`/api/v1/`))'),
     "priority": second("HOST && PathPrefix(`/api`)", "priority=1"),
+    "except": ["routers.web.rule=HOST && !PathPrefix(`/api`)"],
+    "rest": second("HOST && !(Path(`/api`) || PathPrefix(`/api/v1`))"),
     "narrow": ["routers.web.rule=PathPrefix(`/api/`) && (Host(`other.apps.test`) || HOST)"],
     "redirect": chain(REDIRECT) + second("HOST", "entrypoints=websecure", "tls=true"),
     "permanent": chain(f"{REDIRECT}\nredirectscheme.permanent=true\nredirectscheme.port=8443"),

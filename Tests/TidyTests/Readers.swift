@@ -53,6 +53,7 @@ enum Readers {
         "Node/Configuration/Reader/SavedText": "every file that people write",
         "Node/Containers/Inventory/AgentMessages": "reports of Docker hosts",
         "Node/Containers/Inventory/Container": "reported and agreed containers",
+        "Node/Containers/Inventory/RelayPort": "reported and agreed containers",
         "Node/Containers/Labels/LabelOptions": "labels of containers",
         "Node/Containers/Labels/Labels": "labels of containers",
         "Node/Containers/Labels/RouterRule": "labels of containers",

@@ -114,6 +114,7 @@ enum Rules {
         "Sources/Proxy/TLS/TLSTransport.swift",  // bytes between OpenSSL and sockets
         "Sources/Proxy/TLS/X509Certificate.swift",  // OpenSSL's objects
         "Sources/Proxy/Transport/Channel.swift",  // a connection's bytes to and from its caller's memory
+        "Sources/Proxy/Transport/RelayHandshake.swift",  // two words as the bytes of a message
         "Sources/Proxy/Transport/Channel+Arrays.swift",  // the same for arrays
         "Sources/Proxy/Worker/WorkerThread.swift",  // pthread_create's argument
     ]

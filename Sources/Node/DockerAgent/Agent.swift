@@ -36,7 +36,9 @@ final class Agent {
     private let reporting: BackgroundTask<(ClusterLink, Result<AgentReply, HTTPError>)>
     private var survey: Survey
     private var cluster: ClusterLink
-    private var host = HostState()
+    private var host = HostState() { didSet { list = nil } }
+    /// `host.list`; nil if the host has changed since it was last needed.
+    private var list: [Container]?
     private var schedule = Schedule()
     private var events: EventStream?
     private var relay: (process: Int32, link: RelayLink)?
@@ -160,10 +162,11 @@ final class Agent {
                     "/proc/self/exe", words, Environment.all.filter { $0.hasPrefix("LD_") })
                 relay = (child.process, RelayLink(descriptor: child.descriptor))
                 relay?.link.send(.allow(settings.clients))
+                list = nil
             } catch { return log("relay", "the relay can't be started: \(error)") }
         }
         if host.opening.isEmpty { schedule.relayTimeout = now.advanced(by: Pause.relay) }
-        for message in host.updateRoutes() { relay?.link.send(message) }
+        if list == nil { for message in host.updateRoutes() { relay?.link.send(message) } }
         relay?.link.flush()
     }
 
@@ -180,7 +183,8 @@ final class Agent {
             host.opening.isEmpty || now >= schedule.relayTimeout
         else { return }
         var fresh = report
-        fresh.containers = hasList && survey.failure == nil ? host.list : nil
+        list = list ?? host.list
+        fresh.containers = hasList && survey.failure == nil ? list : nil
         let excess = "only the oldest \(Container.countMax) labelled containers of a host are served; move the others"
         fresh.problem = survey.failure ?? (survey.surplus > 0 ? excess : "")
         guard fresh != report || now >= schedule.report else { return }

@@ -99,7 +99,7 @@ package enum DockerCommand {
         }
         host.finishSurvey(survey.containers, now: .now)
         host.adopt(settings)
-        for case .open(let port, _) in host.updateRoutes() { host.apply(.opened(port)) }
+        for case .open(let route) in host.updateRoutes() { host.apply(.opened(route.port.number)) }
         return host.list
     }
 }

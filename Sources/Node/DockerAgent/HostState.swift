@@ -1,5 +1,5 @@
 // HostState: the agent's picture of its host. It combines surveys, events and the relay's messages into the relay's routes
-// and the list for the cluster. Pure.
+// and the list for the cluster. Pure, apart from the random keys.
 //
 // Bad news counts at once. Good news counts only if it comes from a survey that began after the last bad news.
 
@@ -19,7 +19,7 @@ struct HostState {
     private var stopping: [String: Instant] = [:]
     private var range: ClosedRange<UInt16>?
     /// By `AgentReply.key`. It includes former containers, for as long as the cluster does.
-    private var ports: [String: UInt16] = [:]
+    private var ports: [String: RelayPort] = [:]
     /// The ports of other programs.
     private var busy: Set<UInt16> = []
     private var routes: [UInt16: (container: String, port: UInt16, route: RelayRoute)] = [:]
@@ -86,20 +86,24 @@ struct HostState {
     /// Assigns ports, and returns the messages that bring the relay up to date.
     mutating func updateRoutes() -> [RelayMessage] {
         guard let range else { return [] }
-        let (before, taken) = (exchange(&routes, with: [:]), busy.union(ports.values))
+        let (before, taken) = (exchange(&routes, with: [:]), busy.union(ports.values.map(\.number)))
         var free = range.lazy.filter { !taken.contains($0) }.makeIterator()
         for (id, known) in containers where known.container.state == .running && stopping[id] == nil {
             for (port, target) in known.accepted where target.needsRelay {
                 let key = AgentReply.key(id, port: port)
-                if ports[key].map({ busy.contains($0) || !range.contains($0) }) ?? true { ports[key] = free.next() }
+                if ports[key].map({ busy.contains($0.number) || !range.contains($0.number) }) ?? true {
+                    ports[key] = free.next().map(RelayPort.init)
+                }
                 if let own = ports[key] {
-                    routes[own] = (id, port, RelayRoute(target: target.address, process: known.run.process))
+                    routes[own.number] = (
+                        id, port, RelayRoute(port: own, target: target.address, process: known.run.process)
+                    )
                 }
             }
         }
         let added = routes.filter { before[$0]?.route != $1.route }
         opening = opening.filter { routes[$0] != nil }.union(added.keys)
-        return before.keys.filter { routes[$0] == nil }.map { .close($0) } + added.map { .open($0, $1.route) }
+        return before.keys.filter { routes[$0] == nil }.map { .close($0) } + added.map { .open($1.route) }
     }
 
     /// The oldest first.
@@ -108,15 +112,15 @@ struct HostState {
             var container = known.container
             if stopping[id] != nil { container.state = .stopping }
             for port in known.ports {
-                let (relay, target) = (ports[AgentReply.key(id, port: port)] ?? 0, known.accepted[port])
-                let isOpen = routes[relay] != nil && !opening.contains(relay)
-                let outer = target.map { $0.needsRelay ? isOpen ? relay : 0 : $0.address.port }
-                container.endpoints.append(Container.Endpoint(port: port, relayPort: relay, hostPort: outer ?? 0))
-                if target?.needsRelay == true, relay == 0, container.finding == .usable {
+                let (relay, target) = (ports[AgentReply.key(id, port: port)], known.accepted[port])
+                let open = (relay?.number).flatMap { routes[$0] != nil && !opening.contains($0) ? $0 : nil }
+                let outer = target.flatMap { $0.needsRelay ? open : $0.address.port }
+                container.endpoints.append(Container.Endpoint(port: port, relay: relay, hostPort: outer ?? 0))
+                if target?.needsRelay == true, relay == nil, container.finding == .usable {
                     container.remark = "no relay port is free, and a used one rests for 10m; widen docker.relayPorts"
                 }
             }
             return container
-        }.sorted { ($0.createdMs, $0.id) < ($1.createdMs, $1.id) }
+        }.sorted(on: { ($0.createdMs, $0.id) }, by: <)
     }
 }

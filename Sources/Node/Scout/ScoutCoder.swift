@@ -129,6 +129,10 @@ struct ScoutCoder {
             coder.address(&address)
             coder.text(&names.host)
             coder.text(&names.certificate)
+            coder.optional(&names.relayKey, RelayKey(high: 0, low: 0)) {
+                $0.number(&$1.high)
+                $0.number(&$1.low)
+            }
             var isSame = settings == last
             coder.flag(&isSame)
             if isSame { settings = last } else { coder.settings(&settings) }

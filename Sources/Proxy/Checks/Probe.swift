@@ -64,6 +64,7 @@ struct Probe {
     /// The TLS client and the server's key in its session cache; nil without TLS or after the handshake.
     var tls: (client: TLSClient, server: Int)?
     private var isHandshaking = false
+    private var relay: RelayHandshake?
 
     init(generation: UInt32 = 0) { self.generation = generation }
 
@@ -80,6 +81,7 @@ struct Probe {
             if code != 0 { return .over(.failed(Self.explain(code))) }
             guard readiness.contains(.writable) else { return .waits }
             connected = true
+            if !isConnectOnly { relay = names.relayKey.map(RelayHandshake.init) }
             isHandshaking = tls != nil
             if case .service(let check) = kind {
                 isHandshaking = tls != nil && !check.startsTLS
@@ -88,6 +90,11 @@ struct Probe {
                     check, from: own, isSecure: tls != nil && !check.isBehindTLS, host: names.certificate ?? names.host,
                     queryID: .random(in: 0...(.max)))
             }
+        }
+        switch relay?.advance(on: &channel) {
+        case .pending: return .waits
+        case .failed: return .over(.failed("the relay didn't connect to the container; see its agent's log"))
+        case .passed, nil: relay = nil
         }
         // First send any cleartext that precedes TLS: a PROXY header, or the service's request to start TLS.
         guard send() else { return .waits }

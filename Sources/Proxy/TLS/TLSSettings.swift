@@ -84,13 +84,17 @@ public struct TLSClientSettings: Sendable, Equatable {
     public init(name: String? = nil) { self.name = name }
 }
 
-/// The names of a backend server, if it has any besides its address.
+/// What identifies a backend server besides its address.
 public struct ServerNames: Sendable, Equatable {
     public var host: String?
     /// The name that its certificate must have. Overrides `host` and `TLSClientSettings.name`.
     public var certificate: String?
+    /// The server is behind a relay, and each connection begins with a `RelayHandshake`.
+    public var relayKey: RelayKey?
 
-    public init(host: String? = nil, certificate: String? = nil) { (self.host, self.certificate) = (host, certificate) }
+    public init(host: String? = nil, certificate: String? = nil, relayKey: RelayKey? = nil) {
+        (self.host, self.certificate, self.relayKey) = (host, certificate, relayKey)
+    }
 }
 
 /// Limits on the resources that a peer can use. The caller enforces timeouts.

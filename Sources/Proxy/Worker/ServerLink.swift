@@ -35,6 +35,8 @@ struct ServerLink: BitwiseCopyable {
     var idleSinceMs: UInt64 = 0
     /// The longest idle time, derived from the server's `Keep-Alive` header; 0 if it sent none.
     var idleMaxMs: Int32 = 0
+    /// Part of connecting to a server behind a relay.
+    var relay: RelayHandshake?
 
     init(_ channel: Channel, server: Int, epoch: UInt32) {
         self.channel = channel

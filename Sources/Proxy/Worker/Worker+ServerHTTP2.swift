@@ -55,7 +55,7 @@ extension Worker {
         }
         do throws(SystemError) {
             let channel = Channel(try connecting(servers[server].address))
-            let parent = links.insert(ServerLink(channel, server: server, epoch: servers[server].epoch))
+            let parent = addLink(channel, to: server)
             counters.add(.connections, slot: server)
             let token = Token(kind: TokenKind.server, slot: parent.index, generation: links.generation(parent))
             let isSecure = backends[Int(exchanges[slot].backend)].isSecure

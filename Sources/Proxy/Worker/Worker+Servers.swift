@@ -146,7 +146,7 @@ extension Worker {
         if lacksDescriptor || links.isFull { makeRoomForLink(slot) }
         do throws(SystemError) {
             let channel = Channel(try connecting(servers[server].address))
-            let link = links.insert(ServerLink(channel, server: server, epoch: servers[server].epoch))
+            let link = addLink(channel, to: server)
             links[link].hasHeader = exchanges[slot].sendsHeader
             links[link].isBound = backends[Int(exchanges[slot].backend)].rules.isBound
             counters.add(.connections, slot: server)
@@ -161,6 +161,13 @@ extension Worker {
             connectFailedAtOnce(slot, server, error)
             return false
         }
+    }
+
+    /// - Parameter channel: a socket on which a connect has started.
+    mutating func addLink(_ channel: Channel, to server: Int) -> LinkSlot {
+        var link = ServerLink(channel, server: server, epoch: servers[server].epoch)
+        if let key = serverNames[server].relayKey { link.relay = RelayHandshake(key) }
+        return links.insert(link)
     }
 
     /// Handles a connection attempt that failed immediately.
@@ -218,7 +225,10 @@ extension Worker {
         guard links[link].channel.pendingError == 0 else { return false }
         links[link].channel.update(readiness)
         links[link].channel.isWritable = true
-        return true
+        guard var handshake = links[link].relay else { return true }
+        let progress = handshake.advance(on: &links[link].channel)
+        links[link].relay = handshake
+        return progress == .pending ? nil : progress == .passed
     }
 
     /// Starts forwarding once the connection, including any TLS handshake, is established.

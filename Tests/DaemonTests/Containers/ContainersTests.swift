@@ -17,7 +17,7 @@ extension AdminRequest {
             var container = Container(id: name, name: name)
             (container.project, container.exposedPort) = (name, 80)
             container.labels = Labels(["traefik.http.routers.web.rule": "Host(`\(name).test`)"])
-            container.endpoints = [Container.Endpoint(port: 80, relayPort: port, hostPort: port)]
+            container.endpoints = [Container.Endpoint(port: 80, relay: RelayPort(text: "\(port)-1-2"), hostPort: port)]
             return container
         }
         return .docker(report.bytes)

@@ -46,7 +46,7 @@ enum ContainerFuzz {
         }
         var container = Container(id: "a", name: "a")
         (container.labels, container.exposedPort) = (Labels(Dictionary(pairs) { $1 }), 80)
-        container.endpoints = [Container.Endpoint(port: 80, relayPort: 20_000, hostPort: 20_000)]
+        container.endpoints = [Container.Endpoint(port: 80, relay: RelayPort(text: "20000-1-2"), hostPort: 20_000)]
         return container
     }
 }

@@ -53,7 +53,7 @@ def sections(facts: Container[str], certificate: Config, blocklist: str) -> Conf
     reject = [{"fromFile": blocklist, "reject": True}]
     return {
         "certificates": [certificate],
-        "docker": {"names": ["box.test"]} if "docker" in facts else None,
+        "docker": {"names": ["box.test"], "publishedPorts": True} if "docker" in facts else None,
         "resolvers": {"servers": [ROUTER]},
         "leadership": {"fitnessHold": "10m", "checks": [CHECK | {"name": "own", "address": f"127.0.0.1:{LEADERSHIP_PORT}"}]},
         "timeouts": {"connect": "3s", "queue": "15s", "request": "30s", "server": "25s" if "timeout" in facts else "20s"},

@@ -4,6 +4,7 @@ Like Docker 29, it refuses API versions before 1.44, and its events lack the fie
 """
 
 import json
+import os
 import re
 import secrets
 import socket
@@ -69,7 +70,7 @@ class DockerAPI:
             "Name": f"/{name}",
             "Created": now,
             "Image": image_id,
-            "State": {"Status": "running", "Running": True, "Paused": False, "Pid": pid, "StartedAt": now},
+            "State": {"Status": "running", "Running": True, "Paused": False, "Pid": pid or os.getpid(), "StartedAt": now},
             "Config": {"Labels": (image or {}) | labels, "ExposedPorts": {port: {} for port in exposed}, "Env": ["KEY=secret"]},
             "HostConfig": {"NetworkMode": "bridge", "PortBindings": bindings},
             "NetworkSettings": {"Ports": dict.fromkeys(exposed) | bindings, "Networks": {"bridge": {"IPAddress": address}}},

@@ -26,9 +26,9 @@ def respond(target: str, headers: dict[str, str], body: bytes, port: int) -> byt
 
 def serve(connection: socket.socket) -> None:
     with suppress(OSError), connection, connection.makefile("rb") as stream:
-        while words := stream.readline().decode().split():
+        while words := stream.readline().decode("latin-1").split():
             headers: dict[str, str] = {}
-            while line := stream.readline().decode().strip():
+            while line := stream.readline().decode("latin-1").strip():
                 name, _, value = line.partition(":")
                 headers[name.lower()] = ", ".join(filter(None, [headers.get(name.lower()), value.strip()]))
             os.write(1, f"request {headers.get('host')}{words[1]}\n".encode())

@@ -190,6 +190,8 @@ extension Configuration {
         var maxConnections: Int?
         /// The name in the server's certificate, overriding the backend's `tls.name` and `hostName`.
         var tlsName: String?
+        /// Of a container behind a relay.
+        package var relayKey: RelayKey?
         var check = ServerCheck()
         package var hasOwnCheck: Bool { check != ServerCheck() }
 
@@ -245,7 +247,7 @@ extension Configuration {
             )
         }
 
-        var names: ServerNames { ServerNames(host: hostName?.host, certificate: tlsName) }
+        var names: ServerNames { ServerNames(host: hostName?.host, certificate: tlsName, relayKey: relayKey) }
 
         /// The `address` key as configured: an IP address or a host name.
         var target: Target {

@@ -67,7 +67,7 @@ extension Configuration {
         discovery.sites = sites
         backends += sites.backends
         orderedSites += sites.orders
-        let indices = Dictionary(backends.enumerated().map { ($1.name, $0) }) { first, _ in first }
+        let indices = Dictionary(backends.indices.map { (backends[$0].settings.name, $0) }) { first, _ in first }
         for index in backends.indices.suffix(sites.backends.count) { backends[index].linkRules(indices) }
         for (index, frontend) in frontends.enumerated() {
             for var route in sites.routes[frontend.settings.name] ?? [] {
@@ -86,8 +86,10 @@ extension Configuration {
 extension Configuration.Backend {
     package var isDiscovered: Bool { origin != nil }
 
-    /// The settings of a site that answers 503.
-    package static let closed = Self(requestRules: [Configuration.RequestRule(answer: 503)])
+    /// The settings of a site that gives all requests this status.
+    package static func answering(_ status: Int) -> Self {
+        Self(requestRules: [Configuration.RequestRule(answer: status)])
+    }
 
     /// These settings as the backend of a discovered site.
     package func discovered(as name: String, origin: String, servers: [Configuration.Server]) -> Self {

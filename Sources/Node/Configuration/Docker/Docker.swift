@@ -35,7 +35,7 @@ extension Configuration {
         package var ordersPerHour = 10
         package var relayPorts: ClosedRange<UInt16> = 20_000...20_999
         package var relayClients: [Network] = []
-        package var usesPublishedPorts = true
+        package var usesPublishedPorts = false
         package var defaults = LabelDefaults()
 
         static let keyTable = KeyTable(
@@ -75,16 +75,16 @@ extension Configuration {
                 "The maximum number of new names for which `acme` orders certificates in an hour.", onChange: .harmless)
             Key(
                 "relayPorts", \.relayPorts, .portRange,
-                "The ports on which agents relay connections to containers without a published port.",
+                "The ports on which agents relay connections to containers.",
                 onChange: .trial)
             Key(
                 "relayClients", \.relayClients, .networks("a list of networks, such as [\"10.1.0.0/29\"]"),
-                "Further addresses from which nodes connect to relays. By default relays accept only the nodes' addresses and the VIPs.",
+                "Further addresses from which nodes connect to relays. A relay accepts only these, the nodes' addresses and the VIPs, and also requires its port's key.",
                 onChange: .trial.consent(if: .gainsEntry, Impact.weakensGuard))
             Key(
                 "publishedPorts", \.usesPublishedPorts, .flag,
-                "Connects directly to a container's published port. With `false`, all connections use the relay.",
-                onChange: .trial)
+                "Connects directly to a container's fixed published port instead of the relay, which saves CPU. While its agent can't report, the port's next owner may get its requests.",
+                onChange: .trial.consent(if: .enabled, "send requests to the next owner of a port"))
         }
 
         private static func digested(_ policies: [String: [RequestRule]]) -> DigestValue {
@@ -95,6 +95,7 @@ extension Configuration {
 
 extension Impact.Trigger {
     fileprivate static let memberAltered = Self { old, new, _ in (old.members ?? [:]).contains { new[$0] != $1 } }
+    fileprivate static let enabled = Self { _, new, _ in new.isSet }
 }
 
 extension Form where Value == String {

@@ -13,7 +13,7 @@ extension Configuration {
         package var sni: String?
         /// Index into `backends`. It changes with the file's order.
         package var backend: Int
-        var backendName = ""
+        package var backendName = ""
         /// Only labels have paths that aren't whole segments.
         package var fit = TextPattern.Fit.segments
 

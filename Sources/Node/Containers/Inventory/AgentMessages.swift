@@ -1,4 +1,4 @@
-// AgentMessages: the request and the response of `POST /admin/docker`.
+// AgentMessages: the request and the response of `POST /admin/docker`. A report is a line of JSON, and another for each container.
 
 package import NodeConfiguration
 import NodeStatus
@@ -6,6 +6,8 @@ import NodeSupport
 package import Proxy
 
 package struct AgentReport: Sendable, Equatable {
+    package typealias Lines = [[UInt8]: Container]
+
     /// Identifies one run of the agent, within which `sequence` grows.
     package var boot = ""
     package var sequence = 0
@@ -17,30 +19,42 @@ package struct AgentReport: Sendable, Equatable {
     package var problem = ""
     /// Asks what would be served, and changes nothing.
     package var isCheck = false
+    /// The containers of a decoded report, by their lines.
+    private(set) var lines: Lines = [:]
 
     package init() {}
 
-    package init?(_ bytes: [UInt8]) {
-        let json = JSONValue(JSON5.parse(bytes).value)
+    /// - Parameter known: the lines of each host's previous report, which needn't be decoded again.
+    package init?(_ bytes: [UInt8], known: [SocketAddress: Lines] = [:]) {
+        var rest = bytes.split(separator: 10, maxSplits: Container.countMax)[...]
+        let json = JSONValue(JSON5.parse(Array(rest.popFirst() ?? [])).value)
         guard let boot = json["boot"].text, boot.utf8.count <= 64 else { return nil }
         (self.boot, sequence, host, isCheck) = (boot, json["sequence"].integer, json["host"].host, json["check"].flag)
         problem = String((json["problem"].text ?? "").printable.cut(toBytes: Container.remarkBytesMax))
-        guard case .array(let listed)? = json.members.first(where: { $0.key == "containers" })?.value.content else {
-            return
+        if json["containers"].isMissing { return }
+        var (former, valid) = (host.flatMap { known[$0] }, [Container]())
+        for line in rest.map(Array.init) {
+            guard let container = former?[line] ?? Container(JSONValue(JSON5.parse(line).value)), container.isListed
+            else { return nil }
+            lines[line] = container
+            valid.append(container)
         }
-        let valid = listed.prefix(Container.countMax).compactMap { Container(JSONValue($0)) }.filter(\.isListed)
-        guard Set(valid.map(\.id)).count == listed.count else { return nil }
+        guard Set(valid.map(\.id)).count == valid.count, valid.count == json["containers"].integer else { return nil }
         containers = valid
     }
 
     package var bytes: [UInt8] {
-        JSONWriter.object { writer in
+        let head = JSONWriter.object { writer in
             writer.field("boot", boot)
             writer.field("sequence", sequence)
             writer.field("host", host?.host)
             writer.field("problem", problem)
             writer.field("check", isCheck)
-            if let containers { writer.objects("containers", containers) { $0.write(to: &$1) } }
+            if let containers { writer.field("containers", containers.count) }
+        }
+        return (containers ?? []).reduce(into: head) {
+            $0.append(10)
+            $0.append(contentsOf: JSONWriter.object($1.write))
         }
     }
 }
@@ -64,10 +78,10 @@ package struct AgentReply: Sendable, Equatable {
     /// The clients that may use the relay.
     package var clients: [Network] = []
     package var relayPorts: ClosedRange<UInt16> = 0...0
-    package var usesPublishedPorts = true
+    package var usesPublishedPorts = false
     package var defaults = LabelDefaults()
     /// The relay ports that a node may still use, by `key(_:port:)`.
-    package var reserved: [String: UInt16] = [:]
+    package var reserved: [String: RelayPort] = [:]
     /// The result of a check.
     package var containers: [ContainerStatus] = []
 
@@ -88,7 +102,8 @@ package struct AgentReply: Sendable, Equatable {
         (self.progress, self.host, cluster, relayPorts) = (progress, host, json["cluster"].text ?? "", first...last)
         nodes = json["nodes"].elements.compactMap(\.text).compactMap { SocketAddress($0) }
         clients = json["clients"].elements.compactMap(\.text).compactMap { Network($0) }
-        (usesPublishedPorts, reserved) = (json["publishedPorts"].flag, json["reserved"].dictionary.mapValues(\.port))
+        usesPublishedPorts = json["publishedPorts"].flag
+        reserved = json["reserved"].dictionary.compactMapValues { $0.text.flatMap(RelayPort.init) }
         (defaults.requiresEnable, defaults.host) = (!json["enableIsOptional"].flag, json["defaultHost"].text)
         (containers, hasLeader) = (ContainerStatus.all(in: json), json["hasLeader"].flag)
     }
@@ -106,7 +121,9 @@ package struct AgentReply: Sendable, Equatable {
             writer.field("publishedPorts", usesPublishedPorts)
             writer.field("enableIsOptional", !defaults.requiresEnable)
             writer.field("defaultHost", defaults.host)
-            writer.object("reserved") { for (key, port) in reserved.sorted(by: <) { $0.field(key, port) } }
+            writer.object("reserved") {
+                for (key, port) in reserved.mapValues(\.text).sorted(by: <) { $0.field(key, port) }
+            }
             ContainerStatus.write(containers, to: &writer)
         }
     }

@@ -28,14 +28,17 @@ package struct Container: Sendable, Equatable {
     package struct Endpoint: Sendable, Equatable {
         /// In the container.
         package let port: UInt16
-        /// Reserved for this endpoint, even while it isn't in use; 0: none.
-        package let relayPort: UInt16
+        /// Reserved for this endpoint, even while it isn't in use.
+        package let relay: RelayPort?
         /// The published port or the relay port; 0 while the container accepts no connections.
         package let hostPort: UInt16
 
-        package init(port: UInt16, relayPort: UInt16, hostPort: UInt16) {
-            (self.port, self.relayPort, self.hostPort) = (port, relayPort, hostPort)
+        package init(port: UInt16, relay: RelayPort?, hostPort: UInt16) {
+            (self.port, self.relay, self.hostPort) = (port, relay, hostPort)
         }
+
+        /// nil for a published port.
+        var relayKey: RelayKey? { relay?.number == hostPort ? relay?.key : nil }
     }
 
     /// The part that the cluster decides, and that an agent can't set.
@@ -74,8 +77,8 @@ package struct Container: Sendable, Equatable {
     var isListed: Bool { state != .gone && state != .forgotten }
 
     /// Where nodes connect; nil while the container gets no requests.
-    func address(of port: UInt16) -> SocketAddress? {
-        endpoints.first { $0.port == port && $0.hostPort != 0 && state == .running }.map { host.at($0.hostPort) }
+    func endpoint(at port: UInt16) -> Endpoint? {
+        endpoints.first { $0.port == port && $0.hostPort != 0 && state == .running }
     }
 
     package init?(_ json: JSONValue) {
@@ -88,7 +91,7 @@ package struct Container: Sendable, Equatable {
         (state, finding) = (State(rawValue: text("state")) ?? .paused, Finding(rawValue: text("finding")) ?? .closed)
         (exposedPort, usesHostNetwork) = (json["exposed"].port, json["hostNetwork"].flag)
         endpoints = json["endpoints"].elements.map {
-            Endpoint(port: $0["port"].port, relayPort: $0["relay"].port, hostPort: $0["host"].port)
+            Endpoint(port: $0["port"].port, relay: $0["relay"].text.flatMap(RelayPort.init), hostPort: $0["host"].port)
         }
         standing = Standing(
             ownsNames: json["owns"].flag, changedMs: json["changed"].integer,
@@ -111,7 +114,7 @@ package struct Container: Sendable, Equatable {
         writer.object("labels", labels.write)
         writer.objects("endpoints", endpoints) {
             $1.field("port", $0.port)
-            $1.field("relay", $0.relayPort)
+            $1.field("relay", $0.relay?.text)
             $1.field("host", $0.hostPort)
         }
         if standing == Standing() { return }

@@ -54,9 +54,7 @@ package struct Inventory: Sendable {
 
     /// The oldest first.
     var containers: [Container] {
-        hosts.values.flatMap(\.containers).sorted {
-            ($0.createdMs, $0.id, $0.host.high, $0.host.low) < ($1.createdMs, $1.id, $1.host.high, $1.host.low)
-        }
+        hosts.values.flatMap(\.containers).sorted(on: { ($0.createdMs, $0.id, $0.host.high, $0.host.low) }, by: <)
     }
 
     /// The writes that store `hosts`. Each may be the last, so those that may withdraw a server come first: no two
@@ -125,5 +123,17 @@ package struct Inventory: Sendable {
 }
 
 extension Container {
-    var storedBytes: Int { JSONWriter.object(write).count }
+    /// An estimate, which spares encoding all containers for each report.
+    var storedBytes: Int {
+        let texts = [id, name, project, service, remark] + standing.orders.keys
+        return texts.reduce(128 + labels.bytes + 80 * endpoints.count) { $0 + $1.utf8.count + 16 }
+    }
+}
+
+extension Array {
+    /// Sorts large values without copying them for each comparison.
+    package func sorted<Key>(on key: (Element) -> Key, by precedes: (Key, Key) -> Bool) -> [Element] {
+        let keys = map(key)
+        return indices.sorted { precedes(keys[$0], keys[$1]) }.map { self[$0] }
+    }
 }

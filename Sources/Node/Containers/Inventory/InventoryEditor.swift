@@ -40,12 +40,12 @@ package struct InventoryEditor {
         inventory.sites(for: file).containers.filter { $0.host == file.name(ofDockerHost: host) && $0.state != .gone }
     }
 
-    package func reservedPorts(on host: SocketAddress) -> [String: UInt16] {
-        var ports: [String: UInt16] = [:]
+    package func reservedPorts(on host: SocketAddress) -> [String: RelayPort] {
+        var ports: [String: RelayPort] = [:]
         for container in inventory.hosts[host]?.containers ?? []
         where container.isListed || age(of: container) < Limit.relayPortMs {
-            for endpoint in container.endpoints where endpoint.relayPort != 0 {
-                ports[AgentReply.key(container.id, port: endpoint.port)] = endpoint.relayPort
+            for endpoint in container.endpoints {
+                ports[AgentReply.key(container.id, port: endpoint.port)] = endpoint.relay
             }
         }
         return ports
@@ -96,19 +96,22 @@ package struct InventoryEditor {
     /// Stores who owns new names, and which certificates may be ordered.
     private mutating func grant() {
         guard let docker = file.docker else { return }
-        let builder = SiteBuilder(inventory, file, docker)
+        let ((members, catalog), entrypoints) = (SiteMember.all(in: inventory, file, docker), Entrypoints(file, docker))
         var orders = Dictionary(
-            builder.members.flatMap { $0.container.standing.orders.map { ($0, $1) } }, uniquingKeysWith: min)
+            members.flatMap { $0.container.standing.orders.map { ($0, $1) } }, uniquingKeysWith: min)
         var allowance = docker.ordersPerHour - orders.values.count { nowMs - $0 < Limit.hourMs }
         let wildcards = Set(file.agreedCertificates.flatMap(\.names))
-        for member in builder.members where member.hasClaim {
+        for member in members where member.hasClaim {
             var standing = member.container.standing
             standing.ownsNames = true
             for name in member.container.labels.names {
-                if orders[name] == nil, allowance > 0, docker.acme != nil, member.isReady,
-                    member.uncertified.contains(name), !wildcards.contains(name.wildcard)
+                if docker.acme != nil, orders[name] == nil, allowance > 0, entrypoints.lacksCertificate(for: name),
+                    !wildcards.contains(name.wildcard)
                 {
-                    (orders[name], allowance) = (nowMs, allowance - 1)
+                    if member.definitions.isEmpty { member.define(entrypoints, catalog) }
+                    if member.isReady, member.uncertified.contains(name) {
+                        (orders[name], allowance) = (nowMs, allowance - 1)
+                    }
                 }
                 standing.orders[name] = orders[name]
             }
@@ -125,7 +128,7 @@ package struct InventoryEditor {
         for var host in inventory.hosts.values {
             if let sinceMs = silent[host.address], !host.isSilent { (host.isSilent, host.sinceMs) = (true, sinceMs) }
             for (index, container) in host.containers.enumerated() where container.state == .running {
-                let published = container.endpoints.filter { $0.hostPort != $0.relayPort }
+                let published = container.endpoints.filter { $0.relayKey == nil }
                 guard let downMs = published.compactMap({ failed[host.address.at($0.hostPort)] }).max(),
                     downMs > container.standing.changedMs || host.isSilent
                 else { continue }
@@ -152,7 +155,7 @@ package struct InventoryEditor {
         var defined = Set(
             listed.flatMap { container in container.labels.middlewares.keys.map { [container.project, $0] } })
         var (room, deleted) = (Limit.hostBytes, Set<String>())
-        for container in host.containers.filter({ !$0.isListed }).sorted(by: { $0.createdMs > $1.createdMs }) {
+        for container in host.containers.filter({ !$0.isListed }).sorted(on: \.createdMs, by: >) {
             let defines =
                 container.labels.middlewares.keys.count {
                     borrowed.contains($0) && defined.insert([container.project, $0]).inserted

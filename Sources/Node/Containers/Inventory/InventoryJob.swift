@@ -10,7 +10,7 @@ package import Proxy
 
 package struct InventoryJob: Sendable {
     private typealias Refusal = InventoryEditor.Refusal
-    package typealias Stamp = (boot: String, sequence: Int)
+    package typealias Stamp = (boot: String, sequence: Int, lines: AgentReport.Lines)
 
     package enum Work: Sendable {
         case report([UInt8], TokenScope?, RequestOrigin?)
@@ -73,7 +73,9 @@ package struct InventoryJob: Sendable {
     private func answer(
         _ body: [UInt8], _ scope: TokenScope?, _ origin: RequestOrigin?, _ editor: inout InventoryEditor, _ vault: Vault
     ) throws -> Outcome {
-        guard let report = AgentReport(body) else { throw Refusal(400, "the body isn't a report of `triad docker`") }
+        guard let report = AgentReport(body, known: stamps.mapValues(\.lines)) else {
+            throw Refusal(400, "the body isn't a report of `triad docker`")
+        }
         guard let docker = configuration.docker else {
             throw Refusal(
                 409, "the cluster serves no containers; add docker: { names: [\"*.example.com\"] } to its file")
@@ -97,7 +99,7 @@ package struct InventoryJob: Sendable {
         reply.reserved = editor.reservedPorts(on: reply.host)
         var outcome = Outcome(StatusResponse(200, type: "application/json", body: reply.bytes))
         outcome.changes = changes.prefix(Self.changesMax)
-        if isHeard { outcome.heard = (reply.host, (report.boot, report.sequence)) }
+        if isHeard { outcome.heard = (reply.host, (report.boot, report.sequence, report.lines)) }
         return outcome
     }
 

@@ -12,8 +12,8 @@ package struct Labels: Sendable, Equatable {
         var usesTLS = false
         var middlewares: [String] = []
         var service: String?
-
-        var hosts: [String] { Set(alternatives.compactMap(\.host)).sorted() }
+        /// Sorted.
+        var hosts: [String] = []
 
         func error(_ key: String, _ text: String) -> LabelError {
             LabelError("traefik.http.routers.\(name).\(key): \(text)")
@@ -31,6 +31,8 @@ package struct Labels: Sendable, Equatable {
     ]
 
     package let all: [String: String]
+    /// As JSON.
+    private(set) var bytes = 0
     private(set) var routers: [Router] = []
     private(set) var services: [String: LabelOptions] = [:]
     private(set) var middlewares: [String: LabelOptions] = [:]
@@ -43,6 +45,7 @@ package struct Labels: Sendable, Equatable {
 
     package init(_ all: [String: String]) {
         self.all = all
+        bytes = JSONWriter.object(write).count
         var routers: [String: LabelOptions] = [:]
         for (key, value) in all.sorted(by: { $0.key < $1.key }) {
             do { try add(key, value, &routers) } catch { self.error = self.error ?? error }
@@ -58,13 +61,15 @@ package struct Labels: Sendable, Equatable {
         }
     }
 
+    package static func == (left: Labels, right: Labels) -> Bool { left.all == right.all }
+
     package static func isTraefik(_ key: String) -> Bool { key.prefix(8).lowercased() == "traefik." }
 
     /// nil if `traefik.enable` is missing.
     package var isEnabled: Bool? { value("traefik.enable").map { LabelOptions.flag($0) == true } }
     package var network: String? { value("traefik.docker.network") }
     package var firstRouter: String? { routers.first?.name }
-    package var isTooLarge: Bool { JSONWriter.object(write).count > Self.bytesMax }
+    package var isTooLarge: Bool { bytes > Self.bytesMax }
 
     /// With a rule for each router that has none.
     /// - Parameter router: the name of the router to add if there is none.
@@ -123,6 +128,7 @@ package struct Labels: Sendable, Equatable {
         let rule: RouterRule
         do { rule = try RouterRule(text) } catch { throw options.error("rule", error.text) }
         (router.alternatives, router.priority) = (rule.alternatives, text.utf8.count)
+        router.hosts = Set(rule.alternatives.compactMap(\.host)).sorted()
         if rule.alternatives.contains(where: { $0.host == nil }) {
             violation = options.error("rule", "could match other sites' requests; give each alternative a Host(`…`)")
         }

@@ -2,29 +2,40 @@
 //
 //     rule = all { "||" all }      all = one { "&&" one }      one = "!" one | "(" rule ")" | NAME "(" text { "," text } ")"
 //
-// Any other matcher, and a negation, counts as true. So the alternatives cover all requests that the router would get, and
-// these can be refused.
+// Any other matcher, and a negation of more than paths, counts as true. So the alternatives cover all requests that the
+// router would get, and these can be refused.
 
 import NodeConfiguration
 import NodeSupport
 
 struct RouterRule: Sendable, Equatable {
+    struct Path: Sendable, Hashable, Comparable {
+        /// A plain prefix, unless `isExact`.
+        var text = "/"
+        var isExact = false
+
+        func covers(_ other: Path) -> Bool { isExact ? self == other : other.text.hasPrefix(text) }
+
+        /// A path is less than the others that it covers.
+        static func < (left: Path, right: Path) -> Bool {
+            left.text == right.text ? !left.isExact && right.isExact : left.text < right.text
+        }
+    }
+
     struct Alternative: Sendable, Hashable {
         var host: String?
-        /// A plain prefix, unless `isExact`.
-        var path = "/"
-        var isExact = false
+        var path = Path()
+        var excluded: Set<Path> = []
+
+        func covers(_ other: Path) -> Bool { path.covers(other) && !excluded.contains { $0.covers(other) } }
 
         /// The requests that match both; nil if there are none.
         fileprivate func and(_ other: Alternative) -> Alternative? {
             if let host, let second = other.host, host != second { return nil }
-            var both = covers(other) ? other : other.covers(self) ? self : nil
-            both?.host = host ?? other.host
-            return both
-        }
-
-        private func covers(_ other: Alternative) -> Bool {
-            isExact ? other.isExact && path == other.path : other.path.hasPrefix(path)
+            let narrow = max(path, other.path)
+            guard covers(narrow), other.covers(narrow) else { return nil }
+            return Alternative(
+                host: host ?? other.host, path: narrow, excluded: excluded.union(other.excluded).filter(narrow.covers))
         }
     }
 
@@ -61,8 +72,9 @@ struct RouterRule: Sendable, Equatable {
     private mutating func one(depth: Int) throws(LabelError) -> [Alternative] {
         guard depth < Self.depthMax else { throw LabelError("has more than \(Self.depthMax) levels; simplify it") }
         if skip("!") {
-            _ = try one(depth: depth + 1)
-            return [anything(for: "negation")]
+            let negated = try one(depth: depth + 1)
+            let hasOnlyPaths = unsupported == nil && negated.allSatisfy { $0 == Alternative(path: $0.path) }
+            return [hasOnlyPaths ? Alternative(excluded: Set(negated.map(\.path))) : anything(for: "this negation")]
         }
         let found = try skip("(") ? any(depth: depth + 1) : matcher()
         guard skip(")") else { throw expected(")") }
@@ -96,7 +108,7 @@ struct RouterRule: Sendable, Equatable {
             guard Configuration.Route.isPath(text), !text.contains("%") else {
                 return anything(for: "the path \"\(text)\"")
             }
-            return Alternative(path: text, isExact: matcher.lowercased() == "path")
+            return Alternative(path: Path(text: text, isExact: matcher.lowercased() == "path"))
         default: return anything(for: String(matcher))
         }
     }
@@ -114,11 +126,16 @@ struct RouterRule: Sendable, Equatable {
     }
 
     private func limited(_ found: [Alternative]) throws(LabelError) -> [Alternative] {
-        if found.count <= Self.alternativesMax { return found }
+        if found.pathCount <= Self.alternativesMax { return found }
         throw LabelError("has more than \(Self.alternativesMax) combinations of host and path; simplify it")
     }
 
     private func expected(_ what: String) -> LabelError {
         LabelError("expected \(what) at character \(rest.base.prefix(upTo: rest.startIndex).count + 1)")
     }
+}
+
+extension [RouterRule.Alternative] {
+    /// Each path may need a route.
+    var pathCount: Int { reduce(count) { $0 &+ $1.excluded.count } }
 }

@@ -12,7 +12,9 @@ struct ServiceLabels {
         let services = container.labels.services
         let name = router.service?.replacing("@docker", with: "")
         // Traefik creates a service if the labels define none, and names it after the container.
-        let implicit = [container.name, "\(container.service)-\(container.project)"].map(LabelDefaults.normalized)
+        var implicit: [String] {
+            [container.name, "\(container.service)-\(container.project)"].map(LabelDefaults.normalized)
+        }
         if let name, services.isEmpty ? !implicit.contains(name) : services[name] == nil {
             throw router.error(
                 "service",
@@ -37,7 +39,8 @@ struct ServiceLabels {
     /// - Parameters:
     ///   - cookie: the name of a sticky cookie for which the labels give none.
     ///   - more: writes further keys of the backend.
-    mutating func backend(_ reader: FragmentReader, cookie: String, _ more: FragmentReader.Fragment) throws(LabelError)
+    mutating func backend(_ reader: FragmentReader, cookie: @autoclosure () -> String, _ more: FragmentReader.Fragment)
+        throws(LabelError)
         -> Configuration.Backend
     {
         let scheme = options.text("loadbalancer.server.scheme")?.lowercased() ?? "http"
@@ -47,8 +50,8 @@ struct ServiceLabels {
         if try options.flag("loadbalancer.passhostheader") == false {
             throw options.error("loadbalancer.passhostheader", "must be true; set Host with a headers middleware")
         }
-        // Triad never holds a response back.
-        options.ignore(["loadbalancer.responseforwarding.flushinterval"])
+        // Triad never holds a response back, and a transport only says how Traefik connects to the container.
+        options.ignore(["loadbalancer.responseforwarding.flushinterval", "loadbalancer.serverstransport"])
         let (check, sticky) = (try check(scheme: scheme), try sticky(cookie))
         try options.finish()
         return try options.checked("loadbalancer") {
@@ -88,7 +91,7 @@ struct ServiceLabels {
         }
     }
 
-    private mutating func sticky(_ standardName: String) throws(LabelError) -> FragmentReader.Fragment? {
+    private mutating func sticky(_ standardName: () -> String) throws(LabelError) -> FragmentReader.Fragment? {
         let key = "loadbalancer.sticky.cookie"
         let isNamed = options.has(key)
         let switches = [try options.flag(key), try options.flag("loadbalancer.sticky")]
@@ -96,8 +99,8 @@ struct ServiceLabels {
         let isSecure = try options.flag("\(key).secure")
         options.ignore(["\(key).httponly"])
         guard isNamed, !switches.contains(false) else { return nil }
-        return { writer in
-            writer.field("name", name ?? standardName)
+        return { [name = name ?? standardName()] writer in
+            writer.field("name", name)
             writer.field("secure", isSecure ?? false)
             writer.field("sameSite", sameSite?.lowercased() ?? "lax")
         }

@@ -25,7 +25,7 @@ struct Catalog {
     /// By middleware, the containers that define it; the oldest first.
     private var definers: [String: [Container]] = [:]
     /// By their own names and those of their services.
-    private var named: [String: [Container]] = [:]
+    private var named: [String: [SiteMember]] = [:]
 
     init(_ members: [SiteMember], _ claims: Claims, _ file: Configuration) {
         (fileBackends, policies, self.claims) = (Set(file.backends.map(\.name)), file.docker?.policies ?? [:], claims)
@@ -33,7 +33,7 @@ struct Catalog {
             let container = member.container
             for name in container.labels.middlewares.keys { definers[name, default: []].append(container) }
             guard container.state != .forgotten, member.error == nil else { continue }
-            for name in Set([container.name, container.service]) { named[name, default: []].append(container) }
+            for name in Set([container.name, container.service]) { named[name, default: []].append(member) }
         }
     }
 
@@ -60,8 +60,10 @@ struct Catalog {
     }
 
     func login(_ name: String, port: UInt16, for container: Container) throws(LabelError) -> LoginService {
-        let candidates = named[name, default: []].filter { $0.host == container.host || claims.isUnlimited($0.host) }
-            .preferring { $0.project == container.project }
+        let candidates = named[name, default: []].map(\.container).filter {
+            $0.host == container.host || claims.isUnlimited($0.host)
+        }
+        .preferring { $0.project == container.project }
         guard let first = candidates.first else {
             throw LabelError(
                 "\(name) is neither a backend of Triad's file nor a served container with traefik.enable=true")

@@ -5,13 +5,15 @@ package import NodeConfiguration
 import NodeSupport
 package import Proxy
 
-struct Claims {
+final class Claims {
     private let file: Configuration
     private let delegated: Set<String>
     private let shared: Set<String>
     private let routed: Set<String>
     /// The hosts whose agent has a scoped token.
     private let scoped: Set<SocketAddress>
+    /// By Docker host: the ports on which Triad listens there.
+    private let ownPorts: [SocketAddress: [UInt16]]
     /// By host name.
     private var owners: [String: Container] = [:]
 
@@ -23,6 +25,10 @@ struct Claims {
         let decided = file.frontends.flatMap(\.requestRules).filter { $0.backend != nil }.flatMap(\.conditions.hosts)
         routed = Set(file.frontends.flatMap(\.routes).compactMap { $0.host ?? $0.sni } + decided)
         scoped = Set(inventory.hosts.values.filter(\.isScoped).map(\.address))
+        ownPorts = inventory.hosts.mapValues { host in
+            let nodes = file.nodes.filter { $0.address == host.address.host || host.address.isLoopback }
+            return nodes.isEmpty ? [] : nodes.map(\.statusPort) + file.frontends.filter { !$0.isUDP }.map(\.port)
+        }
         for container in containers where container.standing.ownsNames {
             for name in container.labels.names where objection(to: name, on: container.host) == nil {
                 owners[name] = owners[name] ?? container
@@ -31,7 +37,7 @@ struct Claims {
     }
 
     /// Gives the container all of its names, or none.
-    mutating func grant(to container: Container) throws(LabelError) {
+    func grant(to container: Container) throws(LabelError) {
         if [.refused, .unverified].contains(container.finding) { throw LabelError(container.remark) }
         if let violation = container.labels.violation { throw violation }
         if let port = ownPort(in: container) { throw LabelError("port \(port) is one of Triad's own; use another") }
@@ -65,8 +71,7 @@ struct Claims {
 
     /// A port through which requests would reach Triad itself, or another container's relay.
     private func ownPort(in container: Container) -> UInt16? {
-        let nodes = file.nodes.filter { $0.address == container.host.host || container.host.isLoopback }
-        let own = nodes.isEmpty ? [] : nodes.map(\.statusPort) + file.frontends.filter { !$0.isUDP }.map(\.port)
+        let own = ownPorts[container.host, default: []]
         let inner = container.usesHostNetwork ? container.endpoints.map(\.port) : []
         return (inner + container.endpoints.map(\.hostPort)).first { $0 != 0 && own.contains($0) }
             ?? inner.first { file.docker?.relayPorts.contains($0) == true }
@@ -89,7 +94,9 @@ extension Configuration {
 extension Set<String> {
     /// Whether it has the name, or a wildcard at any level above it.
     fileprivate func covers(_ name: String) -> Bool {
-        contains(name) || name.indices.contains { name[$0] == "." && contains("*\(name[$0...])") }
+        if isEmpty { return false }
+        return contains(name)
+            || name.utf8.indices.contains { name.utf8[$0] == UInt8(ascii: ".") && contains("*\(name[$0...])") }
     }
 }
 
@@ -101,7 +108,7 @@ extension String {
     func asName(identity: [String]? = nil) -> String {
         if identity == nil, Limits.isName(self) { return self }
         let hash = SHA256.digest(Array((identity ?? [self]).joined(separator: "\n").utf8)).prefix(4).hexadecimal()
-        let start = prefix(Limits.nameBytesMax - hash.count - 1).map { Limits.isName(String($0)) ? $0 : "-" }
-        return "\(String(start)).\(hash)"
+        let start = String(prefix(Limits.nameBytesMax - hash.count - 1))
+        return "\(Limits.isName(start) ? start : String(start.map { Limits.isName(String($0)) ? $0 : "-" })).\(hash)"
     }
 }

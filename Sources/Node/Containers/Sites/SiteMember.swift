@@ -1,32 +1,52 @@
-// SiteMember: one container with the sites that its routers define, or with the reason why it is refused. Pure.
+// SiteMember: one container with the sites that its routers define, or with the reason why it is refused. Pure. These are
+// classes because copying their values would take most of a derivation's time.
 
 import NodeConfiguration
 import NodeSupport
 import Proxy
 
-struct SiteMember {
+final class SiteMember {
     /// One router's version of its site.
-    struct Definition {
+    final class Definition {
         let router: Labels.Router
-        let frontends: [Configuration.Frontend]
+        let frontends: [Entrypoints.Frontend]
         var port: UInt16 = 0
         var backend: Configuration.Backend?
         var logins: [LoginService] = []
         var guards: [String] = []
+
+        init(router: Labels.Router, frontends: [Entrypoints.Frontend]) {
+            (self.router, self.frontends) = (router, frontends)
+        }
     }
 
     let container: Container
+    /// The name of its Docker host.
+    let host: String
     /// The container may use its names. With an error, its sites then answer 503.
     private(set) var hasClaim = false
     var error: LabelError?
     private(set) var definitions: [Definition] = []
     /// The names that it serves over HTTPS, and that no certificate of the file covers.
-    var uncertified: [String] = []
+    private(set) var uncertified: [String] = []
     /// As `BACKEND/SERVER`.
     var servers: [String] = []
+    var sites: [Site] = []
 
-    init(_ container: Container, _ claims: inout Claims) {
-        self.container = container
+    /// The oldest first, with their claims decided but no definitions yet.
+    static func all(in inventory: Inventory, _ file: Configuration, _ docker: Configuration.DockerSection) -> (
+        [SiteMember], Catalog
+    ) {
+        let (containers, hosts) = (
+            inventory.containers, inventory.hosts.mapValues { file.name(ofDockerHost: $0.address) }
+        )
+        let claims = Claims(containers, inventory, file, docker)
+        let members = containers.map { SiteMember($0, on: hosts[$0.host, default: ""], claims) }
+        return (members, Catalog(members, claims, file))
+    }
+
+    private init(_ container: Container, on host: String, _ claims: Claims) {
+        (self.container, self.host) = (container, host)
         guard container.state != .forgotten, container.finding != .ignored else { return }
         do {
             try claims.grant(to: container)
@@ -35,27 +55,28 @@ struct SiteMember {
         } catch { self.error = error }
     }
 
-    var isReady: Bool { definitions.contains { address(for: $0) != nil } }
+    var isReady: Bool { definitions.contains { endpoint(for: $0) != nil } }
 
-    func address(for definition: Definition) -> SocketAddress? {
-        error == nil ? container.address(of: definition.port) : nil
+    func endpoint(for definition: Definition) -> Container.Endpoint? {
+        error == nil ? container.endpoint(at: definition.port) : nil
     }
 
     /// An error in one router closes all, because another router may serve the paths that this one guards.
-    /// - Parameter entrypoints: by name.
-    mutating func define(_ entrypoints: [String: Configuration.Frontend], _ catalog: Catalog, _ reader: FragmentReader)
-    {
+    func define(_ entrypoints: Entrypoints, _ catalog: Catalog) {
         for router in container.labels.routers where hasClaim && !router.alternatives.isEmpty {
-            var definition = Definition(router: router, frontends: frontends(of: router, entrypoints))
-            do { if error == nil { try translate(&definition, catalog, reader) } } catch { self.error = error }
+            let definition = Definition(router: router, frontends: frontends(of: router, entrypoints))
+            do { if error == nil { try translate(definition, catalog, entrypoints) } } catch { self.error = error }
             definitions.append(definition)
+            if router.usesTLS || !router.entrypoints.isEmpty, definition.frontends.contains(where: \.hasTLS) {
+                uncertified += router.hosts.filter(entrypoints.lacksCertificate)
+            }
         }
     }
 
-    private mutating func frontends(of router: Labels.Router, _ entrypoints: [String: Configuration.Frontend])
-        -> [Configuration.Frontend]
+    private func frontends(of router: Labels.Router, _ entrypoints: Entrypoints)
+        -> [Entrypoints.Frontend]
     {
-        let known = entrypoints.keys.sorted()
+        let known = entrypoints.names
         let unknown = router.entrypoints.first { !known.contains($0) }
         if let unknown {
             error =
@@ -63,7 +84,7 @@ struct SiteMember {
                 ?? router.error("entrypoints", "\(unknown) isn't one of \(known.listed); add it to docker.entrypoints")
         }
         let named = (router.entrypoints.isEmpty || unknown != nil ? known : router.entrypoints).compactMap {
-            entrypoints[$0]
+            entrypoints.frontends[$0]
         }
         guard router.usesTLS else {
             // Traefik's entry point may add TLS to a router. If the labels do that themselves, this router is for HTTP.
@@ -75,25 +96,16 @@ struct SiteMember {
         return named.preferring(\.isSecure)
     }
 
-    private func translate(_ definition: inout Definition, _ catalog: Catalog, _ reader: FragmentReader)
+    private func translate(_ definition: Definition, _ catalog: Catalog, _ entrypoints: Entrypoints)
         throws(LabelError)
     {
-        let router = definition.router
+        let (router, reader) = (definition.router, entrypoints.reader)
         let chain = try MiddlewareChain(of: router, in: container, catalog, reader)
         var service = try ServiceLabels(of: router, in: container)
-        let cookie = "_\("".asName(identity: [container.project, router.name]).dropFirst())"
+        var cookie: String { "_\("".asName(identity: [container.project, router.name]).dropFirst())" }
         var backend = try service.backend(reader, cookie: cookie, chain.compression)
-        // Applications behind Traefik rely on these two headers.
-        for isSecure in [false, true] {
-            let port = definition.frontends.first { ($0.tlsOptions != nil) == isSecure }?.port ?? (isSecure ? 443 : 80)
-            do {
-                backend.requestRules.append(
-                    try reader.rule { writer in
-                        writer.field("scheme", isSecure ? "https" : "http")
-                        HeaderLabels.write(
-                            [("X-Real-Ip", "{client}"), ("X-Forwarded-Port", "\(port)")], of: "Request", to: &writer)
-                    })
-            } catch { throw LabelError(error.text) }
+        do { backend.requestRules = try entrypoints.forwardingRules(for: definition.frontends) } catch {
+            throw LabelError(error.text)
         }
         backend.requestRules += chain.rules
         (definition.port, definition.backend) = (service.port, backend)
@@ -103,8 +115,7 @@ struct SiteMember {
     /// nil for a container that users needn't see any more.
     func status(in file: Configuration) -> ContainerStatus? {
         guard container.isListed || hasClaim else { return nil }
-        var status = ContainerStatus(
-            host: file.name(ofDockerHost: container.host), name: container.name, project: container.project)
+        var status = ContainerStatus(host: host, name: container.name, project: container.project)
         (status.names, status.servers) = (container.labels.names, servers)
         (status.state, status.reason) = verdict
         if status.state == .served, let name = uncertified.first(where: { container.standing.orders[$0] == nil }) {
@@ -132,15 +143,13 @@ struct SiteMember {
             return (.waiting, "its published port has failed, and the agent hasn't confirmed the container since")
         }
         if container.state != .running { return (.waiting, "Docker reports it as \(container.state.rawValue)") }
-        if let closed = definitions.first(where: { address(for: $0) == nil }) {
+        if let closed = definitions.first(where: { endpoint(for: $0) == nil }) {
             return (
                 .waiting, container.remark.isEmpty ? "accepts no connections on port \(closed.port)" : container.remark
             )
         }
-        return (.served, container.remark)
+        guard let obstacle = sites.compactMap(\.obstacle).first else { return (.served, container.remark) }
+        return sites.contains(where: \.hasRoute)
+            ? (.served, "some of its requests go to \(obstacle)") : (.waiting, "its requests go to \(obstacle)")
     }
-}
-
-extension Configuration.Frontend {
-    fileprivate var isSecure: Bool { tlsOptions != nil || settings.rules.isClientSecure }
 }

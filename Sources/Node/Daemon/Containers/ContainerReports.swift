@@ -7,6 +7,7 @@ import NodeAdminAPI
 import NodeCertificates
 import NodeConfiguration
 import NodeContainers
+import NodeStatus
 import NodeSupport
 import Proxy
 
@@ -72,8 +73,10 @@ final class ContainerReports: Component {
             view.configuration, view.core.table.documents.published, keys: view.documentKeys, known: view.containers)
         (job.me, job.leader, job.leads, job.wallMs) = (view.me, view.leader, view.maintainsDocuments, view.wallMs)
         job.stamps = heard.mapValues(\.stamp)
+        // Until a node's metrics arrive, the core knows only a lower bound of its version.
         job.outdated = view.otherMembers.filter {
             view.isAlive($0) && view.core.wireVersion(of: $0) ?? .max < WireVersion.containers
+                && view.telemetry.metrics.totals(of: $0.index)?.metrics[.wireVersion] ?? .max < WireVersion.containers
         }.map(view.name)
         self.ticket = ticket
         if !task.start({ [job] in job.run(work) }), let ticket { emit(.respond(ticket, .busy)) }

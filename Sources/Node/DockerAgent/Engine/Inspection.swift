@@ -31,6 +31,7 @@ struct Inspection: Sendable, Equatable {
     private(set) var container: Container
     private(set) var run = Run()
     private(set) var ports: [UInt16] = []
+    private var isRelayable = true
     let stopSignal: Int?
     let stopTimeout: Duration
     /// By port: where the container has accepted a connection.
@@ -132,6 +133,13 @@ struct Inspection: Sendable, Equatable {
         }
     }
 
+    /// Without the container's process, the relay couldn't tell the container from the next owner of its address.
+    mutating func markProcessHidden() {
+        isRelayable = false
+        guard container.finding == .usable else { return }
+        container.remark = "the agent can't see its process; if the agent runs in a container, give that `pid: host`"
+    }
+
     /// The ways to a port, the best first.
     func targets(of port: UInt16, _ settings: AgentReply) -> [Target] {
         let host = settings.host
@@ -142,7 +150,7 @@ struct Inspection: Sendable, Equatable {
         let published = container.usesHostNetwork ? own : run.published[port, default: []].map(bound)
         let direct = published.filter { settings.usesPublishedPorts && $0.hasSameHost(as: host) }
         let relayed = [run.addresses.map { $0.at(port) }, published, run.assigned[port, default: []].map(bound)]
-            .joined().filter { $0.unusableKind == nil && !direct.contains($0) }
+            .joined().filter { isRelayable && $0.unusableKind == nil && !direct.contains($0) }
         return [direct.map { Target(address: $0, needsRelay: false) }, relayed.map { Target(address: $0) }].flatMap(
             \.self)
     }

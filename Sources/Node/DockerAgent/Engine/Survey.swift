@@ -82,6 +82,7 @@ struct Survey: Sendable {
             } catch is Engine.Unavailable {}
         }
         var inspection = Inspection(json, network: network ?? json, image: images[image], defaults)
+        if !AddressOwner.isVisible(inspection?.run.process ?? 0) { inspection?.markProcessHidden() }
         if let known = containers[id], known.run == inspection?.run { inspection?.accepted = known.accepted }
         return inspection
     }

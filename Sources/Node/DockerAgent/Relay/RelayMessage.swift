@@ -1,18 +1,20 @@
 // RelayMessage: the lines that the agent and its relay exchange, and the socket that carries them.
 
+import NodeContainers
 import NodeSupport
 import Proxy
 
 struct RelayRoute: Equatable {
+    let port: RelayPort
     let target: SocketAddress
-    /// The container's first process. The address is the container's for as long as this runs.
+    /// The container's first process.
     let process: Int
 }
 
 enum RelayMessage: Equatable {
     /// To the relay. It answers `open` with `opened` or `busy`.
     case allow([Network])
-    case open(UInt16, RelayRoute)
+    case open(RelayRoute)
     case close(UInt16)
     /// From the relay.
     case opened(UInt16)
@@ -26,14 +28,13 @@ enum RelayMessage: Equatable {
         let words = line.split(separator: " ").map(String.init)
         switch (words.first, words.dropFirst().first.flatMap { UInt16($0) }) {
         case ("allow", _): self = .allow(words.compactMap { Network($0) })
-        case ("open", let port?) where words.count == 4:
-            self =
-                SocketAddress(words[2]).map { .open(port, RelayRoute(target: $0, process: Int(words[3]) ?? 0)) }
-                ?? .text(line)
         case ("close", let port?): self = .close(port)
         case ("opened", let port?): self = .opened(port)
         case ("busy", let port?): self = .busy(port)
         case ("closed", let port?): self = .closed(port)
+        case ("open", _) where words.count == 4:
+            guard let port = RelayPort(text: words[1]), let target = SocketAddress(words[2]) else { fallthrough }
+            self = .open(RelayRoute(port: port, target: target, process: Int(words[3]) ?? 0))
         default: self = .text(line)
         }
     }
@@ -41,7 +42,7 @@ enum RelayMessage: Equatable {
     var line: String {
         switch self {
         case .allow(let networks): "allow \(networks.map(\.description).joined(separator: " "))"
-        case .open(let port, let route): "open \(port) \(route.target) \(route.process)"
+        case .open(let route): "open \(route.port.text) \(route.target) \(route.process)"
         case .close(let port): "close \(port)"
         case .opened(let port): "opened \(port)"
         case .busy(let port): "busy \(port)"

@@ -6,6 +6,7 @@
 
 import CLinux
 import Glibc
+import NodeContainers
 package import NodeSupport
 import Proxy
 
@@ -30,11 +31,8 @@ package final class RelayProcess {
 
     private struct Listener {
         let descriptor: Int32
-        let target: SocketAddress
-        /// The container's directory in /proc; -1 if this process can't see it.
-        let process: Int32
-
-        var isAlive: Bool { process < 0 || faccessat(process, "stat", F_OK, 0) == 0 }
+        let route: RelayRoute
+        let owner: AddressOwner
     }
 
     private enum Limit {
@@ -60,6 +58,7 @@ package final class RelayProcess {
     private var generation: UInt32 = 0
     private var buffer = [UInt8](repeating: 0, count: 64 << 10)
     private var nextComplaintNs: UInt64 = 0
+    private var nextSweepNs: UInt64 = 0
 
     private init(_ host: SocketAddress, lock name: String) throws(SystemError) {
         (self.host, signals) = (host, try SignalDescriptor.open([SIGTERM]))
@@ -85,22 +84,28 @@ package final class RelayProcess {
         try reactor.registerForReading(signals, Token(kind: Source.signals.rawValue, slot: 0))
         while !listeners.isEmpty || lock != nil && !agent.hasEnded || connections.contains(where: { $0 != nil }) {
             let count = reactor.wait(timeoutMs: queue.isEmpty ? Int32(Limit.sweepMs) : 0)
-            if count == 0, queue.isEmpty {
-                for (port, listener) in listeners where !listener.isAlive { withdraw(port) }
-            }
             for index in 0..<count {
                 let (token, readiness) = reactor.event(at: index)
                 switch Source(rawValue: token.kind) {
                 case .agent: for message in agent.receive() { obey(message, reactor) }
-                case .signals: if !SignalDescriptor.drain(signals).isEmpty { retire(reactor) }
+                case .signals: if !SignalDescriptor.drain(signals).isEmpty { retire() }
                 case .listener: accept(UInt16(token.slot), reactor)
-                default: handle(token, readiness)
+                default: handle(token, readiness, reactor)
                 }
             }
             let queued = queue.count
             for index in 0..<queued where exchange(&queue[index].isQueued, with: false) { pump(queue[index]) }
             queue.removeFirst(queued)
+            if System.bootNanoseconds() >= nextSweepNs { sweep() }
             agent.flush()
+        }
+    }
+
+    private func sweep() {
+        nextSweepNs = System.deadline(afterMs: Limit.sweepMs)
+        for (port, listener) in listeners where !listener.owner.isRunning { withdraw(port) }
+        for case let connection? in connections where connection.stage != .open {
+            if exchange(&connection.isLate, with: true) { end(connection) }
         }
     }
 
@@ -110,7 +115,8 @@ package final class RelayProcess {
         switch message {
         case .allow(let networks): clients = networks
         case .close(let port): close(port)
-        case .open(let port, let route) where lock != nil:
+        case .open(let route) where lock != nil:
+            let port = route.port.number
             close(port)
             do {
                 try listen(port, route, reactor)
@@ -126,23 +132,19 @@ package final class RelayProcess {
 
     private func listen(_ port: UInt16, _ route: RelayRoute, _ reactor: borrowing Reactor) throws(SystemError) {
         let descriptor = try System.socket(host.family, SOCK_STREAM.rawValue)
-        let process = open("/proc/\(route.process)", O_RDONLY | O_DIRECTORY | O_CLOEXEC)
-        listeners[port] = Listener(descriptor: descriptor, target: route.target, process: process)
+        listeners[port] = Listener(descriptor: descriptor, route: route, owner: AddressOwner(route, host: host))
         try System.setOption(descriptor, SOL_SOCKET, SO_REUSEADDR, 1)
         try System.bind(descriptor, host.at(port))
         try System.listen(descriptor, backlog: 4_096)
         try reactor.registerForReading(descriptor, Token(kind: Source.listener.rawValue, slot: Int(port)))
     }
 
-    /// Established connections continue, but an attempt could reach the address's next owner.
+    /// Established connections continue, and nodes repeat their attempts.
     private func close(_ port: UInt16) {
         guard let listener = listeners.removeValue(forKey: port) else { return }
-        let isAlive = listener.isAlive
         System.close(listener.descriptor)
-        if listener.process >= 0 { System.close(listener.process) }
-        for case let connection? in connections where connection.port == port && !connection.isConnected {
-            connection.isConnected = isAlive && System.peerAddress(connection.container.channel.descriptor) != nil
-            if !connection.isConnected { end(connection) }
+        for case let connection? in connections where connection.port == port && connection.stage < .answered {
+            end(connection)
         }
     }
 
@@ -151,12 +153,9 @@ package final class RelayProcess {
         agent.send(.closed(port))
     }
 
-    private func retire(_ reactor: borrowing Reactor) {
+    private func retire() {
         guard let name = lock.take() else { return }
-        for port in listeners.keys {
-            accept(port, reactor)
-            close(port)
-        }
+        for port in listeners.keys { close(port) }
         System.close(name)
         // An agent that still runs starts another relay.
         System.shutdownWrite(agent.descriptor)
@@ -180,54 +179,72 @@ package final class RelayProcess {
                 complain("is out of file descriptors; raise LimitNOFILE")
                 return System.rest(microseconds: 1_000)
             }
-            do throws(SystemError) {
-                if clients.contains(where: { $0.contains(peer) }) {
-                    try begin(node, System.connecting(to: listener.target), port, reactor)
-                    continue
-                }
+            generation &+= 1
+            let connection = RelayedConnection(node: node, port: listener.route.port, generation: generation)
+            while connections.count <= node { connections.append(nil) }
+            connections[Int(node)] = connection
+            if clients.contains(where: { $0.contains(peer) }) {
+                do { try watch(node, as: .node, of: connection, reactor) } catch { end(connection) }
+            } else {
                 complain("refused a connection from \(peer.host); if that is a node, add it to docker.relayClients")
-            } catch {
-                complain("can't connect to \(listener.target): \(error)")
-                if [ENETUNREACH, EHOSTUNREACH].contains(error.code) { withdraw(port) }
+                end(connection)
             }
-            System.resetOnClose(node)
-            System.close(node)
         }
     }
 
-    private func begin(_ node: Int32, _ container: Int32, _ port: UInt16, _ reactor: borrowing Reactor) {
-        generation &+= 1
-        let connection = RelayedConnection(node: node, container: container, port: port, generation: generation)
-        while connections.count <= node { connections.append(nil) }
-        connections[Int(node)] = connection
-        do {
-            // A container that has left its network doesn't refuse connections. This gives up after seven seconds.
-            try System.setOption(container, Int32(IPPROTO_TCP), TCP_SYNCNT, 2)
-            for (descriptor, source) in [(node, Source.node), (container, .container)] {
-                try System.setOption(descriptor, Int32(IPPROTO_TCP), TCP_NODELAY, 1)
-                System.probeWhenIdle(descriptor)
-                try reactor.register(descriptor, Token(kind: source.rawValue, slot: Int(node), generation: generation))
-            }
-        } catch { end(connection) }
+    private func watch(
+        _ descriptor: Int32, as source: Source, of connection: RelayedConnection, _ reactor: borrowing Reactor
+    ) throws(SystemError) {
+        try System.setOption(descriptor, Int32(IPPROTO_TCP), TCP_NODELAY, 1)
+        System.probeWhenIdle(descriptor)
+        let slot = Int(connection.node.channel.descriptor)
+        try reactor.register(descriptor, Token(kind: source.rawValue, slot: slot, generation: connection.generation))
     }
 
-    private func handle(_ token: Token, _ readiness: Readiness) {
+    private func handle(_ token: Token, _ readiness: Readiness, _ reactor: borrowing Reactor) {
         guard let connection = connections[token.slot], connection.generation == token.generation else { return }
-        if token.kind == Source.node.rawValue {
-            connection.node.channel.update(readiness)
-        } else {
-            connection.container.channel.update(readiness)
-            if !connection.isConnected {
-                // Docker frees an address after the process has ended. So if that still runs, this is its server.
-                guard connection.container.channel.pendingError == 0, listeners[connection.port]?.isAlive == true
-                else {
-                    end(connection)
-                    return withdraw(connection.port)
-                }
-                connection.isConnected = true
-            }
+        let isNode = token.kind == Source.node.rawValue
+        if isNode { connection.node.channel.update(readiness) } else { connection.container.channel.update(readiness) }
+        switch connection.stage {
+        case .accepted: if verify(connection, next: .connecting) { connect(connection, reactor) }
+        case .connecting: if !isNode { answer(connection) }
+        case .answered: if verify(connection, next: .open) { pump(connection) }
+        case .open: pump(connection)
         }
-        if connection.isConnected { pump(connection) }
+    }
+
+    /// Whether the node's next message has arrived and is genuine.
+    private func verify(_ connection: RelayedConnection, next: RelayedConnection.Stage) -> Bool {
+        switch connection.handshake.receive(on: &connection.node.channel) {
+        case .pending: break
+        case .passed: connection.stage = next
+        case .failed:
+            // A health check may connect and close.
+            if !connection.node.channel.peerClosed {
+                complain("refused a connection to port \(connection.port) without its key; only Triad can use a relay")
+            }
+            end(connection)
+        }
+        return connection.stage == next
+    }
+
+    private func connect(_ connection: RelayedConnection, _ reactor: borrowing Reactor) {
+        guard let target = listeners[connection.port]?.route.target else { return end(connection) }
+        do {
+            connection.container.channel = Channel(try System.connecting(to: target))
+            try watch(connection.container.channel.descriptor, as: .container, of: connection, reactor)
+        } catch {
+            complain("can't connect to \(target): \(error)")
+            if [ENETUNREACH, EHOSTUNREACH].contains(error.code) { withdraw(connection.port) } else { end(connection) }
+        }
+    }
+
+    /// If the container has the address after the connection was made, the connection is to its server.
+    private func answer(_ connection: RelayedConnection) {
+        guard connection.container.channel.pendingError == 0, listeners[connection.port]?.owner.hasAddress == true
+        else { return withdraw(connection.port) }
+        connection.stage = .answered
+        if !connection.handshake.send(on: &connection.node.channel) { end(connection) }
     }
 
     private func pump(_ connection: RelayedConnection) {
@@ -241,8 +258,8 @@ package final class RelayProcess {
     private func end(_ connection: RelayedConnection) {
         connections[Int(connection.node.channel.descriptor)] = nil
         connection.isQueued = false
-        if !connection.isConnected { connection.node.channel.resetOnClose() }
+        if connection.stage != .open { connection.node.channel.resetOnClose() }
         connection.node.channel.close()
-        connection.container.channel.close()
+        if connection.container.channel.isThere { connection.container.channel.close() }
     }
 }

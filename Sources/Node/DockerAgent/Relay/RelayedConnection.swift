@@ -2,10 +2,14 @@
 // keeps only what its receiver couldn't take. It reads no more until that is sent.
 // Unsafe code is allowed in this file (see TidyTests).
 
+import NodeContainers
 import Proxy
 
 final class RelayedConnection {
     enum Progress { case waiting, busy, finished }
+
+    /// Before `open`, each stage ends with a message of the `RelayHandshake`.
+    enum Stage: Comparable { case accepted, connecting, answered, open }
 
     /// A socket with the bytes that are on their way to it.
     struct End {
@@ -21,13 +25,16 @@ final class RelayedConnection {
     let port: UInt16
     let generation: UInt32
     var node: End
-    var container: End
-    var isConnected = false
+    var container = End(channel: .none)
+    var handshake: RelayHandshake
+    var stage = Stage.accepted
+    /// It wasn't open at the previous sweep.
+    var isLate = false
     var isQueued = false
 
-    init(node: Int32, container: Int32, port: UInt16, generation: UInt32) {
-        (self.node, self.container) = (End(channel: Channel(node)), End(channel: Channel(container)))
-        (self.port, self.generation) = (port, generation)
+    init(node: Int32, port: RelayPort, generation: UInt32) {
+        (self.node, handshake) = (End(channel: Channel(node)), RelayHandshake(port.key))
+        (self.port, self.generation) = (port.number, generation)
     }
 
     func pump(through buffer: inout [UInt8]) -> Progress {

@@ -47,8 +47,8 @@ package struct ServerPreview: Sendable {
         let indices = Dictionary(grouping: before.names.indices) { [before] in before.names[$0] }
         served = Set(
             new.backends.enumerated().filter { index, backend in
-                // A labelled site without a container must not block the file that adds `docker`.
-                let sources = backend.origin != nil && backend.servers.isEmpty ? [] : former[index, default: []]
+                // A labelled site that is down must not block the file that adds `docker`.
+                let sources = backend.isDiscovered ? [] : former[index, default: []]
                 return !working.isDisjoint(with: indices[backend.name, default: []] + sources)
             }.map(\.element.name))
     }

@@ -1,0 +1,55 @@
+// Site: a backend with the router that defines it, and the routes for which such sites compete. Pure.
+//
+// Each path that a host's rules name gets one route, to the router with the highest priority that matches it. The longest
+// path comes first, so the routes need neither priorities nor negations.
+
+import NodeConfiguration
+
+final class Site {
+    private typealias Offer = (match: RouterRule.Alternative, site: Site)
+
+    /// The backend for a path that a rule excludes, and that no other router serves.
+    static let excluded = "\(SiteBuilder.prefix)excluded".asName(identity: [])
+
+    let backend: String
+    let definition: SiteMember.Definition
+    /// Decides between equal rules; the greater wins.
+    private let rank: [Int]
+    /// Names its container, if that is refused or gone.
+    private let failure: String?
+    private(set) var hasRoute = false
+    /// The `failure` of a site that takes all requests of one of this site's paths.
+    private(set) var obstacle: String?
+
+    init(backend: String, _ definition: SiteMember.Definition, rank: [Int], failure: String?) {
+        (self.backend, self.definition, self.rank, self.failure) = (backend, definition, rank, failure)
+    }
+
+    /// The routes of one frontend, in matching order. It sets each site's `hasRoute` and `obstacle`.
+    static func route(_ sites: [Site]) -> [Configuration.Route] {
+        var offers: [String: [Offer]] = [:]
+        for site in sites {
+            for match in site.definition.router.alternatives {
+                offers[match.host ?? "", default: []].append((match, site))
+            }
+        }
+        return offers.keys.sorted().flatMap { route(offers[$0, default: []], host: $0) }
+    }
+
+    private static func route(_ offers: [Offer], host: String) -> [Configuration.Route] {
+        let best = Dictionary(offers.map { ($0, $1) }) { $0.rank.lexicographicallyPrecedes($1.rank) ? $1 : $0 }
+        let ordered = offers.filter { best[$0.match] === $0.site }.sorted {
+            ($0.site.definition.router.priority, $0.match.path) > ($1.site.definition.router.priority, $1.match.path)
+        }
+        let paths = Set(offers.flatMap { [$0.match.path] + $0.match.excluded }).sorted(by: >)
+        var winners: [RouterRule.Path: Site] = [:]
+        for path in paths { winners[path] = ordered.first { $0.match.covers(path) }?.site }
+        for site in winners.values { site.hasRoute = true }
+        for (match, site) in offers { site.obstacle = site.obstacle ?? winners[match.path]?.failure }
+        return paths.map {
+            Configuration.Route(
+                host: host, path: $0 == RouterRule.Path() ? nil : $0.text, fit: $0.isExact ? .exact : .beginning,
+                discovered: winners[$0]?.backend ?? excluded)
+        }
+    }
+}

@@ -1,0 +1,43 @@
+// AddressOwner: tells without the engine whether an address is still a container's. Docker frees an address only after
+// the container's process has ended, or after it has removed the address from that process's network namespace.
+
+import CLinux
+import Glibc
+import NodeSupport
+import Proxy
+
+final class AddressOwner {
+    private let process: Int
+    /// Its directory in /proc, which doesn't pass to another process as its id does; -1 if /proc hides it.
+    private let directory: Int32
+    /// The file that lists the namespace's addresses, and this address as it is written there.
+    private var entry: (file: String, text: String)?
+
+    init(_ route: RelayRoute, host: SocketAddress) {
+        (process, directory) = (route.process, open("/proc/\(route.process)", O_RDONLY | O_DIRECTORY | O_CLOEXEC))
+        let address = route.target
+        if address.isLoopback || address.hasSameHost(as: host) { return }
+        entry =
+            address.isIPv6 ? ("net/if_inet6", address.hostBytes.hexadecimal()) : ("net/fib_trie", " \(address.host)\n")
+        // A sandboxed container has a network stack of its own.
+        if !hasAddress { entry = nil }
+    }
+
+    deinit { if directory >= 0 { System.close(directory) } }
+
+    static func isVisible(_ process: Int) -> Bool {
+        process > 0 && (kill(Int32(clamping: process), 0) == 0 || clinux_errno() == EPERM)
+    }
+
+    var isRunning: Bool { directory < 0 ? Self.isVisible(process) : faccessat(directory, "stat", F_OK, 0) == 0 }
+
+    var hasAddress: Bool {
+        guard let entry else { return isRunning }
+        let file = openat(directory, entry.file, O_RDONLY | O_CLOEXEC)
+        if file < 0 { return false }
+        defer { System.close(file) }
+        var (text, piece) = ([CChar](), [CChar](repeating: 0, count: 4_096))
+        while case let count = read(file, &piece, piece.count), count > 0 { text += piece[..<count] }
+        return strstr(text + [0], entry.text) != nil
+    }
+}
