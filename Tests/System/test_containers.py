@@ -391,6 +391,22 @@ def test_a_guarded_path_never_falls_to_another_container(cluster, docker):
     assert "docker.relayPorts" in node.apply("--yes", frontends=[http, http | {"name": "more", "port": 20000}]).text
 
 
+@stand_in_only
+@pytest.mark.slow
+@pytest.mark.needs("nginx")
+def test_the_relay_carries_tls_and_http2(cluster, docker):
+    engine, files = docker.alone(), cluster.certify("site", "DNS:site.test")
+    (cluster.folder / "nginx.conf").write_text(f"""
+        daemon off; master_process off; error_log stderr; pid {cluster.folder}/nginx.pid; events {{}}
+        http {{ access_log off; ssl_certificate {files["file"]}; ssl_certificate_key {files["keyFile"]};
+                server {{ listen 7001 ssl; listen 7002 http2; return 200 "$scheme $server_protocol"; }} }}""")
+    engine.host.spawn("nginx", "nginx", "-c", cluster.folder / "nginx.conf")
+    for scheme, port, seen in [("https", 7001, b"https HTTP/1.1"), ("h2c", 7002, b"http HTTP/2.0")]:
+        engine.api.add(scheme, labels(scheme, f"services.web.loadbalancer.server.scheme={scheme}"), "172.17.0.2", [port])
+        docker.expect(scheme, "served")
+        assert fetch(cluster.client, f"{scheme}.apps.test").body == seen
+
+
 def test_one_machine_needs_no_file(cluster, docker):
     engine, folder = docker.engine(cluster.servers), cluster.folder / "etc"
     engine.start("shop", labels("shop"), published=8001)

@@ -59,6 +59,7 @@ package final class RelayProcess {
     private var buffer = [UInt8](repeating: 0, count: 64 << 10)
     private var nextComplaintNs: UInt64 = 0
     private var nextSweepNs: UInt64 = 0
+    private var wakeups = WakeupPolicy()
 
     private init(_ host: SocketAddress, lock name: String) throws(SystemError) {
         (self.host, signals) = (host, try SignalDescriptor.open([SIGTERM]))
@@ -96,7 +97,9 @@ package final class RelayProcess {
             let queued = queue.count
             for index in 0..<queued where exchange(&queue[index].isQueued, with: false) { pump(queue[index]) }
             queue.removeFirst(queued)
-            if System.bootNanoseconds() >= nextSweepNs { sweep() }
+            let nowNs = System.bootNanoseconds()
+            wakeups.record(events: count, nowNs: nowNs)
+            if nowNs >= nextSweepNs { sweep() }
             agent.flush()
         }
     }
