@@ -28,6 +28,8 @@ from docker_api import DockerAPI
 sys.path.pop()
 
 SITES = 200
+# Below the ports that `free_port` chooses.
+RELAY_PORTS = "19000-19999"
 LUA = f"""
 local requests, turn = {{}}, 0
 init = function() for n = 1, {SITES} do requests[n] = wrk.format(nil, nil, {{Host = "site" .. n .. ".example"}}) end end
@@ -61,7 +63,12 @@ def _triad(bench: Bench, name: str, engine: DockerAPI) -> Process:
         "nodes": [{"id": "n1", "address": "127.0.0.1", "gossipPort": gossip, "statusPort": status}],
         "certificates": [{"file": proxies.make_certificate(bench.work)}],
         "frontends": [{"name": "https", "address": "127.0.0.1", "port": port, "tls": {"defaultCertificate": "bench.example"}}],
-        "docker": {"names": ["*.example"], "entrypoints": {"websecure": "https"}, "publishedPorts": name == "published"},
+        "docker": {
+            "names": ["*.example"],
+            "entrypoints": {"websecure": "https"},
+            "publishedPorts": name == "published",
+            "relayPorts": RELAY_PORTS,
+        },
     }
     environment = {"TRIAD_GOSSIP_KEY": first_line([bench.given.binary, "keygen"]), "TRIAD_TOKEN": secrets.token_hex()}
     file = proxies.write(f"{bench.work}/{name}.json5", json.dumps(sections))
@@ -84,12 +91,12 @@ def _traefik(bench: Bench, engine: DockerAPI) -> Process:
     return process
 
 
-def _wait_for_sites(process: Process) -> None:
+def wait_for_sites(process: Process) -> None:
     command = ["curl", "-skf", "--noproxy", "*", "-H", f"Host: site{SITES}.example", f"https://127.0.0.1:{process.port}/small"]
     deadline = time.monotonic() + 60
     while subprocess.run(command, capture_output=True, check=False).returncode:
         if time.monotonic() > deadline:
-            raise Failure(f"{process.name} doesn't serve the containers:\n{Path(process.log).read_text()}")
+            raise Failure(f"{process.name} doesn't serve its sites:\n{Path(process.log).read_text()}")
         time.sleep(0.5)
 
 
@@ -103,7 +110,7 @@ def measure(bench: Bench) -> Figures:
             engine.add(f"site{number}", labels, address, [port], published=port)
         started = {"traefik": _traefik(bench, engine)} | {name: _triad(bench, name, engine) for name in ("published", "relay")}
         for process in started.values():
-            _wait_for_sites(process)
+            wait_for_sites(process)
         rounds: Figures = bench.alternate(loads.Load("containers", "", 64, lua=LUA, secure=True), started)
         bench.stop(started.values())
     if failed := [name for name, results in rounds.items() if any(one["errors"] for one in results)]:

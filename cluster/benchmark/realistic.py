@@ -22,7 +22,7 @@ import machine
 import proxies
 import report
 from backend_rules import Bench
-from containers import LUA, SITES, _wait_for_sites
+from containers import LUA, SITES, wait_for_sites
 from machine import Failure, Process
 from sites import Figures
 
@@ -142,7 +142,7 @@ def _start(bench: Bench, name: str, binary: str, servers: dict[str, str]) -> tup
     environment = {"XDG_DATA_HOME": directory, "XDG_CONFIG_HOME": directory}
     process = Process(name, [binary, *getattr(setup, name)()], [bench.proxy_core], directory, setup.port, environment)
     bench.running.append(process)
-    _wait_for_sites(process)
+    wait_for_sites(process)
     # haproxy can't open a log file, so it writes to its redirected output.
     return process, Path(process.log if name == "haproxy" else setup.log)
 
