@@ -138,15 +138,20 @@ def _copies(net: network.Network, triad: Triad) -> dict[str, float]:
 
     before = memory()
     _run(net, "client", sys.executable, "-c", MAKE_FLOWS)
-    network.wait("all nodes have the flows", lambda: all(_is_fit(net, node, FLOWS) for node in systems.NODES), seconds=60)
+    # A datagram may be lost, so the owner's kernel says how many flows the nodes must have.
+    flows = _run(net, owner, "conntrack", "-L", "-p", "udp", "--dport", "5000").count("ASSURED")
+    if flows < FLOWS * 0.99:
+        raise machine.Failure(f"the owner's kernel has only {flows} of {FLOWS} flows; use a quieter machine")
+    network.wait(f"all nodes have {flows} flows", lambda: all(_is_fit(net, node, flows) for node in systems.NODES), seconds=60)
     grown = memory()
     # A node that stops removes its flows from the kernel.
     net.end(f"triad@{standby}")
     start = time.monotonic()
     triad.start_node(standby)
-    network.wait(f"{standby} is fit again", lambda: _is_fit(net, standby, FLOWS), seconds=60)
+    network.wait(f"{standby} is fit again", lambda: _is_fit(net, standby, flows), seconds=60)
     seconds = time.monotonic() - start
-    return {"bytes": max(max(pair) - old for old, *pair in zip(before, grown, memory(), strict=True)), "seconds": seconds}
+    growth = max(max(pair) - old for old, *pair in zip(before, grown, memory(), strict=True))
+    return {"flows": flows, "bytes": growth, "seconds": seconds}
 
 
 def _rate(net: network.Network) -> dict[str, Any]:
@@ -170,7 +175,7 @@ def say(found: dict[str, Any]) -> None:
         ratio = statistics.median(own / peer for own, peer in zip(rounds, found["cpu"]["haproxy"], strict=True))
         print(f"  {label:<15} {statistics.median(rounds):5.1f} µs, {ratio:4.2f} × haproxy")
     copies, rate = found["copies"], found["rate"]
-    print(f"with {FLOWS} flows a node grows by {copies['bytes'] / 2**20:.1f} MiB")
+    print(f"with {copies['flows']} flows a node grows by {copies['bytes'] / 2**20:.1f} MiB")
     print(f"a node that starts is fit after {copies['seconds']:.1f} s")
     print(
         f"beside those flows, {rate['rate']:.0f} new connections a second: {rate['elections']} elections, errors {rate['errors']}"
