@@ -84,6 +84,14 @@ public struct TLSClientSettings: Sendable, Equatable {
     public init(name: String? = nil) { self.name = name }
 }
 
+/// The secret of one relay port.
+public struct RelayKey: Sendable, Equatable, BitwiseCopyable {
+    public var high: UInt64
+    public var low: UInt64
+
+    public init(high: UInt64, low: UInt64) { (self.high, self.low) = (high, low) }
+}
+
 /// What identifies a backend server besides its address.
 public struct ServerNames: Sendable, Equatable {
     public var host: String?

@@ -7,14 +7,6 @@
 // A message has two little-endian words: a nonce, and the keyed hash of its number, the previous nonce and its own.
 // Unsafe code is allowed in this file (see TidyTests).
 
-/// The secret of one relay port.
-public struct RelayKey: Sendable, Equatable, BitwiseCopyable {
-    public var high: UInt64
-    public var low: UInt64
-
-    public init(high: UInt64, low: UInt64) { (self.high, self.low) = (high, low) }
-}
-
 public struct RelayHandshake: BitwiseCopyable {
     public enum Progress { case pending, passed, failed }
 
