@@ -355,13 +355,13 @@ import Testing
 
     @Test func aPageIsShownLive() throws {
         var stage = try StatusStage()
-        let isWatched = stage.server.hasViewers
+        let isWatched = !stage.server.livePages.isEmpty
         #expect(!isWatched)
         let client = try stage.connect()
         stage.send(client, "GET /live HTTP/1.1\r\nHost: x\r\n\r\n")
         #expect(stage.run { $0.text(client).hasSuffix("</main>\n\n") })
         #expect(stage.text(client).contains("Content-Type: text/event-stream\r\n"))
-        #expect(stage.run { $0.server.hasViewers })
+        #expect(stage.run { !$0.server.livePages.isEmpty })
         // What happens is shown to it as a page, not as an event.
         stage.server.publish([StatusEvent(atMs: 0, node: "n2", kind: "noise", text: "x")], now: stage.now)
         stage.report.leader = "n3"
@@ -371,7 +371,7 @@ import Testing
         stage.skippedNs = 16_000_000_000
         #expect(stage.run { $0.text(client).hasSuffix("</main>\n\n:\n\n") })
         stage.hangUp(client)
-        #expect(stage.run { !$0.server.hasViewers })
+        #expect(stage.run { $0.server.livePages.isEmpty })
     }
 
     /// Who doesn't read holds up nobody, and costs no more than one page and what the kernel's buffers take.
@@ -379,7 +379,7 @@ import Testing
         var stage = try StatusStage()
         let slow = try stage.connect()
         stage.send(slow, "GET /live HTTP/1.1\r\nHost: x\r\n\r\n")
-        #expect(stage.run { $0.server.hasViewers })
+        #expect(stage.run { !$0.server.livePages.isEmpty })
         let page = StatusView.frame(stage.report).count
         for _ in 0..<3000 { stage.server.show(StatusView.frame(stage.report), now: stage.now) }
         stage.report.leader = "n3"

@@ -46,7 +46,7 @@ import Testing
         defer { reporter.stop() }
         #expect(!reporter.isBusy)
         let views: [StatusView] = [.json, .metrics, .csv, .page]
-        reporter.make(views, isShown: true, from: draft)
+        reporter.make(views, pages: [[]], from: draft)
         #expect(reporter.isBusy)
         reporter.close(
             ServerSecond(now: now, node: 0, boot: 1, configuration: configuration, servers: draft.servers))
@@ -54,13 +54,13 @@ import Testing
         let isDone = eventually {
             let results = reporter.drainResults()
             made.answers += results.answers
-            made.frame = results.frame ?? made.frame
+            made.frames.merge(results.frames) { $1 }
             made.loads = results.loads ?? made.loads
             made.bulletins += results.bulletins
             return !reporter.isBusy && made.loads != nil
         }
         #expect(isDone)
-        #expect(made.answers.map(\.view) == views && made.frame != nil)
+        #expect(made.answers.map(\.view) == views && made.frames.count == 1)
         #expect(made.loads == [:] && made.bulletins.count == Bulletin.Limit.datagramsPerSecond)
         let whole = draft.complete(Metrics(), ClusterMetrics(nodeCount: 1), CertificateFact())
         #expect(whole.backends[0].servers.count == 4_096)

@@ -154,6 +154,20 @@ class Cluster:
     def start_node(self, node):
         self.start(node, node, [self.binary, "run", "--config", f"{self.folder}/{node}/triad.json5", "--node", node])
 
+    def start_large_site(self):
+        """A single node with 300 routed backends and a password. The server of site299 is down. Returns the page's URL."""
+        sites = [f"site{number}" for number in range(300)]
+        backends = [{"name": name, "check": False, "servers": [{"id": "s", "address": "10.77.0.26:8080"}]} for name in sites]
+        backends[-1] = {"name": sites[-1], "servers": [{"id": "s", "address": "10.77.0.26:9"}]}
+        with open(f"{self.folder}/large.json5", "w") as file:
+            json.dump({
+                "cluster": "large", "nodes": [{"id": "solo", "address": "10.77.0.21"}], "data": "large", "backends": backends,
+                "status": {"user": "ops", "passwordFile": "n1/admin.token"},
+                "frontends": [{"name": "http", "port": 80, "routes": [{"host": f"{name}.example", "backend": name} for name in sites]}],
+            }, file)
+        self.start("large", "apis", [self.binary, "run", "--config", f"{self.folder}/large.json5", "--node", "solo"])
+        return "http://10.77.0.21:8084/"
+
     def start_api(self, number):
         self.start(f"api_{number}", "apis", [
             self.binary, "api", "--id", str(number), "--address", f"10.77.0.2{number}", "--port", "8080"])

@@ -22,7 +22,7 @@ import Testing
         let requests: [PeerRequest] = [
             .content(Self.hash, .files), .examine(Self.proposal), .examine(rollback), .attempt(text: Self.hash),
             .progress, .binary, .restart, .standing, .sample, .fileDigest, .canaryOffer, .canary(.serve(Self.session)),
-            .canary(.split(Self.session, to: "n2", ports: [80, 65_535])), .canary(.end(CanarySession(id: 1))),
+            .canary(.split(Self.session, to: "n2", ports: [80, 65_535])), .canary(.end(CanarySession(id: 1))), .hour,
         ]
         for request in requests {
             let bytes = request.bytes
@@ -53,7 +53,7 @@ import Testing
         let exchanges: [(PeerRequest, PeerResponse)] = [
             (.content(Self.hash, .text), .content([1, 2])), (.restart, .content([])),
             (.examine(Self.proposal), .examination(examination)), (.binary, .text("1.2")),
-            (.fileDigest, .text(Self.hash)),
+            (.fileDigest, .text(Self.hash)), (.hour, .content([1, 2])),
             (.progress, .progress(Progress(taken: 3, running: Self.hash, problem: "none"))),
             (.standing, .standing(.init(problem: "none", version: "1.2", index: 9))),
             (.canaryOffer, .offer(CanaryOffer(nodes: ["n2"], skipReason: "quiet", stats: stats))),

@@ -76,6 +76,7 @@ enum Readers {
         "Node/Rollout/Plan/TrafficSample": "samples of other nodes",
         "Node/Firewall/FirewallRules": "the rules for packets",
         "Node/Daemon/Linux/SynPacket": "answers to port probes",
+        "Node/Status/Hour/Hour+Coding": "the last hour of other nodes",
         "Node/Status/Metrics/Bulletin": "metrics of peers",
         "Node/Status/Metrics/CheckReport": "check results of other nodes",
         "Node/Status/Metrics/ClusterMetrics": "metrics of peers",

@@ -24,7 +24,7 @@ package struct StatusRequest: Sendable, Equatable {
     /// The length of a body that is too long to accept before the head is authenticated. It is still unread; 0 for other requests.
     package var uploadBytes = 0
     package var expectsContinue = false
-    package var hasQuery = false
+    package var query = ""
     /// A header shows that the request came through a proxy.
     package var isForwarded = false
     /// A web page may have caused the request.
@@ -108,7 +108,7 @@ private struct Head {
     var authorization: String?
     var connection = ""
     var expectsContinue = false
-    var hasQuery = false
+    var query = ""
     var userAgent = ""
     /// The names of all fields, in lower case.
     var names: Set<String> = []
@@ -138,7 +138,7 @@ private struct Head {
         }
         method = String(decoding: parts[0], as: UTF8.self)
         path = String(decoding: parts[1].prefix { $0 != UInt8(ascii: "?") }, as: UTF8.self)
-        hasQuery = parts[1].dropLast().contains(UInt8(ascii: "?"))
+        query = String(decoding: parts[1].drop { $0 != UInt8(ascii: "?") }.dropFirst(), as: UTF8.self)
         return nil
     }
 
@@ -193,7 +193,7 @@ private struct Head {
         let request = StatusRequest(
             method: method, path: path, keepsAlive: keepsAlive, host: host, authorization: authorization,
             body: isLong ? [] : Array(bytes.part(bodyStart, count: length)), uploadBytes: isLong ? length : 0,
-            expectsContinue: expectsContinue, hasQuery: hasQuery,
+            expectsContinue: expectsContinue, query: query,
             isForwarded: names.contains { $0.hasPrefix("x-forwarded-") || Self.forwardingFields.contains($0) },
             isBrowser: isBrowser)
         return .request(request, bytes: whole)

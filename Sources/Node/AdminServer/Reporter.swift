@@ -4,6 +4,7 @@
 //   control thread                                    reporter
 //   note (a peer's rows), close (a second)    ───▶    adds them up (ServerLedger)
 //   make (views of a draft)                   ───▶    report, then JSON, metrics, CSV, page
+//   post (a mark, a peer's hour)              ───▶    keeps the last hour (HourRecorder)
 //   take, when `descriptor` is readable       ◀───    bulletins for the peers, backend loads, responses
 //
 // The thread renders one round of views at a time, view by view. Aggregation goes first, since it is due every second.
@@ -29,8 +30,17 @@ package final class Reporter: Sendable {
         /// The current problems; nil if no second has ended since the last results.
         package var findings: Findings?
         package var answers: [(view: StatusView, response: StatusResponse)] = []
-        /// The update for clients of the live page.
-        package var frame: [UInt8]?
+        /// The updates for clients of the live page, by the backends that they have opened.
+        package var frames: [[String]: [UInt8]] = [:]
+        /// The result of `HourTask.export`.
+        package var hour: [UInt8]?
+    }
+
+    package enum HourTask: Sendable {
+        case mark(Hour.Mark)
+        /// Fills gaps from another node's export.
+        case merge([UInt8])
+        case export
     }
 
     private struct PeerRows {
@@ -43,7 +53,7 @@ package final class Reporter: Sendable {
     /// The views to render from one draft.
     private struct Round {
         var views: [StatusView]
-        var isShown: Bool
+        var pages: [[String]]
         let draft: ReportDraft
     }
 
@@ -51,6 +61,7 @@ package final class Reporter: Sendable {
         var received: [PeerRows] = []
         var second: ServerSecond?
         var round: Round?
+        var hourTasks: [HourTask] = []
         var results = Results()
         /// A round was requested, and its last result hasn't been collected yet.
         var isBusy = false
@@ -92,16 +103,18 @@ package final class Reporter: Sendable {
     /// Ends a second. This replaces an earlier second that the thread hasn't processed yet.
     package func close(_ second: ServerSecond) { post { $0.second = second } }
 
+    package func post(_ task: HourTask) { post { $0.hourTasks.append(task) } }
+
     /// A round is being rendered, or its results haven't been collected yet.
     package var isBusy: Bool { state.withLock { $0.isBusy } }
 
     /// Requests a report and these views of it. Must not be called while `isBusy`.
-    /// - Parameter isShown: also render an update for the live page.
-    package func make(_ views: [StatusView], isShown: Bool, from draft: ReportDraft) {
+    /// - Parameter pages: the live pages to update, each given by its opened backends.
+    package func make(_ views: [StatusView], pages: [[String]], from draft: ReportDraft) {
         post { state in
             precondition(!state.isBusy)
             state.isBusy = true
-            state.round = Round(views: views, isShown: isShown, draft: draft)
+            state.round = Round(views: views, pages: pages, draft: draft)
         }
     }
 
@@ -146,25 +159,41 @@ package final class Reporter: Sendable {
                     $0.results.findings = findings
                 }
             }
+            // A merge needs the time of day, which comes with the first second.
+            if ledger.recorder.hour.nowMs > 0 { runHourTasks(&ledger.recorder) }
             if let round {
                 var draft = round.draft
                 draft.situation.facts += ledger.lastMinute.facts
                 let certificates = ledger.evaluate(
                     draft.configuration, draft.agreed, late: draft.situation.late, wallMs: draft.wallMs, now: draft.now)
                 open = (round, draft.complete(metrics(), ledger.metrics, certificates))
+                open?.report.hour = ledger.recorder.hour
             }
             if open == nil { return true }
             makeNext(&open)
         }
     }
 
+    private func runHourTasks(_ recorder: inout HourRecorder) {
+        for task in state.withLock({ exchange(&$0.hourTasks, with: []) }) {
+            switch task {
+            case .mark(let mark): recorder.add(mark)
+            case .merge(let bytes): recorder.merge(bytes)
+            case .export:
+                let bytes = recorder.hour.bytes
+                state.post { $0.results.hour = bytes }
+            }
+        }
+    }
+
     /// Renders a single view of the round, so that the end of a second can be handled between two views.
     private func makeNext(_ open: inout (round: Round, report: StatusReport)?) {
         guard let (round, whole) = open else { return }
-        if round.isShown {
-            let frame = StatusView.frame(whole, seesClients: round.draft.configuration.status.password != nil)
-            state.post { $0.results.frame = frame }
-            open?.round.isShown = false
+        if let opened = round.pages.first {
+            let seesClients = round.draft.configuration.status.password != nil
+            let frame = StatusView.frame(whole, seesClients: seesClients, opened: opened)
+            state.post { $0.results.frames[opened] = frame }
+            open?.round.pages.removeFirst()
         } else if let view = round.views.first {
             let response = view.response(whole)
             state.post { $0.results.answers.append((view, response)) }

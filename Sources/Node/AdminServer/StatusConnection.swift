@@ -70,6 +70,8 @@ struct StatusConnection {
     var omitsBody = false
     /// For an event stream: events include clients' paths and addresses.
     var seesClients = false
+    /// The backends that the reader of a live page has opened.
+    var opened: [String] = []
     var sentContinue = false
     /// The sender of the current request.
     var caller = StatusAccess.Caller.anybody

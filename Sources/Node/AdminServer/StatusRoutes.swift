@@ -1,6 +1,7 @@
 // StatusRoutes: routes the status port's requests and renders its views. Pure: work for the daemon is returned as a
 // route.
 
+import Gossip
 package import NodeAdminAPI
 import NodeConfiguration
 package import NodeStatus
@@ -24,6 +25,8 @@ package struct StatusView: Sendable, Equatable {
     var kind: Kind
     /// The view includes clients' paths and addresses. Otherwise it is redacted for anonymous readers.
     var seesClients = false
+    /// The backends that the page shows even if it folds others: `?open=web,api`.
+    var opened: [String] = []
 
     static let (json, page) = (StatusView(kind: .json), StatusView(kind: .page))
     static let (events, live) = (StatusView(kind: .events), StatusView(kind: .live))
@@ -40,8 +43,12 @@ package struct StatusView: Sendable, Equatable {
     /// The kinds that can contain client data. All readers of any other kind share one response.
     private static let tellingOfClients: [Kind] = [.json, .page, .events, .live, .bans]
 
-    fileprivate func shown(to caller: StatusAccess.Caller) -> StatusView {
-        StatusView(kind: kind, seesClients: caller.isKnown && Self.tellingOfClients.contains(kind))
+    fileprivate func shown(to caller: StatusAccess.Caller, query: String) -> StatusView {
+        let list = query.split(separator: "&").first { $0.hasPrefix("open=") && (kind == .page || kind == .live) }
+        let names = (list ?? "").dropFirst("open=".count).replacing("%2C", with: ",").split(separator: ",")
+        return StatusView(
+            kind: kind, seesClients: caller.isKnown && Self.tellingOfClients.contains(kind),
+            opened: names.filter(Limits.isName).suffix(PageBackends.openedMax).map(String.init))
     }
 }
 
@@ -78,7 +85,7 @@ extension StatusRoute {
                 StatusResponse(
                     401, "the list of bans needs the admin token (--token-file FILE or TRIAD_TOKEN)",
                     fields: ["WWW-Authenticate: Bearer"]))
-        case .allowed: self = .view(view.shown(to: caller))
+        case .allowed: self = .view(view.shown(to: caller, query: request.query))
         case .unauthorized(let challenge, let text):
             self = .reply(StatusResponse(401, text, fields: ["WWW-Authenticate: \(challenge)"]))
         case .forbidden(let text): self = .reply(StatusResponse(403, text))
@@ -110,7 +117,7 @@ extension StatusRoute {
             return .reply(.admin(401, text, fields: ["WWW-Authenticate: \(challenge)"]))
         case .forbidden(let text), .misdirected(let text): return .reply(.admin(403, text))
         }
-        if request.hasQuery {
+        if !request.query.isEmpty {
             return .reply(.admin(400, "send the parameters as a JSON object in the body, not in the URL"))
         }
         do throws(AdminRequest.ParseError) {
@@ -133,11 +140,11 @@ extension StatusView {
                 200, type: "text/plain; version=0.0.4; charset=utf-8", body: StatusMetrics.text(report))
         case .page:
             return StatusResponse(
-                200, type: "text/html; charset=utf-8", body: StatusPage.html(report),
+                200, type: "text/html; charset=utf-8", body: StatusPage.html(report, opened: opened),
                 fields: [StatusPage.policy, "Referrer-Policy: no-referrer"])
         case .csv: return StatusResponse(200, type: "text/plain; charset=utf-8", body: StatusCSV.text(report))
         case .live:
-            let body = Array("retry: 1000\n\n".utf8) + Self.frame(whole, seesClients: seesClients)
+            let body = Array("retry: 1000\n\n".utf8) + Self.frame(whole, seesClients: seesClients, opened: opened)
             return StatusResponse(200, type: "text/event-stream", body: body)
         case .events: return start(with: whole.events)
         }
@@ -158,8 +165,9 @@ extension StatusView {
     }
 
     /// The page's changing part, as a server-sent event.
-    static func frame(_ report: StatusReport, seesClients: Bool = false) -> [UInt8] {
-        Array("event: main\ndata: \(StatusPage.main(report.shown(withClients: seesClients)))\n\n".utf8)
+    static func frame(_ report: StatusReport, seesClients: Bool = false, opened: [String] = []) -> [UInt8] {
+        let main = StatusPage.main(report.shown(withClients: seesClients), opened: opened)
+        return Array("event: main\ndata: \(main)\n\n".utf8)
     }
 
     /// Server-sent events.

@@ -208,13 +208,13 @@ package final class StatusServer {
         }
     }
 
-    /// Whether somebody looks at a live page.
-    package var hasViewers: Bool { connections.contains { $0.isOpen && $0.phase == .watching } }
+    /// The different live pages that have readers, each given by its opened backends.
+    package var livePages: [[String]] { Array(Set(connections.filter { $0.phase == .watching }.map(\.opened))) }
 
     /// Sends the page to those who look at it live. Who hasn't taken the last one yet gets a later one instead.
-    package func show(_ frame: [UInt8], now: UInt64) {
+    package func show(_ frame: [UInt8], opened: [String] = [], now: UInt64) {
         for slot in connections.indices where connections[slot].isOpen && connections[slot].phase == .watching {
-            if connections[slot].unsent == 0 { send(slot, frame, now: now) }
+            if connections[slot].unsent == 0, connections[slot].opened == opened { send(slot, frame, now: now) }
         }
     }
 
@@ -566,7 +566,7 @@ package final class StatusServer {
         if connections[slot].omitsBody { return reply(slot, response, now: now) }
         requests += 1
         connections[slot].phase = view.kind == .live ? .watching : .streaming
-        connections[slot].seesClients = view.seesClients
+        (connections[slot].seesClients, connections[slot].opened) = (view.seesClients, view.opened)
         send(slot, response.head(keepsAlive: false, length: false) + response.body, now: now)
     }
 

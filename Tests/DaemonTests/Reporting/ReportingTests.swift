@@ -20,7 +20,7 @@ import Testing
         let node = cluster["n1"]
         #expect(node.statusPort.published == node.view.log.events)
         #expect(node.statusPort.frames.isEmpty)
-        node.statusPort.hasViewers = true
+        node.statusPort.livePages = [[]]
         try cluster.run(for: .seconds(3))
         #expect((3...6).contains(node.statusPort.frames.count))
     }

@@ -27,7 +27,7 @@ final class SimulatedNode {
     private(set) var start: NodeStart
     private var launched: ControlLoop?
     private var onExit: (NodeExit) -> Void = { _ in }
-    private var ledger = ServerLedger(nodeCount: Limits.memberSlotsMax)
+    private(set) var ledger = ServerLedger(nodeCount: Limits.memberSlotsMax)
     private var wakeAt: Instant?
     /// The turns in a row after which the loop's deadline had already passed.
     private var overdueTurns = 0

@@ -12,7 +12,7 @@ enum FuzzTarget: String, CaseIterable {
     case request, response, chunked, encodings, configuration, gossip, proxy, hello, hpack, frames
     case checks, answers, authority, names, metrics, documents, imports
     case status, rules, rewrites, worker, calls, entries, storage, files, samples
-    case lists, containers
+    case lists, containers, hour
 
     /// Bytes that make sense as one input; the fuzzer stays below.
     static let inputBytesMax = 4096
@@ -55,6 +55,7 @@ enum FuzzTarget: String, CaseIterable {
         case .entries: try EntryFuzz.run(input)
         case .storage: try StorageFuzz.run(input)
         case .files: try FileFuzz.run(input)
+        case .hour: try HourFuzz.run(input)
         case .samples: try SampleFuzz.run(input)
         }
     }

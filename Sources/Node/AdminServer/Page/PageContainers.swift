@@ -15,6 +15,7 @@ enum PageContainers {
         }
         let sorted = containers.filter { $0.state != .served } + containers.filter { $0.state == .served }
         let titles = ContainerStatus.titles.map { ($0, $0 == "reason" ? "wide" : "") }
+        page.raw("<div class=\"rows\">")
         page.table("Containers with Traefik labels", titles) { page in
             for container in sorted.prefix(shownMax) {
                 let tone =
@@ -26,6 +27,7 @@ enum PageContainers {
                 page.close("tr")
             }
         }
+        page.close("div")
         if sorted.count > shownMax {
             page.element("p", "… and \(sorted.count - shownMax) more: see triad containers.", ["class": "soft"])
         }

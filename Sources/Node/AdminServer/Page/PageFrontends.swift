@@ -12,6 +12,7 @@ enum PageFrontends {
         let titles = [("frontend", ""), ("requests for", ""), ("go to", ""), ("clients on this node", "n")]
         var room = StatusPage.routesMax
         var hidden = 0
+        page.raw("<div class=\"rows\">")
         page.table("Frontends", titles) { page in
             for frontend in frontends {
                 let routes = frontend.routes.map {
@@ -25,6 +26,7 @@ enum PageFrontends {
                 room = max(0, room - rules.count)
             }
         }
+        page.close("div")
         if hidden > 0 { page.element("p", "… and \(hidden) more rules and routes: see JSON.", ["class": "soft"]) }
     }
 

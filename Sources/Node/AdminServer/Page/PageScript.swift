@@ -1,7 +1,7 @@
 // PageScript: the status page's script. Without it the page is complete and reloads every two seconds. With it the node
 // pushes a new <main> every second and after every event, and the admin buttons work.
 //
-// Only the filter knows the page's content. The script morphs the old DOM into the new one, which preserves focus,
+// The node renders all content. The script morphs the old DOM into the new one, which preserves focus,
 // selection and a screen reader's position. The token is kept in the tab's sessionStorage and is sent only to this
 // node, in a header that no other site can make a browser send.
 
@@ -42,9 +42,14 @@ enum PageScript {
         }
 
         /* Applies the node's updates, and warns when they stop. */
-        let heard = performance.now();
-        const source = new EventSource("live");
-        source.addEventListener("main", event => {
+        let heard = performance.now(), source, destination;
+        function connect() {
+          source?.close();
+          source = new EventSource(`live${location.search}`);
+          source.addEventListener("main", update);
+        }
+        connect();
+        function update(event) {
           heard = performance.now();
           const fresh = new DOMParser().parseFromString(event.data, "text/html").querySelector("main");
           const held = document.activeElement;
@@ -54,7 +59,11 @@ enum PageScript {
           if (!held.isConnected && held.dataset.server)
             document.querySelector(`[data-act="${held.dataset.act}"][data-server="${CSS.escape(held.dataset.server)}"]`)
               ?.focus({ preventScroll: true });
-        });
+          const reached = destination && byId(destination);
+          reached?.scrollIntoView({ block: "nearest" });
+          (reached?.querySelector(".fold") ?? reached)?.focus({ preventScroll: true });
+          destination = null;
+        }
         setInterval(() => {
           const seconds = Math.round((performance.now() - heard) / 1000);
           const stale = byId("stale");
@@ -65,20 +74,50 @@ enum PageScript {
           document.title = (stale.hidden ? "" : "⚠ stale: ") + document.querySelector("main").dataset.title;
         }, 500);
 
+        /* Opens and folds backends. The open ones are in the URL, so they survive a reload and can be shared. */
+        function setOpen(name, isOpen) {
+          const others = (new URLSearchParams(location.search).get("open") ?? "").split(",").filter(one => one && one !== name);
+          const names = others.concat(isOpen ? [name] : []).slice(-\#(PageBackends.openedMax));
+          history.replaceState(null, "", Object.assign(new URL(document.URL), { search: names.length ? `open=${names}` : "", hash: "" }));
+          connect();
+        }
+        document.addEventListener("click", event => {
+          const control = event.target.closest("a, button[data-server]");
+          if (!control || !document.querySelector(".folding") || event.ctrlKey || event.metaKey) return;
+          const id = control.hash?.slice(1) || control.closest("[id^=backend-]")?.id;
+          const name = id?.match(/^(?:backend|server)-([^/]+)/)?.[1];
+          if (!name) return;
+          event.preventDefault();
+          /* A button opens its backend too, or the backend would fold as soon as the action has fixed it. */
+          if (control.href) destination = `backend-${name}`;
+          setOpen(name, !control.matches(".fold"));
+        });
+
+        /* Shows the values and events of the chart's step under the pointer or finger. */
+        function showReading({ target, clientX }) {
+          const chart = target.closest?.(".charts svg"), reading = byId("reading");
+          reading.hidden = !chart;
+          if (!chart) return;
+          const box = chart.getBoundingClientRect(), steps = chart.closest(".charts").dataset.steps.split("|");
+          const index = Math.min(steps.length - 1, Math.trunc((clientX - box.left) / box.width * steps.length));
+          reading.textContent = steps[Math.max(0, index)].replaceAll(" – ", "\n");
+          const { offsetWidth: width, offsetHeight: height } = reading;
+          reading.style.left = `${Math.max(0, Math.min(clientX - width / 2, document.body.clientWidth - width))}px`;
+          reading.style.top = `${box.top > height + 8 ? box.top - height - 8 : box.bottom + 8}px`;
+        }
+        for (const type of ["pointermove", "pointerdown", "scroll"]) document.addEventListener(type, showReading);
+
         /* Hides the rows and events that lack one of the filter's words, and the backends that have no row left. */
         const filterWords = () => (byId("find")?.value ?? "").toLowerCase().split(/\s+/).filter(Boolean);
         function filter(main) {
           const words = filterWords();
-          for (const row of main.querySelectorAll("#servers tbody tr, #frontends + table tbody tr, .events li")) {
+          for (const row of main.querySelectorAll("#servers tbody tr, .tiles a, #frontends + div tbody tr, .events li")) {
             const parts = [...row.children].filter(cell => !cell.querySelector("button")).map(cell => cell.textContent);
-            const text = `${row.id.replace(/^server-|^event-.*/, "")} ${parts.join(" ")}`.toLowerCase();
+            const text = `${row.id.replace(/^server-|^(event|backend)-.*/, "")} ${row.title} ${parts.join(" ")}`.toLowerCase();
             row.hidden = !words.every(word => text.includes(word));
           }
-          let isEmpty = false;
-          for (const part of [...main.querySelector("#servers").children].reverse()) {
-            if (part.matches("table")) isEmpty = words.length > 0 && !part.querySelector("tbody tr:not([hidden])");
-            part.hidden = isEmpty;
-          }
+          for (const part of main.querySelector("#servers").children)
+            part.hidden = words.length > 0 && !part.querySelector(":is(tbody tr, .tiles a):not([hidden])");
         }
         /* Applies the filter, and lists the matching servers that the page omits. */
         document.addEventListener("input", async ({ target: find }) => {
@@ -92,8 +131,11 @@ enum PageScript {
               `${name}/${server.id}  ${server.address}  ${server.idle ?? server.health}  ${server.admin}  ${server.reason}`));
           const hits = lines.filter(line => words.every(word => line.toLowerCase().includes(word)));
           const shown = hits.slice(0, 50).concat(hits.length > 50 ? [`… and ${hits.length - 50} more`] : []);
-          byId("found").replaceChildren(...shown.map(line =>
-            Object.assign(document.createElement("li"), { textContent: line })));
+          byId("found").replaceChildren(...shown.map(line => {
+            const item = document.createElement("li"), href = `#backend-${line.split("/")[0]}`;
+            item.append(line.includes("/") ? Object.assign(document.createElement("a"), { href, textContent: line }) : line);
+            return item;
+          }));
         });
 
         document.addEventListener("click", ({ target }) => { if (target.hash === "#details") byId("details").open = true; });

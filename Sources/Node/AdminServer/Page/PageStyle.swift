@@ -3,10 +3,10 @@
 enum PageStyle {
     static let text = """
         :root{color-scheme:light dark;--bg:#f4f5f7;--card:#fff;--ink:#1c2430;--soft:#5b6675;--line:#e2e6ec;--up:#0b7a3b;
-        --upbg:#e3f5ea;--bad:#b3261e;--badbg:#fdeceb;--odd:#8a5300;--oddbg:#fdf3e1;--accent:#2458d3;--graph:#2458d3;--wire:#9fb0c6}
+        --upbg:#e3f5ea;--bad:#b3261e;--badbg:#fdeceb;--odd:#8a5300;--oddbg:#fdf3e1;--accent:#2458d3;--graph:#2458d3;--wire:#9fb0c6;--deploy:#8a2bb8}
         @media(prefers-color-scheme:dark){:root{--bg:#11151b;--card:#1a2029;--ink:#e7ebf0;--soft:#9aa7b8;--line:#2b3441;
         --up:#57cf86;--upbg:#12301f;--bad:#ff8d85;--badbg:#3b1715;--odd:#f0b860;--oddbg:#35270f;--accent:#8fb1ff;
-        --graph:#7aa2ff;--wire:#51617a}}
+        --graph:#7aa2ff;--wire:#51617a;--deploy:#d9a0f5}}
         *{box-sizing:border-box}
         body{font:15px/1.45 system-ui,-apple-system,"Segoe UI",sans-serif;margin:0;background:var(--bg);color:var(--ink)}
         main{max-width:1440px;margin:0 auto;padding:1rem 1.25rem 3rem;font-variant-numeric:tabular-nums}
@@ -74,6 +74,28 @@ enum PageStyle {
         svg{display:block}.spark{width:5.5rem;height:1.7rem}.facts .spark{width:100%;height:1.6rem;margin-top:.3rem}
         .spark path{fill:var(--graph);fill-opacity:.2;stroke:var(--graph);stroke-width:1.3;vector-effect:non-scaling-stroke}
         .spark path.e{fill:none;stroke:var(--bad);stroke-width:2.4}
+        .charts{display:grid;grid-template-columns:repeat(3,1fr);gap:.7rem;margin-bottom:.6rem;font-size:.75rem;color:var(--soft)}
+        figure{display:grid;grid-template-columns:minmax(2.6rem,auto) 1fr;gap:.3rem .4rem;margin:0;padding:.5rem .9rem .4rem;
+        background:var(--card);border:1px solid var(--line);border-radius:.7rem}
+        figcaption{grid-column:1/-1;margin-bottom:.3rem}figcaption b{color:var(--ink);font-size:.88rem;margin-right:.3rem}
+        .x,.y{display:flex;justify-content:space-between}.x{grid-column:2}.y{flex-direction:column;text-align:right;margin:-.5rem 0}
+        figure svg{width:100%;height:3.2rem;overflow:visible;border-block:1px solid var(--line);cursor:crosshair}#hour svg{height:5.5rem}
+        figure path{color:var(--graph);fill:currentColor;fill-opacity:.2;stroke:currentColor;stroke-width:1.5;vector-effect:non-scaling-stroke}
+        path.p50{fill-opacity:.7}path.p99{stroke-opacity:.5}path.gap{color:var(--soft);fill-opacity:.15;stroke:none}
+        .failures,.failover{color:var(--bad)}.handover{color:var(--up)}.deploy{color:var(--deploy)}.change{color:var(--odd)}
+        path.failover{stroke-width:2}path.deploy{stroke-dasharray:6 3}path.change{stroke-dasharray:2 2}
+        .marks{list-style:none;margin:0;padding:0;font-size:.88rem;overflow-wrap:anywhere}.marks time{color:var(--soft)}
+        .marks b{display:inline-block;width:5.6rem;margin-left:.4rem;padding-left:.4rem;border-left:2px solid;line-height:1.1}
+        .marks .deploy{border-left-style:dashed}.marks .change{border-left-style:dotted}#hour details{margin:0;font-size:.88rem}
+        #reading{position:fixed;z-index:3;margin:0;padding:.3rem .6rem;width:max-content;max-width:min(28rem,100%);border-radius:.45rem;
+        background:var(--ink);color:var(--bg);font-size:.85rem;white-space:pre-line;pointer-events:none}
+        .tiles{display:grid;grid-template-columns:repeat(auto-fill,minmax(10.5rem,1fr));gap:.25rem;font-size:.85rem}
+        .tiles a{display:flex;gap:.4rem;align-items:baseline;padding:.15rem .5rem;background:var(--card);color:var(--soft);white-space:nowrap;
+        border-left:.25rem solid var(--up);border-radius:.3rem;text-decoration:none}.tiles a:hover b{color:var(--accent)}
+        .tiles b{flex:1;overflow:hidden;text-overflow:ellipsis;color:var(--ink);font-weight:400}.fold{float:right;padding:0 .5rem}
+        .tiles .odd{border-color:var(--odd);background:var(--oddbg)}.tiles .bad{border-color:var(--bad);background:var(--badbg)}
+        .rows:has(tr:nth-child(20)),#healthy .tiles{max-height:min(70vh,36rem);overflow-y:auto}
+        @media(max-width:899px){.charts{grid-template-columns:1fr;gap:.3rem}}
         .bar{width:100%;height:.5rem;margin-top:.45rem;border-radius:.25rem}.bar .all{fill:var(--line)}.bar .left{fill:var(--up)}
         .bar.low .left{fill:var(--bad)}
         .act{display:none;white-space:nowrap}.live .act{display:inline-flex;gap:.2rem}td[data-t=health]{white-space:nowrap}

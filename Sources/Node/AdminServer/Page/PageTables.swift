@@ -107,10 +107,8 @@ enum PageTables {
 
     // MARK: - Servers
 
-    static func writeBackend(
-        _ backend: StatusReport.Backend, _ report: StatusReport, rows: Int, to page: inout HTMLWriter
-    ) {
-        page.open("h2", ["id": "backend-\(backend.name)"])
+    static func writeHeading(_ backend: StatusReport.Backend, to page: inout HTMLWriter) {
+        page.open("h2")
         page.text("Backend \(backend.name)")
         let cookie = backend.stickCookie.map { ", cookie \($0)" } ?? ""
         let failed =
@@ -126,6 +124,11 @@ enum PageTables {
         if let text = backend.deployText { page.element("p", text, ["class": "soft"]) }
         if let text = backend.selectionText { page.element("p", text, ["class": "soft"]) }
         if let waiting = backend.queueText { page.element("p", waiting, ["class": "odd"]) }
+    }
+
+    static func writeServers(
+        _ backend: StatusReport.Backend, _ report: StatusReport, rows: Int, to page: inout HTMLWriter
+    ) {
         let titles = [
             ("server", ""), ("health", ""), ("requests/s", "n"), ("last 2 min", ""), ("p50", "n"), ("p99", "n"),
             ("sessions", "n"), ("requests", "n"), ("failed", "n"), ("last check", ""), ("weight", "n"),
@@ -317,7 +320,7 @@ extension StatusReport.Server {
     var isFailed: Bool { health == "down" && idle == nil }
 
     /// The server needs attention, even if it isn't down.
-    fileprivate var isOdd: Bool {
+    var isOdd: Bool {
         health != "up" && idle == nil || isSeenDifferently || admin != "ready" || isAside || isSlow
     }
 }

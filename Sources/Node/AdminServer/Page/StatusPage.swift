@@ -23,7 +23,7 @@ enum StatusPage {
             + "form-action 'none'; frame-ancestors 'none'"
     }()
 
-    static func html(_ report: StatusReport) -> [UInt8] {
+    static func html(_ report: StatusReport, opened: [String] = []) -> [UInt8] {
         var page = HTMLWriter()
         page.raw(
             "<!DOCTYPE html>\n<html lang=\"en\"><head><meta charset=\"utf-8\">"
@@ -36,14 +36,14 @@ enum StatusPage {
         let first = report.isVIPOnly ? "nodes" : "servers"
         page.raw(
             "<a class=\"skip\" href=\"#\(first)\">Skip to the \(first)</a><p id=\"stale\" role=\"alert\" hidden></p>")
-        page.raw(main(report))
-        page.raw(ask)
+        page.raw(main(report, opened: opened))
+        page.raw(ask + "<p id=\"reading\" hidden></p>")
         page.raw("<p id=\"done\" role=\"status\"></p>\n<script>\(PageScript.text)</script>\n</body></html>\n")
         return Array(page.html.utf8)
     }
 
     /// The <main> element, which is the part that changes, on one line.
-    static func main(_ report: StatusReport) -> String {
+    static func main(_ report: StatusReport, opened: [String] = []) -> String {
         var page = HTMLWriter()
         page.open("main", ["data-title": title(report)])
         writeHead(report, to: &page)
@@ -56,21 +56,11 @@ enum StatusPage {
         }
         PageDiagram.write(report, to: &page)
         writeFacts(report, to: &page)
+        let charts = PageCharts(report.hour)
+        if !report.isVIPOnly { charts.writeCluster(to: &page) }
         let rules = report.traffic.frontends.reduce(0) { $0 + $1.rules.count + $1.routes.count }
         if report.backends.reduce(rules, { $0 + $1.servers.count }) > findFrom { page.raw(find) }
-        page.raw("<div id=\"servers\" tabindex=\"-1\">")
-        var room = serversMax
-        for (index, backend) in report.worstFirst.enumerated() {
-            // The diagram links to the first backends, so those are always listed.
-            guard room > 0 || index < PageDiagram.backendsMax else {
-                let rest = StatusText.count(report.backends.count - index, "more backend")
-                page.element("p", "… and \(rest): use the filter, or see JSON.", ["class": "soft"])
-                break
-            }
-            PageTables.writeBackend(backend, report, rows: room, to: &page)
-            room = max(0, room - backend.servers.count)
-        }
-        page.raw("</div>")
+        PageBackends.write(report, charts, opened: opened, to: &page)
         PageContainers.write(report, to: &page)
         PageFrontends.write(report, to: &page)
         if !report.isVIPOnly { report.denials.bans.write(to: &page, canChange: report.canChange) }
@@ -127,7 +117,7 @@ enum StatusPage {
         page.raw("</nav><p class=\"soft\">seen from <b>")
         page.text(report.node)
         page.raw("</b> (")
-        page.text(report.role)
+        page.text(report.role == "follower" ? "standby" : report.role)
         page.raw(")</p></header>")
         let worst = report.worst
         page.open("div", ["class": "lead \(worst.map { $0.level == .outage ? "bad" : "odd" } ?? "")"])

@@ -43,7 +43,6 @@ func makeComponents(_ start: NodeStart, _ drivers: Drivers, _ outputs: Outputs) 
         ContainerReports(drivers),
         SessionTickets(now: start.now),
         Bans(dataPlane, tasks),
-
         // A session lease must not arrive before its server table, and the kernel's plan needs both.
         Servers(dataPlane, scout, outputs.servers),
         Selections(dataPlane, outputs.selectionNumber),
@@ -61,6 +60,7 @@ func makeComponents(_ start: NodeStart, _ drivers: Drivers, _ outputs: Outputs) 
 
         Elections(),
         Telemetry(start.gossip, machine, outputs.telemetry),
+        LastHour(start, drivers.reporter),
         PeerDiagnosis(start.gossip, formerBoot: drivers.storage.formerBoot),
         PeerStatusPorts(scout),
         Disposal(tasks),

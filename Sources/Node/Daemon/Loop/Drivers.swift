@@ -69,7 +69,7 @@ protocol StatusPortDriver: AnyObject {
     var tls: TLSServer? { get set }
     var denied: UInt64 { get }
     var turnedAway: UInt64 { get }
-    var hasViewers: Bool { get }
+    var livePages: [[String]] { get }
     func drainAdminRequests() -> [(AdminTicket, AdminRequest)]
     func answer(_ ticket: AdminTicket, _ response: StatusResponse, now: UInt64)
     func hasDisconnected(_ ticket: AdminTicket) -> Bool
@@ -77,7 +77,7 @@ protocol StatusPortDriver: AnyObject {
     func drainViews(where isWanted: (StatusView) -> Bool) -> [StatusView]
     func respond(_ view: StatusView, _ response: StatusResponse, now: UInt64)
     func publish(_ events: [StatusEvent], now: UInt64)
-    func show(_ frame: [UInt8], now: UInt64)
+    func show(_ frame: [UInt8], opened: [String], now: UInt64)
     func pollDenials(now: UInt64) -> String?
 }
 

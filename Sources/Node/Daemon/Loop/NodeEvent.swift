@@ -101,6 +101,8 @@ indirect enum NodeEvent {
     case problemsFound(Findings)
     /// The load of each backend with `autoscale`, once a second.
     case loadsMeasured([String: Double])
+    /// The reporter has encoded the last hour for other nodes.
+    case hourExported([UInt8])
     /// The node has begun to stop or restart, which takes at most this long.
     case stopping(isRestart: Bool, within: Duration)
 }

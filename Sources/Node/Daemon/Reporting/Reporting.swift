@@ -14,8 +14,8 @@ final class Reporting: Component {
     private let port: any StatusPortDriver
     private var problems = ProblemWatch()
     private var unpublished: [StatusEvent] = []
-    /// The views that wait for `statusCollected`, and whether the live page does.
-    private var batch: (views: [StatusView], isShown: Bool) = ([], false)
+    /// The views and live pages that wait for `statusCollected`.
+    private var batch: (views: [StatusView], pages: [[String]]) = ([], [])
     private var pageShownAt = Instant(nanoseconds: 0)
     private var isPageStale = false
 
@@ -40,12 +40,13 @@ final class Reporting: Component {
             reporter.close(
                 ServerSecond(
                     now: view.now, node: view.me.index, boot: view.boot, configuration: view.configuration,
-                    servers: view.servers.list, situation: situation, agreed: view.certificates, wallMs: view.wallMs))
+                    servers: view.servers.list, situation: situation, agreed: view.certificates, wallMs: view.wallMs,
+                    coverage: view.coverage))
         case .statusCollected(let report, let situation):
             let draft = ReportDraft(
                 report: report, now: view.now, wallMs: view.wallMs, configuration: view.configuration, core: view.core,
                 servers: view.servers.list, checks: situation.checks, agreed: view.certificates, situation: situation)
-            reporter.make(batch.views, isShown: batch.isShown, from: draft)
+            reporter.make(batch.views, pages: batch.pages, from: draft)
         default: break
         }
     }
@@ -62,17 +63,18 @@ final class Reporting: Component {
         }
         guard !reporter.isBusy else { return }
         let isStale = isPageStale || max(view.roles.leader.since, view.roles.owner.since) > pageShownAt
-        let isShown = isStale && view.now >= pageShownAt.advanced(by: .milliseconds(100)) && port.hasViewers
-        if isShown { (isPageStale, pageShownAt) = (false, view.now) }
-        batch = (port.drainViews { _ in true }, isShown)
-        if !batch.views.isEmpty || isShown { emit(.collectStatus(StatusReport(view))) }
+        let pages = isStale && view.now >= pageShownAt.advanced(by: .milliseconds(100)) ? port.livePages : []
+        if !pages.isEmpty { (isPageStale, pageShownAt) = (false, view.now) }
+        batch = (port.drainViews { _ in true }, pages)
+        if !batch.views.isEmpty || !pages.isEmpty { emit(.collectStatus(StatusReport(view))) }
     }
 
     private func collect(_ view: NodeView) {
         let results = reporter.drainResults()
         for payload in results.bulletins { emit(.send(payload, to: view.otherMembers)) }
         for (wanted, response) in results.answers { port.respond(wanted, response, now: view.now.nanoseconds) }
-        if let frame = results.frame { port.show(frame, now: view.now.nanoseconds) }
+        for (opened, frame) in results.frames { port.show(frame, opened: opened, now: view.now.nanoseconds) }
+        if let hour = results.hour { announce(.hourExported(hour)) }
         if let loads = results.loads { announce(.loadsMeasured(loads)) }
         guard let findings = results.findings else { return }
         announce(.problemsFound(findings))

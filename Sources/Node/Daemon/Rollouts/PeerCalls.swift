@@ -10,7 +10,7 @@ import NodeSupport
 struct Query: Sendable {
     enum Sender: Sendable, Equatable {
         case procedure(UInt64)
-        case follower
+        case follower, lastHour
         case peer(AdminTicket)
     }
 
@@ -104,7 +104,7 @@ final class PeerCalls: Component {
         guard let call = incoming.removeValue(forKey: ticket) else { return }
         switch call.request {
         // These responses can have megabytes.
-        case .content, .examine, .sample:
+        case .content, .examine, .sample, .hour:
             if !sealing.start({ (ticket, call.response(result)) }) { emit(.respond(ticket, .busy)) }
         default: emit(.respond(ticket, call.response(result)))
         }

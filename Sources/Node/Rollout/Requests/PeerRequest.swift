@@ -26,13 +26,15 @@ package enum PeerRequest: Sendable, Equatable {
     /// To the VIP's owner: could a canary tell anything, and on which node?
     case canaryOffer
     case canary(CanaryRequest)
+    /// The data of the status page's charts.
+    case hour
 
     /// The requests without arguments. The other codes that begin with 5 belong to earlier versions and must not be
     /// reused.
     private static let codes: [(request: PeerRequest, bytes: [UInt8])] = [
         (.progress, [4]), (.binary, [5, 6]), (.restart, [5, 7]), (.standing, [5, 8]), (.sample, [6]),
         (.fileDigest, [7]),
-        (.canaryOffer, [8]),
+        (.canaryOffer, [8]), (.hour, [10]),
     ]
 
     var bytes: [UInt8] {

@@ -27,6 +27,13 @@ package struct ClusterMetrics: Sendable {
     /// The interval between two samples of the graphs.
     package static let samplePeriod = Duration.seconds(2)
 
+    /// The traffic between two rows that one node sent about a server.
+    package struct Increase {
+        let server: String
+        let outcomes: ServerOutcomes
+        let since: Instant
+    }
+
     private struct NodeRows: Sendable {
         var boot: UInt64 = 0
         var totals: PeerRow<NodeField>?
@@ -42,16 +49,19 @@ package struct ClusterMetrics: Sendable {
     package init(nodeCount: Int) { nodes = Array(repeating: NodeRows(), count: nodeCount) }
 
     /// Records rows that a node has just sent. Rows of unconfigured servers are ignored (see `keep`).
-    package mutating func record(_ rows: [MetricRow], from node: Int, boot: UInt64, now: Instant) {
-        guard nodes.indices.contains(node), boot >= nodes[node].boot else { return }
+    @discardableResult
+    package mutating func record(_ rows: [MetricRow], from node: Int, boot: UInt64, now: Instant) -> [Increase] {
+        guard nodes.indices.contains(node), boot >= nodes[node].boot else { return [] }
         if boot != nodes[node].boot { nodes[node] = NodeRows(boot: boot) }
+        var increases: [Increase] = []
         for row in rows {
             if row.name.isEmpty {
                 record(NodeRow(row), from: node, now: now)
-            } else {
-                record(row, from: node, now: now)
+            } else if let increase = record(row, from: node, now: now) {
+                increases.append(increase)
             }
         }
+        return increases
     }
 
     private mutating func record(_ metrics: NodeRow, from node: Int, now: Instant) {
@@ -66,8 +76,8 @@ package struct ClusterMetrics: Sendable {
         if last != nil { total.add(requests: requests, errors: failed) }
     }
 
-    private mutating func record(_ row: MetricRow, from node: Int, now: Instant) {
-        guard traces[row.name] != nil else { return }
+    private mutating func record(_ row: MetricRow, from node: Int, now: Instant) -> Increase? {
+        guard traces[row.name] != nil else { return nil }
         let metrics = ServerRow(row)
         let last = nodes[node].servers[row.name]
         var latest = PeerRow(metrics: metrics, at: now)
@@ -75,10 +85,11 @@ package struct ClusterMetrics: Sendable {
         let errors = Self.grown(metrics[.errors], last?.metrics[.errors])
         latest.pace(requests, errors, since: last)
         nodes[node].servers[row.name] = latest
-        guard let last, metrics != last.metrics else { return }
+        guard let last, metrics != last.metrics else { return nil }
         let outcomes = ServerOutcomes(metrics, since: last.metrics)
         traces[row.name]?.add(requests: requests, errors: outcomes.failed)
         recent[row.name, default: RecentWork()].add(outcomes, at: now)
+        return Increase(server: row.name, outcomes: outcomes, since: last.at)
     }
 
     /// The increase of a counter. A lower value than before means that the counter was reset.

@@ -77,9 +77,7 @@ package struct ServerOutcomes: Sendable, Equatable {
     mutating func add(_ other: ServerOutcomes) {
         (requests, retries) = (requests +| other.requests, retries +| other.retries)
         (errors, responses5) = (errors +| other.errors, responses5 +| other.responses5)
-        for index in latency.counts.indices {
-            latency.counts[index] = latency.counts[index] +| other.latency.counts[index]
-        }
+        latency.addCounts(of: other.latency)
     }
 
     var failed: UInt64 { min(requests, errors +| responses5) }
@@ -99,5 +97,11 @@ package struct ServerOutcomes: Sendable, Equatable {
         seen.errors = errors -| min(errors, retries)
         seen.retries = 0
         return seen
+    }
+}
+
+extension LatencyMetrics {
+    mutating func addCounts(of other: LatencyMetrics) {
+        for index in counts.indices { counts[index] = counts[index] +| other.counts[index] }
     }
 }

@@ -18,13 +18,15 @@ package final class ServerSecond: Sendable {
     package let agreed: AgreedState
     /// The time of day, milliseconds since 1970.
     package let wallMs: Int64
+    let coverage: Coverage
 
     package init(
         now: Instant, node: Int, boot: UInt64, configuration: Configuration, servers: ServerList,
-        situation: Situation = Situation(), agreed: AgreedState = AgreedState(), wallMs: Int64 = 0
+        situation: Situation = Situation(), agreed: AgreedState = AgreedState(), wallMs: Int64 = 0,
+        coverage: Coverage = Coverage()
     ) {
         (self.now, self.node, self.boot, self.configuration, self.servers) = (now, node, boot, configuration, servers)
-        (self.situation, self.agreed, self.wallMs) = (situation, agreed, wallMs)
+        (self.situation, self.agreed, self.wallMs, self.coverage) = (situation, agreed, wallMs, coverage)
     }
 }
 
@@ -40,12 +42,13 @@ package struct ServerLedger: Sendable {
     private var nextRow = 0
     private var certificates = CachedCertificateFact()
     package private(set) var lastMinute = LastMinute()
+    package var recorder = HourRecorder()
 
     package init(nodeCount: Int) { metrics = ClusterMetrics(nodeCount: nodeCount) }
 
-    /// Records the server rows that another node sent.
+    /// Records the server rows of one node.
     package mutating func record(_ rows: [MetricRow], from node: Int, boot: UInt64, at instant: Instant) {
-        metrics.record(rows, from: node, boot: boot, now: instant)
+        recorder.record(metrics.record(rows, from: node, boot: boot, now: instant), from: node, now: instant)
     }
 
     /// Records this node's own metrics.
@@ -64,8 +67,9 @@ package struct ServerLedger: Sendable {
             guard latest != counted[index] else { continue }
             (counted[index], rows[index]) = (latest, ServerRow(latest ?? ServerMetrics()).row(of: name))
         }
-        let rows = rows + unservedRows(own)
-        metrics.record(rows, from: second.node, boot: second.boot, now: second.now)
+        let rows = rows + unservedRows(own, node: second.node)
+        recorder.close(second, rowCount: rows.count)
+        record(rows, from: second.node, boot: second.boot, at: second.now)
         metrics.sample(now: second.now)
         guard !rows.isEmpty else { return [] }
         let (payloads, count) = Bulletin.metrics(of: rows, from: nextRow % rows.count)
@@ -77,12 +81,14 @@ package struct ServerLedger: Sendable {
     /// ignore the row.
     static func unservedRow(of backend: String) -> String { "\(backend)/" }
 
-    private func unservedRows(_ own: Metrics) -> [MetricRow] {
-        backends.compactMap { backend in
-            guard let count = own.backends[backend]?[.unserved], count > 0 else { return nil }
+    private func unservedRows(_ own: Metrics, node: Int) -> [MetricRow] {
+        backends.flatMap { backend -> [MetricRow] in
+            guard let count = own.backends[backend]?[.unserved], count > 0 else { return [] }
             var row = ServerRow()
             (row[.requests], row[.errors]) = (UInt64(count), UInt64(count))
-            return row.row(of: Self.unservedRow(of: backend))
+            let name = Self.unservedRow(of: backend)
+            // A first row is only a baseline. Without one of zeros, the first second of an outage wouldn't count.
+            return (metrics.metrics(of: name, at: node) == nil ? [ServerRow(), row] : [row]).map { $0.row(of: name) }
         }
     }
 

@@ -88,6 +88,9 @@ package struct StatusReport: Sendable, Equatable {
     package var denials = Denials()
     package var evacuations: [EvacuatedMachine] = []
 
+    /// Only the page shows it.
+    package var hour = Hour()
+
     package init(
         node: String, cluster: String, version: String, uptimeSeconds: Double, role: String, term: UInt64,
         leader: String? = nil, quorum: Bool, state: State

@@ -64,7 +64,7 @@ final class SimulatedStatusPort: StatusPortDriver {
     var tls: TLSServer?
     var denied: UInt64 = 0
     var turnedAway: UInt64 = 0
-    var hasViewers = false
+    var livePages: [[String]] = []
     var denial: String?
     var origin = RequestOrigin(
         client: SocketAddress("127.0.0.1:50000") ?? .nowhere, server: SocketAddress("127.0.0.1:8084"), isTLS: false)
@@ -117,7 +117,7 @@ final class SimulatedStatusPort: StatusPortDriver {
     func origin(of ticket: AdminTicket) -> RequestOrigin? { origin }
     func respond(_ view: StatusView, _ response: StatusResponse, now: UInt64) { page = response }
     func publish(_ events: [StatusEvent], now: UInt64) { published += events }
-    func show(_ frame: [UInt8], now: UInt64) { frames.append(frame) }
+    func show(_ frame: [UInt8], opened: [String], now: UInt64) { frames.append(frame) }
     func pollDenials(now: UInt64) -> String? { denial.take() }
 }
 

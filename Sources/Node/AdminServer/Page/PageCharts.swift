@@ -1,0 +1,185 @@
+// PageCharts: the status page's charts of the last hour: requests, failures and response time, with marks for events.
+//
+// A chart's SVG is stretched to its box, and has one unit per second. Its labels are HTML, so they keep their size.
+
+import NodeStatus
+import NodeSupport
+
+struct PageCharts {
+    /// The axis has the fewest of these steps that hold all data, so that a new cluster's charts aren't a sliver.
+    private static let spans = [10, 30, 60]
+    private static let stepSeconds = Int(Hour.stepMs / 1_000)
+    private static let listedMarksMax = 4
+
+    private let hour: Hour
+    private let steps: Range<Int>
+    /// The start of each step and the end of the last: `12:34:30`.
+    private let times: [Substring]
+
+    init(_ hour: Hour) {
+        let recorded = hour.observedMs.drop { $0 == 0 }.count
+        let first = Hour.stepCount - (Self.spans.first { $0 >= recorded } ?? Hour.stepCount)
+        (self.hour, steps) = (hour, first..<Hour.stepCount)
+        times = (first...Hour.stepCount).map { Self.time(hour.startMs(ofStep: $0)) }
+    }
+
+    func writeCluster(to page: inout HTMLWriter) {
+        page.raw("<section id=\"hour\"><h2>Last hour <small>all backends, UTC; grey: no data</small></h2>")
+        write(hour.cluster, hour.marks, to: &page)
+        let latest = Array(hour.marks.reversed())
+        Self.list(latest.prefix(Self.listedMarksMax), to: &page)
+        if latest.count > Self.listedMarksMax {
+            page.raw("<details>")
+            page.element("summary", "\(latest.count - Self.listedMarksMax) earlier")
+            Self.list(latest.dropFirst(Self.listedMarksMax), to: &page)
+            page.raw("</details>")
+        }
+        page.raw("</section>")
+    }
+
+    func write(backend: String, to page: inout HTMLWriter) {
+        guard let samples = hour.backends[backend] else {
+            return page.element("p", "No requests were recorded in the last hour.", ["class": "soft"])
+        }
+        write(samples, hour.marks.filter { $0.backend.isEmpty || $0.backend == backend }, to: &page)
+    }
+
+    private static func time(_ ms: Int64) -> Substring { StatusText.time(max(0, ms)).prefix(8) }
+
+    /// The list is also the legend of the marks.
+    private static func list(_ marks: ArraySlice<Hour.Mark>, to page: inout HTMLWriter) {
+        page.raw("<ul class=\"marks\">")
+        for mark in marks {
+            page.raw(
+                "<li><time>\(time(mark.atMs))</time> <b class=\"\(mark.kind.rawValue)\">\(mark.kind.rawValue)</b> ")
+            page.sentence(mark.text)
+            page.raw("</li>")
+        }
+        page.raw("</ul>")
+    }
+
+    // MARK: One row of charts
+
+    private struct Chart {
+        let title: String
+        let summary: String
+        /// The least value at the top of the axis.
+        let topMin: Double
+        let format: (Double) -> String
+        /// By CSS class, the value of a step, if it has one.
+        let lines: KeyValuePairs<String, (Int) -> Double?>
+    }
+
+    private func write(_ samples: [Hour.Sample], _ marks: [Hour.Mark], to page: inout HTMLWriter) {
+        func seconds(_ value: Float) -> Double? { value > 0 ? Double(value) : nil }
+        let charts = [
+            Chart(
+                title: "Requests", summary: "\(samples.total(\.requests)) in total", topMin: 0.1,
+                format: Self.perSecond, lines: ["requests": { rate(samples, $0) }]),
+            Chart(
+                title: "Failures", summary: "\(samples.total(\.failures)) in total", topMin: 0.01,
+                format: StatusText.share, lines: ["failures": { samples[$0].failedShare }]),
+            Chart(
+                title: "Response time", summary: "median, and p99 above it", topMin: 0.001, format: StatusText.latency,
+                lines: ["p99": { seconds(samples[$0].p99) }, "p50": { seconds(samples[$0].p50) }]),
+        ]
+        let overlay = overlay(marks)
+        // The script shows the text of the step under the pointer.
+        let readings = steps.map { reading(samples, $0, marks) }.joined(separator: "|")
+        page.open("div", ["class": "charts", "data-steps": readings])
+        for chart in charts { write(chart, overlay, to: &page) }
+        page.close("div")
+    }
+
+    private func rate(_ samples: [Hour.Sample], _ step: Int) -> Double {
+        Double(samples[step].requests) * 1_000 / Double(hour.observedMs[step])
+    }
+
+    private static func perSecond(_ rate: Double) -> String {
+        (rate < 1 ? JSONWriter.text(rate, decimals: 2) : StatusText.rate(rate)) + "/s"
+    }
+
+    private func reading(_ samples: [Hour.Sample], _ step: Int, _ marks: [Hour.Mark]) -> String {
+        let (sample, startMs) = (samples[step], hour.startMs(ofStep: step))
+        var parts = [hour.observedMs[step] > 0 ? Self.perSecond(rate(samples, step)) : "no data"]
+        if sample.failures > 0 {
+            parts.append("\([sample].total(\.failures)) failed (\(StatusText.share(sample.failedShare ?? 0)))")
+        }
+        if sample.p50 > 0 {
+            parts.append(
+                "median \(StatusText.latency(Double(sample.p50))), p99 \(StatusText.latency(Double(sample.p99)))")
+        }
+        let events = marks.filter { $0.atMs >= startMs && $0.atMs < startMs + Hour.stepMs }
+        let named = events.isEmpty ? "" : " – " + events.map { $0.text.filter { $0 != "|" } }.listed(atMost: 3)
+        return "\(times[step - steps.lowerBound]) – \(parts.joined(separator: ", "))\(named)"
+    }
+
+    private func write(_ chart: Chart, _ overlay: String, to page: inout HTMLWriter) {
+        let lines = chart.lines.map { line in
+            (name: line.key, values: steps.map { hour.observedMs[$0] > 0 ? line.value($0) : nil })
+        }
+        let peak = lines.flatMap(\.values).compactMap(\.self).max()
+        // The slack keeps the axis still when the traffic wavers around a round number.
+        let top = Self.roundUp((peak ?? 0) * 0.97, from: chart.topMin)
+        page.raw("<figure><figcaption><b>\(chart.title)</b> \(chart.summary)</figcaption>")
+        page.raw("<div class=\"y\"><span>\(chart.format(top))</span><span>0</span></div>")
+        page.open(
+            "svg",
+            [
+                "viewBox": "0 0 \(steps.count * Self.stepSeconds) 100", "preserveAspectRatio": "none", "role": "img",
+                "aria-label": "\(chart.title): \(peak.map { "peak \(chart.format($0))" } ?? "no data")",
+            ])
+        for line in lines {
+            // Rounding up keeps the smallest value above the axis.
+            let heights = line.values.map { $0.map { Int(($0 / top * 100).rounded(.up)) } }
+            page.raw(Self.path(line.name, Self.outline(heights)))
+        }
+        page.raw(overlay + "</svg><div class=\"x\">")
+        for index in [0, steps.count / 2, steps.count] { page.raw("<span>\(times[index])</span>") }
+        page.raw("</div></figure>")
+    }
+
+    /// The least round number that is at least `value`. `unit` is a power of ten.
+    private static func roundUp(_ value: Double, from unit: Double) -> Double {
+        [1, 1.5, 2, 3, 5, 8].map { $0 * unit }.first { $0 >= value } ?? roundUp(value, from: unit * 10)
+    }
+
+    // MARK: Paths
+
+    private static func path(_ name: String, _ data: String) -> String {
+        data.isEmpty ? "" : "<path class=\"\(name)\" d=\"\(data)\"></path>"
+    }
+
+    /// One area for each run of steps that have a height.
+    private static func outline(_ heights: [Int?]) -> String {
+        var (data, last) = ("", Int?.none)
+        for (index, height) in (heights + [nil]).enumerated() where height != last {
+            data += last == nil ? "M\(index * stepSeconds) 100" : "H\(index * stepSeconds)"
+            data += "V\(100 - (height ?? 0))"
+            last = height
+        }
+        return data
+    }
+
+    /// The gaps and the marks, which all charts of a row share. The current step isn't a gap in its first second.
+    private func overlay(_ marks: [Hour.Mark]) -> String {
+        let gaps = steps.map { hour.observedMs[$0] == 0 && hour.nowMs - hour.startMs(ofStep: $0) > 1_500 ? 100 : nil }
+        let startMs = hour.startMs(ofStep: steps.lowerBound)
+        let shown = marks.filter { $0.atMs >= startMs && $0.atMs < hour.startMs(ofStep: Hour.stepCount) }
+        return Hour.Mark.Kind.allCases.reduce(Self.path("gap", Self.outline(gaps))) { paths, kind in
+            let lines = shown.filter { $0.kind == kind }.map { "M\(($0.atMs - startMs) / 1_000) -6V106" }
+            return paths + Self.path(kind.rawValue, lines.joined())
+        }
+    }
+}
+
+extension Hour.Sample {
+    /// A request may fail in a later step than it began in.
+    fileprivate var failedShare: Double? { requests + failures > 0 ? Double(failures / max(requests, failures)) : nil }
+}
+
+extension [Hour.Sample] {
+    func total(_ count: (Hour.Sample) -> Float) -> String {
+        StatusText.short(UInt64(exactly: reduce(0.0) { $0 + Double(count($1)) }.rounded()) ?? .max)
+    }
+}
