@@ -59,6 +59,25 @@ import Testing
         #expect(found?.joined(separator: ", ") == routes)
     }
 
+    @Test(arguments: ["shop", "rival"], ["Host(`shop.test`, `far.example`) && Path(`/x`)", "Path(`/x`)"])
+    func aContainerWithoutAClaimClosesOnlyItsProjectsGuardedPaths(project: String, rule: String) throws {
+        var bench = try InventoryBench()
+        let labels = "routers.x.rule=\(rule);routers.x.priority=99;routers.x.middlewares=lan@file"
+        try bench.report([Container("a"), Container("b", project, labels)])
+        let answers = bench.served.frontends[0].routes.dropFirst().map {
+            bench.served.backends[$0.backend].requestRules.first?.answer
+        }
+        #expect(answers == (project == "shop" ? [503, nil] : [nil]))
+    }
+
+    @Test(arguments: [true, false]) func aSilentHostKeepsPublishedPortsOnlyIfAllowed(isAllowed: Bool) throws {
+        var (bench, direct) = (try InventoryBench("publishedPorts: \(isAllowed)"), Container("b", "blog"))
+        direct.endpoints = [Container.Endpoint(port: 8_000, relay: nil, hostPort: 8_001)]
+        try bench.report([Container("a"), direct])
+        try bench.edit { $0.sweep(silent: [InventoryBench.hosts[0]: 1], failed: [:]) }
+        #expect(bench.states == "a served, b \(isAllowed ? "served" : "waiting")")
+    }
+
     @Test func queuedRequestsDontReachAContainerWithANewGuard() throws {
         var (bench, names) = (try InventoryBench(), [String]())
         for container in [Container("a"), Container("b"), Container("c", "shop", "routers.web.middlewares=lan@file")] {

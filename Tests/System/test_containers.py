@@ -6,6 +6,7 @@ Each test runs with a stand-in for Docker's API, and in `Tests/run slow` with re
 import json
 import random
 import signal
+import socket
 import threading
 import time
 from concurrent.futures import ThreadPoolExecutor
@@ -207,16 +208,31 @@ def test_no_request_reaches_the_next_owner_of_an_address_or_port(cluster, docker
         docker.expect("shop", "waiting", "hasn't confirmed")
     engine.start("blog", labels("blog"), published=8001)
     assert docker.get() == 503
-    if not is_direct:
-        wait("the relay's port to be free", lambda: ":20000" not in engine.host.run("ss", "-ltn").out)
-        engine.start("other", {}, published=20000)
-        # The nodes' check only connects.
-        docker.expect("shop", "served")
-        assert docker.get() in (502, 503, 504) and SHOP not in engine.log("other")
     engine.start_agent()
     docker.expect("blog", "served")
     assert (docker.get(), docker.get("blog.apps.test")) == (503, "blog")
     assert SHOP not in engine.log("blog")
+
+
+@stand_in_only
+def test_the_next_owner_of_a_relay_port_gets_no_request_and_fails_the_check(docker):
+    engine = docker.alone(timeouts={"queue": "1s"})
+    for name, interval in [("shop", "1h"), ("blog", "1s")]:
+        engine.start(name, labels(name, f"services.web.loadbalancer.healthcheck.interval={interval}"))
+        docker.expect(name, "served")
+    engine.agent.popen.send_signal(signal.SIGINT)
+    docker.expect("blog", "down")
+    engine.start("other", {}, published=20000)
+    assert docker.get() in (502, 503, 504) and SHOP not in engine.log("other")
+    with engine.host.entered():
+        listener = socket.create_server(("", 20001))
+    with listener:
+        listener.settimeout(60)
+        for _ in range(2):
+            with listener.accept()[0] as check:
+                check.sendall(check.recv(16))
+        assert docker.get("blog.apps.test") == 503
+        docker.expect("blog", "down")
 
 
 @pytest.mark.parametrize("docker", [REAL], indirect=True)

@@ -69,7 +69,7 @@ struct Probe {
     init(generation: UInt32 = 0) { self.generation = generation }
 
     /// Whether the probe only opens a connection and sends nothing.
-    var isConnectOnly: Bool { kind == .tcp && request.isEmpty && tls == nil }
+    var isConnectOnly: Bool { kind == .tcp && request.isEmpty && tls == nil && names.relayKey == nil }
 
     /// Runs until the probe would block, or has read enough for one turn.
     mutating func advance(_ readiness: Readiness, now: UInt64) -> Progress {
@@ -81,7 +81,7 @@ struct Probe {
             if code != 0 { return .over(.failed(Self.explain(code))) }
             guard readiness.contains(.writable) else { return .waits }
             connected = true
-            if !isConnectOnly { relay = names.relayKey.map(RelayHandshake.init) }
+            relay = names.relayKey.map(RelayHandshake.init)
             isHandshaking = tls != nil
             if case .service(let check) = kind {
                 isHandshaking = tls != nil && !check.startsTLS
@@ -93,7 +93,7 @@ struct Probe {
         }
         switch relay?.advance(on: &channel) {
         case .pending: return .waits
-        case .failed: return .over(.failed("the relay didn't connect to the container; see its agent's log"))
+        case .failed: return .over(.failed("the relay refuses, or another program has its port; see the agent's log"))
         case .passed, nil: relay = nil
         }
         // First send any cleartext that precedes TLS: a PROXY header, or the service's request to start TLS.

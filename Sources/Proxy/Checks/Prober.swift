@@ -264,6 +264,10 @@ public struct Prober: ~Copyable {
         probes[slot].destination = destination
         // The server's names don't apply to a check that goes to another address.
         probes[slot].names = target.settings.address == nil ? target.names : ServerNames()
+        // A relay must prove itself to come up. After that, a plain check wakes neither it nor its container.
+        if targets[index].check.verdict == .up, target.settings.kind == .tcp, target.settings.tls == nil {
+            probes[slot].names.relayKey = nil
+        }
         targets[index].slot = slot
         if target.settings.kind == .disabled {
             return finish(slot, .passed("health check disabled"), now: now, reactor: reactor)

@@ -8,7 +8,7 @@ package import Proxy
 package struct Container: Sendable, Equatable {
     package enum State: String, Sendable {
         case running, starting, unhealthy, paused, stopping
-        /// Its published port has failed since the agent's last report, and may belong to another container now.
+        /// Its published port has failed or been forbidden since the agent's last report, and may belong to another container now.
         case unconfirmed
         /// The agent no longer lists it. Its sites and names stay.
         case gone

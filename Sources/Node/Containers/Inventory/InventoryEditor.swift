@@ -128,11 +128,13 @@ package struct InventoryEditor {
         for var host in inventory.hosts.values {
             if let sinceMs = silent[host.address], !host.isSilent { (host.isSilent, host.sinceMs) = (true, sinceMs) }
             for (index, container) in host.containers.enumerated() where container.state == .running {
-                let published = container.endpoints.filter { $0.relayKey == nil }
-                guard let downMs = published.compactMap({ failed[host.address.at($0.hostPort)] }).max(),
-                    downMs > container.standing.changedMs || host.isSilent
-                else { continue }
-                host.containers[index].state = .unconfirmed
+                let published = container.endpoints.filter { $0.hostPort != 0 && $0.relayKey == nil }
+                let hasFailed = published.compactMap { failed[host.address.at($0.hostPort)] }.contains {
+                    $0 > container.standing.changedMs || host.isSilent
+                }
+                // An agent that can report moves the container to its relay.
+                let isForbidden = !published.isEmpty && file.docker?.usesPublishedPorts == false && host.sinceMs != 0
+                if hasFailed || isForbidden { host.containers[index].state = .unconfirmed }
             }
             expire(&host)
             inventory.hosts[host.address] = host

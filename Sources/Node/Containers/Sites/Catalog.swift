@@ -21,7 +21,7 @@ struct Catalog {
 
     let fileBackends: Set<String>
     private let policies: [String: [Configuration.RequestRule]]
-    private let claims: Claims
+    let claims: Claims
     /// By middleware, the containers that define it; the oldest first.
     private var definers: [String: [Container]] = [:]
     /// By their own names and those of their services.

@@ -51,6 +51,22 @@ final class Claims {
         for name in container.labels.names { owners[name] = owners[name] ?? container }
     }
 
+    /// For a container without a claim: its routers with middlewares, limited to the names that its project may use and
+    /// that other containers serve. These would otherwise get the routers' requests without the middlewares.
+    func guardedRouters(of container: Container) -> [Labels.Router] {
+        container.labels.routers.filter { container.isListed && !$0.middlewares.isEmpty }.map { router in
+            var limited = router
+            limited.alternatives = router.alternatives.flatMap { match in
+                let names = match.host.map { [$0] } ?? owners.filter { $1.project == container.project }.keys.sorted()
+                return names.filter {
+                    owners[$0] != nil && (objection(to: $0, on: container.host) ?? conflict(over: $0, container)) == nil
+                }.map { RouterRule.Alternative(host: $0, path: match.path, excluded: match.excluded) }
+            }
+            limited.hosts = Set(limited.alternatives.compactMap(\.host)).sorted()
+            return limited
+        }
+    }
+
     /// Whether the host may claim every delegated name. Only such a host can have a login service for other hosts.
     func isUnlimited(_ host: SocketAddress) -> Bool {
         !scoped.contains(host) || file.dockerScopes(of: host).contains(where: \.names.isEmpty)

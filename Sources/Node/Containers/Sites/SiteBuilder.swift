@@ -48,7 +48,7 @@ final class SiteBuilder {
         var (groups, indices, logins) = ([[Replica]](), [[String]: Int](), Set<String>())
         var routes = file.frontends.map(\.routes.count).max() ?? 0
         var (servers, rules) = (file.serverIDs.count, file.backends.reduce(0) { $0 + $1.requestRules.count })
-        for (index, member) in members.enumerated() where member.hasClaim {
+        for (index, member) in members.enumerated() where !member.definitions.isEmpty {
             for definition in member.definitions {
                 routes += definition.router.alternatives.pathCount
                 rules += definition.backend?.requestRules.count ?? 1

@@ -63,7 +63,9 @@ final class SiteMember {
 
     /// An error in one router closes all, because another router may serve the paths that this one guards.
     func define(_ entrypoints: Entrypoints, _ catalog: Catalog) {
-        for router in container.labels.routers where hasClaim && !router.alternatives.isEmpty {
+        guard hasClaim || error != nil else { return }
+        let routers = hasClaim ? container.labels.routers : catalog.claims.guardedRouters(of: container)
+        for router in routers where !router.alternatives.isEmpty {
             let definition = Definition(router: router, frontends: frontends(of: router, entrypoints))
             do { if error == nil { try translate(definition, catalog, entrypoints) } } catch { self.error = error }
             definitions.append(definition)
@@ -140,7 +142,10 @@ final class SiteMember {
             return (.ignored, "has no router; for a site, add traefik.http.routers.NAME.rule")
         }
         if container.state == .unconfirmed {
-            return (.waiting, "its published port has failed, and the agent hasn't confirmed the container since")
+            return (
+                .waiting,
+                "its published port has failed or is no longer allowed, and the agent hasn't confirmed the container since"
+            )
         }
         if container.state != .running { return (.waiting, "Docker reports it as \(container.state.rawValue)") }
         if let closed = definitions.first(where: { endpoint(for: $0) == nil }) {
