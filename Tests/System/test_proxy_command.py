@@ -2,12 +2,15 @@
 
 import itertools
 import json
+import os
 import re
 import signal
+import subprocess
 
 import pytest
 
 from harness import SERVERS, VIP, wait
+from harness.network import TIMEOUT
 from test_certificates import CA, CA_ADDRESS, SITE
 
 UNPRIVILEGED = ["setpriv", "--bounding-set", "-all", "--inh-caps", "-all"]
@@ -22,9 +25,9 @@ def host(cluster):
     return cluster.host("laptop", VIP)
 
 
-def start(cluster, host, *options):
+def start(cluster, host, *options, **environment):
     name, state = f"proxy{next(RUNS)}", str(cluster.folder / "state")
-    process = host.spawn(name, *UNPRIVILEGED, cluster.binary, "proxy", *options, XDG_STATE_HOME=state)
+    process = host.spawn(name, *UNPRIVILEGED, cluster.binary, "proxy", *options, XDG_STATE_HOME=state, **environment)
     process.wait_for("leader-elected")
     return process
 
@@ -42,18 +45,40 @@ def test_it_balances_without_privileges_and_follows_its_options(cluster, host):
     assert first.stop(signal.SIGINT) == 0
 
     # Another proxy takes the status and gossip ports that the first one had.
-    start(cluster, host, "--from", "localhost:9000", "--to", BOTH)
+    start(cluster, host, "--from", "localhost:9000", "--to", f"http://{SERVERS}:8080/", "--to", f"{SERVERS}:8081")
     again = start(cluster, host, "--from", ":8080", "--to", f"{SERVERS}:8081")
     wait("the one server", lambda: reaches(host, 8080, 2))
     assert "status page: http://127.0.0.1:8085/" in again.output
     wait("no problem", lambda: json.loads(host.get("http://127.0.0.1:8085/status"))["problems"] == [])
 
 
+def test_a_restart_names_the_commands_that_override_its_servers(cluster, host):
+    options, token = ["--from", ":8080", "--to", BOTH], {"TRIAD_TOKEN": "t" * 32}
+    first = start(cluster, host, *options, **token)
+    host.run(cluster.binary, "drain", f"web/{SERVERS}_8080", **token).expect()
+    assert first.stop() == 0 and "override" not in first.output
+    assert f"web/{SERVERS}_8080 override --to" in start(cluster, host, *options).output
+
+
+def test_a_terminal_is_asked_before_an_outdated_file_removes_nodes(cluster):
+    cluster.start_api()
+    cluster.lengthen_lease()
+    node, *_ = cluster.start()
+    stale = json.loads(node.file.read_text())
+    node.write("new.json5", json.dumps(stale | {"nodes": stale["nodes"][:1]}))
+    command = [cluster.binary, "apply", node.folder / "new.json5", "--token-file", node.folder / "admin.token"]
+    keyboard, terminal = os.openpty()
+    with open(keyboard, "r+b", 0) as user, open(terminal) as device, node.entered():
+        user.write(b"n\n")
+        assert subprocess.run(command, stdin=device, stderr=device, timeout=TIMEOUT).returncode == 1
+        assert b"Apply this change?" in user.read(4096)
+
+
 def test_the_printed_file_runs_and_is_never_replaced(cluster, host):
     options, file = ["proxy", "--from", ":8084", "--to", BOTH], cluster.folder / "triad.json5"
     file.write_text(host.run(cluster.binary, *options, "--print").out)
     host.run(cluster.binary, *options, "--directory", cluster.folder).expect("is another configuration", code=1)
-    host.spawn("node", *UNPRIVILEGED, cluster.binary, "run", "--config", file, "--node", "n1")
+    host.spawn("node", *UNPRIVILEGED, cluster.binary, "run", "--config", file)
     wait("both servers", lambda: reaches(host, 8084, 1, 2))
 
 
@@ -71,7 +96,13 @@ def test_a_host_name_gets_one_certificate(cluster, host):
 
 def test_mistakes_get_the_remedy(cluster, host):
     start(cluster, host, "--from", ":8080", "--to", BOTH)
+    (cluster.folder / "Caddyfile").write_text("shop.example {\n  reverse_proxy :3000\n}\n")
     for words, remedy in [
+        (f"import {cluster.folder}/Caddyfile", "isn't a file of haproxy"),
+        ("proxy --from :9000 --to unix:/run/app.sock", "use a TCP port"),
+        ("check --config a.json5", "triad check FILE"),
+        ("stop", "SIGTERM"),
+        ("reload", "triad keygen"),
         ("proxy --from :99999 --to 3000", "as in :8080"),
         ("proxy --from https://:8443 --to 3000", "needs a host name"),
         ("proxy --from :9000 --to app", '--to: the port is missing: "app:8080"'),

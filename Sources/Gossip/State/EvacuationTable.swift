@@ -109,10 +109,10 @@ public struct EvacuationTable: Equatable, Sendable {
             set(nil, of: machine)
         case .pin(let machine, let grant, let addresses):
             guard var record = self[machine], record.grant == grant else { return outdated }
-            guard records.reduce(addresses.count, { $0 + $1.pinned.count }) <= Limits.serversMax else {
+            guard records.reduce(addresses.count, { $0 &+ $1.pinned.count }) <= Limits.serversMax else {
                 return .refused("\(Limits.serversMax) addresses are out already")
             }
-            record.pinned = Set(record.pinned + addresses).sorted()
+            for address in addresses where !record.pinned.contains(address) { record.pinned.append(address) }
             set(record, of: machine)
         case .restore(let machine, let token):
             if let refusal = self[machine]?.refusal(of: token) {

@@ -120,11 +120,23 @@ package enum ImportCommand {
         return isChanged
     }
 
+    /// A file of nginx or Caddy has blocks in braces, and none of haproxy's sections.
+    private static func isForeign(_ text: String) -> Bool {
+        let lines = text.split(whereSeparator: \.isNewline).map { $0.split(whereSeparator: \.isWhitespace) }
+        return lines.contains(["}"])
+            && !lines.contains { ["global", "defaults", "frontend", "backend"].contains($0.first) }
+    }
+
     private static func run(haproxy: String, keepalived: String?, resolves: Bool) -> Int32 {
         do {
             let main = (haproxy, try read(haproxy))
             let second = try keepalived.map { file throws(ImportError) in (file, try read(file)) }
             let isAlone = second == nil && KeepalivedReader.recognizes(main.1)
+            if !isAlone, isForeign(main.1) {
+                Console.error(
+                    "triad import: \(haproxy) isn't a file of haproxy or keepalived; start from `triad proxy --print`")
+                return 1
+            }
             let resolver: HAProxyReader.Resolver? = resolves ? { NameLookup.address(of: $0) } : nil
             let result = try convert(
                 haproxy: isAlone ? nil : main, keepalived: isAlone ? main : second,

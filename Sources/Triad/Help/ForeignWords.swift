@@ -11,7 +11,7 @@ enum ForeignWords {
         ("undo revert", "rollback"), ("undeploy", "deploy BACKEND --back"),
         ("failover switchover", "handover"), ("stats info nodes members list ls ps", "status"),
         ("logs log events", "watch"), ("start serve", "run"), ("config dump", "show"),
-        ("reverse-proxy", "proxy --from :8080 --to 127.0.0.1:3000"),
+        ("-s", "reload"), ("-v -V", "version"), ("reverse-proxy", "proxy --from :8080 --to 127.0.0.1:3000"),
     ]
 
     /// By command, what replaces `--dry-run`.
@@ -21,6 +21,9 @@ enum ForeignWords {
     static func advice(forCommand name: String) -> String {
         if let found = commands.first(where: { $0.words.split(separator: " ").contains(name[...]) }) {
             return "use `triad \(found.instead)`"
+        }
+        if ["stop", "quit", "shutdown"].contains(name) {
+            return "use `systemctl stop triad`, or send the node SIGTERM"
         }
         return Nearest.match(name, in: Commands.listed.map(\.name)).map { "did you mean \"\($0)\"?" }
             ?? "`triad help` lists the commands"
@@ -33,6 +36,10 @@ enum ForeignWords {
             if ["--dry-run", "--check", "--diff"].contains(word), let instead = dryRuns[command.name] {
                 return "unknown option \(word); `triad \(instead)` changes nothing"
             }
+            if ["--config", "-c", "-f"].contains(word), ["check", "plan", "apply"].contains(command.name) {
+                return "unknown option \(word); write `triad \(command.name) FILE`"
+            }
+            if ["-c", "-f"].contains(word), own.contains("--config") { return "unknown option \(word); use --config" }
             if ["--force", "-y", "--auto-approve"].contains(word), own.contains("--yes") {
                 return "unknown option \(word); use --yes"
             }

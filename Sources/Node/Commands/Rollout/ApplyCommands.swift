@@ -97,7 +97,9 @@ enum ApplyCommands {
         Console.out(Printable.lines(response.text))
         // The plan is void once somebody else has changed the configuration.
         order.ifRevision = response.json["revision"].integer
-        guard plan["needsConsent"].flag, !order.acceptsPlan else { return true }
+        // An outdated copy of the file would remove nodes. Scripts change members without --yes, so only a person is asked.
+        let changesMembers = plan["changes"].elements.contains { $0["kind"].text == "members" }
+        guard plan["needsConsent"].flag || changesMembers && Console.canAsk, !order.acceptsPlan else { return true }
         order.acceptsPlan = Console.canAsk && Console.ask("Apply this change? [y/N] ")
         if !order.acceptsPlan {
             Console.error("triad apply: nothing changed\(Console.canAsk ? "" : ": \(ChangeOrder.consentNeeded)")")

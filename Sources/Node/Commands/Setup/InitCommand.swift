@@ -66,7 +66,9 @@ package enum InitCommand {
                             "start the agent on each machine with containers: systemctl enable --now triad-docker")
                     } else if list("servers", arguments).isEmpty {
                         let missing = arguments.has("vip-only") ? "a check of your service" : "your servers"
-                        Console.error("add \(missing) to \(folder.file), then run: triad apply \(folder.file)")
+                        Console.error(
+                            "after the joins, run `triad show > new.json5`, add \(missing), and run `triad apply new.json5`"
+                        )
                     }
                     return try begin(folder, configuration, isRun: arguments.has("run"), runNode)
                 } catch {
@@ -170,6 +172,7 @@ package enum InitCommand {
         {
             let code = JoinCode(to: address, usesTLS: false, key: key).text
             InviteCommand.print(code)
+            if isRun { Console.error("without systemd, add --run to it") }
             Console.error("\(JoinCommand.witnessAdvice)\n  triad join --witness \(code)")
         }
         return isRun ? runNode(folder) : 0

@@ -3,8 +3,10 @@
 // The node's directory outlasts the command, because a CA limits how often it issues the same certificate.
 
 import Glibc
+import Gossip
 import NodeConfiguration
 package import NodeRollout
+import NodeStorage
 package import NodeSupport
 import Proxy
 
@@ -14,7 +16,7 @@ package enum ProxyCommand {
             name: "proxy", summary: "balance one site on this machine, without a configuration file",
             options: [
                 .value("from", "[HOST][:PORT]", "where clients connect; a host name enables HTTPS", required: true),
-                .value("to", "A:P,B:P", "the servers; a port alone means 127.0.0.1", required: true),
+                .repeatable("to", "A:P,B:P", "the servers (required); a port alone means 127.0.0.1"),
                 .flag("print", "only print the equivalent configuration"),
                 .value("email", "ADDRESS", "the contact address for the CA"),
                 .value("acme", "URL", "the ACME directory of another CA than Let's Encrypt"),
@@ -41,12 +43,25 @@ package enum ProxyCommand {
                     try write(file, to: folder)
                     Console.out("proxy:       \(file.url) -> \(file.servers.joined(separator: ", "))")
                     Console.out("status page: http://127.0.0.1:\(file.statusPort)/")
+                    Console.out("state:       \(folder.path)")
+                    warnOfOverrides(in: folder)
                     return runNode(folder)
                 } catch {
                     Console.error("triad proxy: \(error)")
                     return 1
                 }
             })
+    }
+
+    /// The effects of `triad add`, `drain` and `deploy` outlast a restart, as on any node.
+    private static func warnOfOverrides(in folder: NodeFolder) {
+        let changed = ((try? StorageFile.inspect(folder.data))?.latestTable.records ?? []).filter {
+            $0.origin == .operator || $0.isRemoved || $0.admin != .ready || $0.weight != nil
+        }
+        if changed.isEmpty { return }
+        Console.error(
+            "warning: earlier commands for \(changed.map(\.id.description).listed(atMost: 3)) override --to (see `triad status`); "
+                + "to start afresh, stop Triad and delete \(folder.data)")
     }
 
     /// Moves the ports that the user didn't name out of the way, and validates the result.

@@ -23,7 +23,9 @@ struct ProxyFile {
     init(_ arguments: Arguments) throws(UsageError) {
         let from = arguments.required("from")
         let form = #/(?:(https?)://)?(\[[0-9a-f:.]+\]|[a-z0-9.-]*)(?::([0-9]+))?/?/#
-        let invalid = UsageError("--from \(from.printable): expected [HOST][:PORT], as in :8080 or shop.example.com")
+        let invalid = UsageError(
+            "--from \(from.printable): expected [HOST][:PORT], as in :8080 or shop.example.com; for paths or TCP, edit the file of --print"
+        )
         guard
             let (_, scheme, given, digits) = (Int(from) == nil ? from.lowercased() : ":\(from)").wholeMatch(of: form)?
                 .output
@@ -38,8 +40,9 @@ struct ProxyFile {
         guard let number = UInt16(digits ?? (name == nil ? "80" : "443")), number > 0 else { throw invalid }
         (port, redirects, email) = (number, name != nil && number == 443, arguments["email"])
         acme = [("directory", arguments["acme"]), ("caFile", arguments["acme-ca"].map { Disk.absolute($0) })]
-        servers = arguments.required("to").split { $0 == "," || $0.isWhitespace }.map { word in
-            UInt16(word.trimmingPrefix(":")).map { "127.0.0.1:\($0)" } ?? String(word.trimmingPrefix("http://"))
+        servers = (arguments["to"] ?? "").split { $0 == "," || $0.isWhitespace }.map { word in
+            UInt16(word.trimmingPrefix(":")).map { "127.0.0.1:\($0)" }
+                ?? String(word.trimmingPrefix("http://").dropLast(word.hasSuffix("/") ? 1 : 0))
         }
         if servers.isEmpty { throw UsageError("--to needs a server, as in --to 127.0.0.1:3000") }
         if name == nil, scheme == "https" || email != nil || acme.contains(where: { $0.1 != nil }) {
@@ -56,7 +59,7 @@ struct ProxyFile {
     var instructions: String {
         let (keygen, certificates) = name == nil ? ("", "") : ("triad keygen > gossip.key; ", "certificates, ")
         return """
-            // On this machine: \(keygen)triad run --config triad.json5 --node n1
+            // On this machine: \(keygen)triad run --config triad.json5
             // On three: run `triad init`, and copy \(certificates)frontends and backends into its file, with server addresses
             // that all nodes can reach.
 

@@ -77,6 +77,11 @@ extension Form where Value == Configuration.Server.Target {
         Form("IP:PORT | NAME:PORT", digested: { .text($0.description) }) { setting, reader in
             if case .string(let text) = setting.value.content, SocketAddress(text) == nil {
                 if let name = HostName(text) { return .name(name) }
+                if ["unix:", "unix/", "unix@", "/"].contains(where: text.hasPrefix) {
+                    reader.report.add(
+                        setting, "Unix sockets aren't supported; use a TCP port, as in \"127.0.0.1:3000\"")
+                    return nil
+                }
                 if HostName.isName(text[...]) {
                     reader.report.add(setting, "the port is missing: \"\(text):8080\"")
                     return nil

@@ -87,8 +87,8 @@ package struct StatusAccess: Sendable, Equatable {
         let takesScoped = permission != nil && !scoped.isEmpty
         guard token != nil || takesScoped else {
             return .forbidden(
-                "this node has no admin token: set status.tokenFile in its configuration file and reload it, or set "
-                    + "TRIAD_TOKEN and restart it")
+                "this node has no admin token: make one with `triad keygen`. Then set status.tokenFile in its configuration "
+                    + "file and reload it, or set TRIAD_TOKEN for both the node and this command")
         }
         if caller == .admin { return .allowed }
         let text =

@@ -28,12 +28,20 @@ enum ForeignKeys {
         ("maxconn maxconns", "maxConnections: 1000"),
     ]
 
+    /// The settings that other proxies have in each route.
+    private static let elsewhere = [
+        "stripprefix": #"give the backend rules: [{ path: "/api", stripPath: "/api" }]"#,
+        "middlewares": #"give the backend rules: [{ path: "/admin", answer: 403 }]"#,
+        "clientmaxbodysize": #"write limits: { requestBody: "10MiB" } at the top level"#,
+    ]
+
     /// What to write in an object with these keys; nil if the word means nothing there.
     static func advice(for key: String, in known: [String]) -> String? {
         let word = key.lowercased().filter(\.isLetter)[...]
-        let found = examples.first {
-            known.contains(String($0.example.prefix { $0 != ":" })) && $0.words.split(separator: " ").contains(word)
+        let all = examples.filter { $0.words.split(separator: " ").contains(word) }.map(\.example)
+        if let found = all.first(where: { known.contains(String($0.prefix { $0 != ":" })) }) {
+            return "write it like this: \(found)"
         }
-        return found.map { "write it like this: \($0.example)" }
+        return elsewhere[String(word)]
     }
 }

@@ -13,7 +13,7 @@ package enum RunCommand {
             .value("config", "FILE", "the cluster's configuration file", .file, variable: "TRIAD_CONFIG"),
             .value(
                 "node", "ID",
-                "this node's id in the file (default: the node that `triad init` or `triad join` created)",
+                "this node's id in the file (default: its only node, or the one that `triad init` or `triad join` created)",
                 variable: "TRIAD_NODE"),
             .value("directory", "DIR", "run the node that `triad init` or `triad join` created in DIR", .file),
         ],
@@ -28,12 +28,19 @@ package enum RunCommand {
             throw UsageError("\(folder.path) has no node: create one with `triad init` or `triad join`")
         }
         guard let config = arguments["config"] else {
-            throw UsageError("--config FILE is missing (or set TRIAD_CONFIG), or --directory DIR")
+            throw UsageError("--config FILE is missing (or set TRIAD_CONFIG), or --directory DIR, such as /etc/triad")
         }
         let folder = NodeFolder(of: config)
         if let node = arguments["node"] { return run(config: config, node: node) }
         guard folder.file == Disk.absolute(config), let node = folder.node else {
-            throw UsageError("--node ID is missing (or set TRIAD_NODE)")
+            switch Configuration.loadExplaining(config) {
+            case .success(let file) where file.nodes.count == 1: return run(config: config, node: file.nodes[0].id)
+            case .success(let file):
+                throw UsageError("--node ID is missing (or set TRIAD_NODE); the file has \(file.memberNames)")
+            case .failure(let problems):
+                Console.error(problems.description)
+                return 1
+            }
         }
         WaitingNode.wait(in: folder)
         return run(config: config, node: node)

@@ -18,7 +18,7 @@ package struct NewcomerFact: Fact {
                 .notice,
                 "\(names.listed) \(names.count == 1 ? "has" : "have") joined and \(names.count == 1 ? "waits" : "wait") for another "
                     + "machine: a cluster has 1, 3, 5 or 7 nodes; `triad invite` prints the join command for the next one. "
-                    + "With `--witness`, any small machine will do"
+                    + "With `--witness`, any small machine will do. One that has joined counts once its node runs"
             )
         ]
     }
