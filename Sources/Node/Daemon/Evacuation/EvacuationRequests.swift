@@ -20,7 +20,7 @@ final class EvacuationRequests: Component {
         let ticket: AdminTicket
         let request: EvacuationRequest
         /// The record that a grant would write.
-        let record: Evacuation
+        var record: Evacuation
         let arrivedAt: Instant
         var isProposing = false
         /// The response, if the proposal withdraws the grant.
@@ -119,7 +119,10 @@ final class EvacuationRequests: Component {
 
     // MARK: Calls. Each function returns nil when the call has its response.
 
-    private func review(_ call: Call, _ view: NodeView) -> Call? {
+    private func review(_ before: Call, _ view: NodeView) -> Call? {
+        var call = before
+        let name = call.record.machine
+        call.record = view.core.table.evacuations[name] ?? view.servers.list.machines.evacuation(of: name)
         let age = call.arrivedAt.duration(to: view.now)
         let isDue = age >= max(Self.holdTime, min(view.configuration.gossip.heartbeat * 6, .seconds(8)))
         guard view.hasQuorum, view.core.appliedIndex >= call.request.grant ?? 0 else {
@@ -157,8 +160,13 @@ final class EvacuationRequests: Component {
         if let member = machine.nodes.first(where: { view.isAlive($0) && view.metrics(of: $0) == nil }) {
             return "\(view.name(member)) has sent no metrics yet"
         }
-        let agreed = view.core.table.evacuations[call.record.machine]
-        return agreed?.refusal(of: call.ticket.scope?.name ?? "") ?? view.change(affecting: machine)
+        for other in view.core.table.evacuations.records {
+            guard let refusal = other.refusal(of: call.ticket.scope?.name ?? ""),
+                !machine.hosts.isDisjoint(with: view.servers.list.machines.hosts(of: other))
+            else { continue }
+            return other.machine == call.record.machine ? refusal : "\(other.machine) is out: \(refusal)"
+        }
+        return view.change(affecting: machine)
     }
 
     private func record(for call: Call, _ machine: MachineContents, _ view: NodeView) -> Evacuation {
@@ -190,7 +198,7 @@ final class EvacuationRequests: Component {
         {
             rechecks[record.grant] = nil
             let closed = " (\(StatusText.count(record.closed, "connection")) closed at the drain timeout)"
-            let next = machine.nodes.isEmpty ? "Afterwards run" : "It returns by itself after a reboot, or with"
+            let next = machine.reportsReboots ? "It returns by itself after a reboot, or with" : "Afterwards run"
             let text =
                 "\(name) is out and may go down\(record.closed > 0 ? closed : ""). \(next) `triad restore \(name)`"
             return finish(call, .out, text, grant: grant)

@@ -11,6 +11,8 @@ struct MachineContents {
     let nodes: [MemberID]
     let servers: [ActiveServer]
     let isConfigured: Bool
+    /// A node runs on the machine itself. The reboot of a guest says nothing about its hypervisor.
+    let reportsReboots: Bool
 
     init(_ record: Evacuation, _ view: NodeView) {
         let hosts = view.servers.list.machines.hosts(of: record)
@@ -18,6 +20,7 @@ struct MachineContents {
         nodes = view.members.filter { view.host(of: $0).map(hosts.contains) ?? false }
         servers = view.servers.list.servers(at: hosts)
         isConfigured = view.servers.list.machines.lists(anyOf: hosts)
+        reportsReboots = nodes.contains { view.host(of: $0)?.host == record.address }
     }
 
     var isUnknown: Bool { !isConfigured && servers.isEmpty }
@@ -55,7 +58,7 @@ extension NodeView {
                 hazards.append(hazard)
             }
         }
-        return hazards.isEmpty ? [] : absences.compactMap(\.self) + hazards
+        return hazards.isEmpty || machine.nodes.isEmpty ? hazards : absences.compactMap(\.self) + hazards
     }
 
     /// A change in progress that could make `hazards` wrong by the time the machine is down.

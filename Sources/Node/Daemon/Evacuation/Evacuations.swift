@@ -121,7 +121,7 @@ final class Evacuations: Component {
     /// What the machine's automatic return waits for; nil if it has rebooted and works.
     private func returnObstacle(of record: Evacuation, _ machine: MachineContents, _ view: NodeView) -> String? {
         let command = "`triad restore \(record.machine)`"
-        if machine.nodes.isEmpty { return command }
+        guard machine.reportsReboots else { return command }
         for member in machine.nodes {
             let id = view.name(member)
             guard view.isAlive(member), let row = view.freshMetrics(of: member) else { return "\(id) to come back" }
