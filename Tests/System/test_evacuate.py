@@ -218,12 +218,14 @@ def test_under_systemd_only_a_new_boot_id_is_a_reboot(cluster):
         wait(awaited, lambda awaited=awaited: awaited in out(node).get("n1", ""))
 
 
-def test_a_guest_cannot_end_the_evacuation_of_its_hypervisor(cluster):
+def test_neither_a_guest_nor_a_rollback_changes_the_evacuation_of_a_hypervisor(cluster):
     n1, n2, _ = start(cluster)
     members = [one | {"machine": f"pve{number}"} for number, one in enumerate(cluster.members(cluster.nodes), 1)]
+    n1.apply("--at-once", nodes=[one | {"machine": "pve2"} for one in members]).expect()
     n1.apply("--at-once", nodes=members).expect()
     n1.triad("evacuate", "pve2", "--wait", "1m").expect("Afterwards run `triad restore pve2`")
     n1.triad("evacuate", "n2", "--token-file", n2.folder / "n2.token").expect("pve2 is out: an operator", code=1)
+    n1.triad("rollback").expect("would go out of service with the evacuated pve2", code=1)
     assert out(n1) == {"pve2": "`triad restore pve2`"}
 
 

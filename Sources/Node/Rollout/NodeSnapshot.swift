@@ -33,7 +33,7 @@ package struct NodeSnapshot: Sendable {
     package var ports = OwnPorts()
     /// The nodes that keep the cluster from selecting a server for `balance: "single"`.
     package var nodesWithoutSelections: [String] = []
-    package var deploys: [Deploy] = []
+    package var agreed = BackendTable()
     /// Milliseconds since 1970.
     package var wallMs: Int64 = 0
 

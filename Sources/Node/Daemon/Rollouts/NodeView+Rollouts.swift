@@ -37,7 +37,7 @@ extension NodeView {
         (node.peers, node.log, node.hasQuorum) = (peerEndpoints, revisions.log, hasQuorum)
         (node.ports, node.documentKeys, node.wallMs) = (addresses.ports, documentKeys, wallMs)
         node.nodesWithoutSelections = members(before: WireVersion.selections).map(name)
-        node.deploys = core.table.deploys.all
+        node.agreed = core.table
         return node
     }
 }

@@ -48,7 +48,7 @@ extension NodeSnapshot {
         let former = try formerText(text, findings, log, overwrites: order.overwrites)
         let changed = Set(findings.values.flatMap(\.changedFiles)).sorted().map(\.printable)
         let target = proposal.rollbackTarget.flatMap { log[$0] }
-        if target != nil, !order.overwrites { try requireDeploysKept(proposal, text) }
+        if target != nil, !order.overwrites { try requireServersKept(proposal, text) }
         // New files need a revision even if all reachable nodes have them: other nodes get them from the log.
         if let last = log.last, last.text == proposal.text, proposal.files == nil || proposal.files == last.ownFiles,
             changed.isEmpty, order.confirmSeconds == 0,
@@ -126,10 +126,14 @@ extension NodeSnapshot {
     }
 
     /// A rollback has no plan that could ask for consent.
-    private func requireDeploysKept(_ proposal: Proposal, _ text: [UInt8]) throws {
-        let deployed = deploys.filter { $0.isRunning || $0.overridesFile }
-        if deployed.isEmpty { return }
+    private func requireServersKept(_ proposal: Proposal, _ text: [UInt8]) throws {
+        let deployed = agreed.deploys.all.filter { $0.isRunning || $0.overridesFile }
+        if deployed.isEmpty, agreed.evacuations.isEmpty { return }
         let new = try filePlan(for: proposal, text).plan.net.preview(text, of: file) { try $0.get() }
+        let before = ServerList(configuration: configuration, table: agreed)
+        if let loss = ServerList(configuration: new, table: agreed).newlyEvacuated(since: before).first {
+            throw ChangeError(description: "with \(proposal.name), \(loss). If that is intended, use --overwrite")
+        }
         let lost = deployed.map(\.plan).filter { plan in
             new.backends.contains { $0.name == plan.backend && $0.serversDigest != plan.fileDigest }
         }

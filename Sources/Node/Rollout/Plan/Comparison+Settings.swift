@@ -202,21 +202,6 @@ extension Comparison {
         }
     }
 
-    /// The evacuations that end with their machines, and the addresses in use that join an evacuated machine.
-    func evacuationChanges(_ table: BackendTable?) -> [Plan.Change] {
-        (table?.evacuations.records ?? []).compactMap { record in
-            let hosts = new.servers.machines.hosts(of: record)
-            if record.isConfigured, !new.servers.uses(anyOf: hosts) {
-                let text = "the evacuation of \(record.machine) ends, because the machine is removed"
-                return Plan.Change(kind: .serverState, text: text)
-            }
-            let joining = hosts.filter { old.servers.evacuatedHosts[$0] == nil && old.servers.uses(anyOf: [$0]) }
-            let text =
-                "\(joining.map(\.host).sorted().listed) would go out of service with the evacuated \(record.machine)"
-            return joining.isEmpty ? nil : Plan.Change(kind: .serverState, text: text, isDisruptive: true)
-        }
-    }
-
     /// The backends with `balance: "single"` whose connections would be reset.
     func selectionChanges(_ table: BackendTable?) -> [Plan.Change] {
         new.servers.singleBackends.compactMap { backend in
