@@ -35,6 +35,9 @@ def test_the_hour_survives_a_failover_and_a_rolling_restart(cluster):
     cluster.wait_until_healthy()
     first.triad("restart", "--at-once").expect()
     wait("the hour on all nodes", lambda: all(shown(node) == ["100", "handover", "failover"] for node in nodes))
+    first.apply("--at-once", timeouts={"server": "41s"}).expect()
+    first.triad("rollback").expect()
+    wait("the rollback's mark", lambda: all("revision 3 (rollback to 1): " in node.get(f"{node.url}/") for node in nodes))
 
 
 def test_the_hour_has_the_traffic_of_an_older_owner(cluster, previous):

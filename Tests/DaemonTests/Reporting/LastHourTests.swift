@@ -67,13 +67,25 @@ extension SimulatedCluster {
         try cluster.serve()
         let (away, other) = (cluster.followers[0], cluster.followers[1])
         if isFrozen { away.process.isFrozen = true } else { cluster.world.isolate(away.id) }
+        try cluster.run(for: .seconds(2))
         try cluster.request(.setWeight(ServerID(backend: "api", server: "a"), 5), on: other.id)
         try cluster.serve()
         #expect(away.hour.observedMs.reduce(0, +) < other.hour.observedMs.reduce(0, +) - 4_000)
         cluster.heal()
         try cluster.run(for: .seconds(9))
-        cluster.expectOnAll([200, 10], [.change])
+        #expect(away.hour.totals == [200, 10, 200, 10])
+        #expect(away.hour.marks.map(\.kind) == (isFrozen ? [.change] : [.quorum, .change]))
         #expect(away.hour.marks.allSatisfy { $0.atMs < cluster.world.wallMs - 15_000 })
+    }
+
+    @Test func anOutageIsMarkedWhereItBeginsAndEnds() throws {
+        let cluster = try SimulatedCluster.settled()
+        try cluster.serve()
+        for node in cluster.followers { node.kill() }
+        try cluster.run(for: .seconds(10))
+        cluster.heal()
+        try cluster.run(for: .seconds(12))
+        cluster.expectOnAll([100, 5], [.quorum, .failover])
     }
 
     @Test func deploysAndEffectiveReloadsAreMarked() throws {

@@ -10,6 +10,7 @@ struct PageCharts {
     private static let spans = [10, 30, 60]
     private static let stepSeconds = Int(Hour.stepMs / 1_000)
     private static let listedMarksMax = 4
+    private static let stepMarksMax = 8
 
     private let hour: Hour
     private let steps: Range<Int>
@@ -80,7 +81,7 @@ struct PageCharts {
                 title: "Failures", summary: "\(samples.total(\.failures)) in total", topMin: 0.01,
                 format: StatusText.share, lines: ["failures": { samples[$0].failedShare }]),
             Chart(
-                title: "Response time", summary: "median, and p99 above it", topMin: 0.001, format: StatusText.latency,
+                title: "Response time", summary: "median and p99, estimated", topMin: 0.001, format: StatusText.latency,
                 lines: ["p99": { seconds(samples[$0].p99) }, "p50": { seconds(samples[$0].p50) }]),
         ]
         let overlay = overlay(marks)
@@ -110,8 +111,13 @@ struct PageCharts {
                 "median \(StatusText.latency(Double(sample.p50))), p99 \(StatusText.latency(Double(sample.p99)))")
         }
         let events = marks.filter { $0.atMs >= startMs && $0.atMs < startMs + Hour.stepMs }
-        let named = events.isEmpty ? "" : " – " + events.map { $0.text.filter { $0 != "|" } }.listed(atMost: 3)
-        return "\(times[step - steps.lowerBound]) – \(parts.joined(separator: ", "))\(named)"
+        var lines = [String(times[step - steps.lowerBound]), parts.joined(separator: ", ")]
+        lines += events.prefix(Self.stepMarksMax).map {
+            $0.kind == .deploy ? $0.text : "\($0.kind.rawValue): \($0.text)"
+        }
+        if events.count > Self.stepMarksMax { lines.append("and \(events.count - Self.stepMarksMax) more") }
+        let text = lines.joined(separator: " – ")
+        return events.isEmpty ? text : text.filter { $0 != "|" }
     }
 
     private func write(_ chart: Chart, _ overlay: String, to page: inout HTMLWriter) {

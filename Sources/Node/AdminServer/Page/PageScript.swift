@@ -9,6 +9,8 @@ enum PageScript {
     static let text = #"""
         "use strict";
         const byId = id => document.getElementById(id);
+        /* fetch refuses a relative URL if the page's own has a password. */
+        const request = (path, options) => fetch(new URL(path, location.origin + location.pathname), options);
         document.documentElement.classList.add("live");
 
         /* Updates `old` to match `fresh`: attributes, then children. Keeps as many children as possible and never moves one,
@@ -124,7 +126,7 @@ enum PageScript {
           if (find.id !== "find") return;
           filter(document.querySelector("main"));
           const asked = find.value, words = filterWords();
-          const { backends } = words.length ? await (await fetch("status")).json() : { backends: [] };
+          const { backends } = words.length ? await (await request("status")).json() : { backends: [] };
           if (find.value !== asked) return;
           const lines = backends.flatMap(({ name, servers }) =>
             servers.filter(server => !byId(`server-${name}/${server.id}`)).map(server =>
@@ -141,7 +143,7 @@ enum PageScript {
         document.addEventListener("click", ({ target }) => { if (target.hash === "#details") byId("details").open = true; });
 
         async function listBans(headers) {
-          const response = await fetch("bans", { headers });
+          const response = await request("bans", { headers });
           if (!response.ok) return { ok: false, text: "wrong admin token" };
           const { bans } = await response.json(), shown = bans.slice(0, 1000);
           byId("banned").replaceChildren(...shown.map(({ address, until, note }) =>
@@ -199,7 +201,7 @@ enum PageScript {
           try {
             const headers = { "Authorization": `Bearer ${token}`, "Content-Type": "application/json" };
             const { ok, text } = action.act === "bans" ? await listBans(headers)
-              : await (await fetch(`admin/${action.act}`, { method: "POST", headers, body: JSON.stringify(body) })).json();
+              : await (await request(`admin/${action.act}`, { method: "POST", headers, body: JSON.stringify(body) })).json();
             if (ok) {
               sessionStorage.setItem("triad-token", token);
               byId("done").textContent = `${byId("ask-title").textContent}: ${text}`;

@@ -82,11 +82,11 @@ enum PageStyle {
         figure svg{width:100%;height:3.2rem;overflow:visible;border-block:1px solid var(--line);cursor:crosshair}#hour svg{height:5.5rem}
         figure path{color:var(--graph);fill:currentColor;fill-opacity:.2;stroke:currentColor;stroke-width:1.5;vector-effect:non-scaling-stroke}
         path.p50{fill-opacity:.7}path.p99{stroke-opacity:.5}path.gap{color:var(--soft);fill-opacity:.15;stroke:none}
-        .failures,.failover{color:var(--bad)}.handover{color:var(--up)}.deploy{color:var(--deploy)}.change{color:var(--odd)}
-        path.failover{stroke-width:2}path.deploy{stroke-dasharray:6 3}path.change{stroke-dasharray:2 2}
+        .failures,.failover,.quorum{color:var(--bad)}.handover{color:var(--up)}.deploy{color:var(--deploy)}.change{color:var(--odd)}
+        path.failover{stroke-width:2}path.deploy,path.quorum{stroke-dasharray:6 3}path.change{stroke-dasharray:2 2}
         .marks{list-style:none;margin:0;padding:0;font-size:.88rem;overflow-wrap:anywhere}.marks time{color:var(--soft)}
         .marks b{display:inline-block;width:5.6rem;margin-left:.4rem;padding-left:.4rem;border-left:2px solid;line-height:1.1}
-        .marks .deploy{border-left-style:dashed}.marks .change{border-left-style:dotted}#hour details{margin:0;font-size:.88rem}
+        .marks .deploy,.marks .quorum{border-left-style:dashed}.marks .change{border-left-style:dotted}#hour details{margin:0;font-size:.88rem}
         #reading{position:fixed;z-index:3;margin:0;padding:.3rem .6rem;width:max-content;max-width:min(28rem,100%);border-radius:.45rem;
         background:var(--ink);color:var(--bg);font-size:.85rem;white-space:pre-line;pointer-events:none}
         .tiles{display:grid;grid-template-columns:repeat(auto-fill,minmax(10.5rem,1fr));gap:.25rem;font-size:.85rem}

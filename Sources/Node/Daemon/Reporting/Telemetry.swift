@@ -95,7 +95,8 @@ final class Telemetry: Component {
             holding.member == view.me ? max(1, milliseconds(holding.since.duration(to: view.now))) : 0
         }
         (row[.uptimeMs], row[.leaseLowMs]) = (milliseconds(view.uptime), milliseconds(view.leaseLow))
-        (row[.leadsMs], row[.ownsMs]) = (held(view.roles.leader), held(view.roles.owner))
+        // The last summaries of lost peers still name this node as the owner after it has released the VIP.
+        (row[.leadsMs], row[.ownsMs]) = (held(view.roles.leader), view.core.holdsAddress ? held(view.roles.owner) : 0)
         (row[.version], row[.wireVersion], row[.readsProblems]) = (Version.number, UInt64(WireVersion.current), 1)
         (row[.stateIndex], row.stateDigest) = (view.core.appliedIndex, view.core.table.digest)
         row[.shutOut] = view.configuration.frontends.firstIndex { $0.name == shutOut }.map { UInt64($0 + 1) } ?? 0

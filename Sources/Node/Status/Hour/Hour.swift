@@ -21,7 +21,7 @@ package struct Hour: Sendable, Equatable {
 
     package struct Mark: Sendable, Equatable {
         /// The order is the wire format: only append.
-        package enum Kind: String, Sendable, CaseIterable { case change, deploy, handover, failover }
+        package enum Kind: String, Sendable, CaseIterable { case change, deploy, handover, failover, quorum }
 
         package let kind: Kind
         /// Empty for an event that concerns all backends.
