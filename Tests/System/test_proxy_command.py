@@ -42,7 +42,7 @@ def test_it_balances_without_privileges_and_follows_its_options(cluster, host):
     wait("both servers", lambda: reaches(host, 8080, 1, 2))
     for port, reason in [(":8080", "another process"), (":80", "need root")]:
         host.run(*UNPRIVILEGED, cluster.binary, "proxy", "--from", port, "--to", "3000").expect(reason, code=1)
-    assert first.stop(signal.SIGINT) == 0
+    assert first.stop(signal.SIGINT) == 0 and "hand over" not in first.output
 
     # Another proxy takes the status and gossip ports that the first one had.
     start(cluster, host, "--from", "localhost:9000", "--to", f"http://{SERVERS}:8080/", "--to", f"{SERVERS}:8081")

@@ -122,7 +122,7 @@ package enum AdminCommands {
                 ". To remove a node, `triad apply` a file without it; for maintenance, use `triad evacuate \(text)`"
             throw UsageError(
                 "\"\(text)\" must be BACKEND/SERVER, as in api/api_1; `triad status` lists the servers"
-                    + (Limits.isName(text) ? nodeAdvice : ""))
+                    + (Limits.isName(text) && arguments["ADDRESS:PORT"] == nil ? nodeAdvice : ""))
         }
         return id
     }

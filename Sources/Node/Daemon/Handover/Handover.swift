@@ -148,7 +148,8 @@ final class Handover: Component {
 
     private func transferLeadership(_ view: NodeView) {
         phase = .moving(until: view.now.advanced(by: electionTimeout(view)))
-        feed(.handover(to: target))
+        // A single node that stops has no successor to miss.
+        if state.exit == nil || !view.otherMembers.isEmpty { feed(.handover(to: target)) }
     }
 
     private func dropIfDue(now: Instant) {
