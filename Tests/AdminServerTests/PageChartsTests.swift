@@ -20,6 +20,8 @@ import Testing
             "11:59:00 – no data|11:59:30 – 0/s|12:00:00 – 5/s – &lt;i&gt;",
         ]
         for part in parts { #expect(html.contains(part)) }
+        report.hour.observedMs[118] = 5_000
+        #expect(StatusPage.main(report).contains("M210 100V0H270V100"))
     }
 
     @Test func foldingHidesNoProblem() {

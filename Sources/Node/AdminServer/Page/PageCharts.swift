@@ -25,7 +25,7 @@ struct PageCharts {
     }
 
     func writeCluster(to page: inout HTMLWriter) {
-        page.raw("<section id=\"hour\"><h2>Last hour <small>all backends, UTC; grey: no data</small></h2>")
+        page.raw("<section id=\"hour\"><h2>Last hour <small>all backends, UTC; grey: missing data</small></h2>")
         write(hour.cluster, hour.marks, to: &page)
         let latest = Array(hour.marks.reversed())
         Self.list(latest.prefix(Self.listedMarksMax), to: &page)
@@ -167,9 +167,13 @@ struct PageCharts {
         return data
     }
 
-    /// The gaps and the marks, which all charts of a row share. The current step isn't a gap in its first second.
+    /// The gaps and the marks, which all charts of a row share. A step that was mostly unobserved is a gap too, or an
+    /// outage would look shorter than it was. The current step lags by a second.
     private func overlay(_ marks: [Hour.Mark]) -> String {
-        let gaps = steps.map { hour.observedMs[$0] == 0 && hour.nowMs - hour.startMs(ofStep: $0) > 1_500 ? 100 : nil }
+        let gaps = steps.map { step -> Int? in
+            let elapsedMs = min(Hour.stepMs, hour.nowMs - hour.startMs(ofStep: step))
+            return Int64(hour.observedMs[step]) * 2 + 1_500 < elapsedMs ? 100 : nil
+        }
         let startMs = hour.startMs(ofStep: steps.lowerBound)
         let shown = marks.filter { $0.atMs >= startMs && $0.atMs < hour.startMs(ofStep: Hour.stepCount) }
         return Hour.Mark.Kind.allCases.reduce(Self.path("gap", Self.outline(gaps))) { paths, kind in
