@@ -380,8 +380,9 @@ import Testing
         let slow = try stage.connect()
         stage.send(slow, "GET /live HTTP/1.1\r\nHost: x\r\n\r\n")
         #expect(stage.run { !$0.server.livePages.isEmpty })
-        let page = StatusView.frame(stage.report).count
-        for _ in 0..<3000 { stage.server.show(StatusView.frame(stage.report), now: stage.now) }
+        let frame = StatusView.frame(stage.report)
+        let page = frame.count
+        for _ in 0..<3000 { stage.server.show(frame, now: stage.now) }
         stage.report.leader = "n3"
         #expect(stage.run { $0.text(slow).hasSuffix("</main>\n\n") })
         #expect(stage.received[slow].count < 2500 * page)

@@ -29,7 +29,9 @@ import Testing
     /// What of a target's work is the control thread's; nil: nothing.
     private static func work(_ target: FuzzTarget) -> (([UInt8]) throws -> Void)? {
         switch target {
-        case .gossip, .checks, .answers, .status: { try target.run($0) }
+        case .gossip, .checks, .answers: { try target.run($0) }
+        // The reporter renders the views.
+        case .status: { try StatusFuzz.serve($0) }
         case .metrics: { try MetricFuzz.hear($0) }
         // Certificates are read elsewhere.
         case .documents: { if $0.first == UInt8(ascii: "t") { try DocumentFuzz.run($0) } }

@@ -16,6 +16,8 @@ def many_addresses(cluster):
     """The servers' host has all addresses of 10.81.0.0/16."""
     cluster.servers.ip("route add local 10.81.0.0/16 dev lo")
     cluster.start_api()
+    # Its check shares a process with thousands of others, on a machine that runs several clusters.
+    cluster.config["backends"][0]["check"] = {"type": "tcp", "interval": "10s", "timeout": "10s", "rise": 1}
     cluster.start_api(2, 8081, "0.0.0.0")
     for node in cluster.add_nodes():
         node.ip(f"route add 10.81.0.0/16 via {SERVERS}")
@@ -51,6 +53,7 @@ def test_64_vips_move_together(cluster):
     wait("all VIPs to respond again", lambda: all(cluster.serves(vip) for vip in VIPS))
 
 
+@pytest.mark.long
 @pytest.mark.parametrize(
     "size", [(300, 4_200, 600, 300), pytest.param((4_096, 16_384, 16_384, 4_096), marks=pytest.mark.slow)], ids=["large", "most"]
 )
@@ -84,6 +87,7 @@ def test_many_sites_are_applied_and_replicated(cluster, size):
     wait("the last site on the new owner", serves_last_site)
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("lease", ["long", pytest.param("default", marks=pytest.mark.slow)])
 def test_reading_everything_about_4096_servers_does_not_disturb_the_owner(cluster, ownership, lease):
     def read_five_times(path):

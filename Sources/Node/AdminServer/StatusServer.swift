@@ -194,7 +194,7 @@ package final class StatusServer {
 
     /// Sends events to the open streams, as they happen.
     package func publish(_ events: [StatusEvent], now: UInt64) {
-        guard !events.isEmpty else { return }
+        guard !events.isEmpty, connections.contains(where: { $0.isOpen && $0.phase == .streaming }) else { return }
         let (whole, cut) = (
             StatusView.messages(events, seesClients: true), StatusView.messages(events, seesClients: false)
         )

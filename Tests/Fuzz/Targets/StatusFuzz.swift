@@ -16,14 +16,18 @@ enum StatusFuzz {
     ]
 
     static func run(_ input: [UInt8]) throws {
+        try serve(input)
+        try report(input)
+        try url(input)
+    }
+
+    static func serve(_ input: [UInt8]) throws {
         if case .request(let request, let taken) = try request(input) {
             try require(taken <= input.count, "a request of \(taken) bytes in \(input.count)")
             try routes(request)
             try changes(request.body)
         }
         try changes(input)
-        try report(input)
-        try url(input)
     }
 
     private static func request(_ input: [UInt8]) throws -> StatusRequest.Outcome {

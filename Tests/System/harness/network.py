@@ -34,7 +34,7 @@ class NoResponseError(Exception):
 
 def wait(what: str, condition: Callable[[], Value | None]) -> Value:
     """Polls until the condition returns a true value, and returns that value. A node without a status makes it false."""
-    deadline = time.monotonic() + TIMEOUT
+    begun = time.monotonic()
     while True:
         silence = ""
         try:
@@ -42,8 +42,10 @@ def wait(what: str, condition: Callable[[], Value | None]) -> Value:
                 return value
         except NoResponseError as error:
             silence = f": {error}"
-        assert time.monotonic() < deadline, f"timed out after {TIMEOUT:.0f} s waiting for {what}{silence}"
-        time.sleep(0.05)
+        waited = time.monotonic() - begun
+        assert waited < TIMEOUT, f"timed out after {TIMEOUT:.0f} s waiting for {what}{silence}"
+        # Polling takes CPU time from the nodes, so a long wait polls less often.
+        time.sleep(min(max(0.05, waited / 20), 0.25))
 
 
 def program(name: str) -> list[str]:
