@@ -48,11 +48,15 @@ def start_canary(cluster, coordinator, *options, **sections):
 
 
 def diverted_client(site, canary):
+    """It starts no process for each client, because a canary that gets no request ends after ten seconds."""
     for _ in range(1000):
         client = Client(site)
         assert client.ask() in (OLD, NEW)
-        if canary.run("ss", "-Htn", "dst", client.sock.getsockname()[0]).expect():
-            return client
+        address, port = client.sock.getsockname()
+        peer = f"{socket.inet_aton(address)[::-1].hex().upper()}:{port:04X} 01 "
+        with canary.entered(), open("/proc/thread-self/net/tcp") as ipv4, open("/proc/thread-self/net/tcp6") as ipv6:
+            if peer in ipv4.read() + ipv6.read():
+                return client
         client.close()
     pytest.fail("no client reached the canary node")
 
