@@ -26,7 +26,9 @@ services:
     command: [docker]
     # The relay watches each container's process, so that it never connects to the next owner of an address.
     pid: host
-    cap_add: [DAC_READ_SEARCH, SETUID, SETGID]
+    # SYS_PTRACE and the AppArmor option show who holds a port. Only labelled containers with a `network_mode` need them.
+    cap_add: [DAC_READ_SEARCH, SETUID, SETGID, SYS_PTRACE]
+    security_opt: [apparmor=unconfined]
     volumes: [config:/etc/triad:ro, "${DOCKER_SOCKET:-/var/run/docker.sock}:/var/run/docker.sock"]
 
 volumes:

@@ -63,6 +63,13 @@ import Testing
         #expect(try inspect(image: nil).container.finding == .unverified)
     }
 
+    @Test func aContainerWithTooManyLabelsKeepsItsRouters() throws {
+        let users = "'traefik.http.middlewares.m.basicauth.users': '\(String(repeating: "x", count: Labels.bytesMax))'"
+        let found = try inspect(labels: "'traefik.http.routers.r.middlewares': 'm', \(users)")
+        #expect(found.container.finding == .refused && found.ports.isEmpty)
+        #expect(found.container.labels.all.values.sorted() == ["Host(`a.test`)", "m"])
+    }
+
     @Test func theRelayFollowsEventsAndReusesNoReservedPort() throws {
         var (host, lines, settings) = (HostState(), [String](), settings)
         func step(_ change: (inout HostState) throws -> Void) rethrows {

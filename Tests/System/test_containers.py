@@ -16,7 +16,8 @@ from pathlib import Path
 import pytest
 
 from harness import ROOT, SERVERS, VIP, wait
-from harness.docker import RealEngine, StandIn, fetch, labels
+from harness.cluster import TOKEN
+from harness.docker import SERVER, RealEngine, StandIn, fetch, labels
 from test_certificates import CA, CA_ADDRESS
 from test_joining import install
 
@@ -214,6 +215,69 @@ def test_no_request_reaches_the_next_owner_of_an_address_or_port(cluster, docker
     assert SHOP not in engine.log("blog")
 
 
+@pytest.mark.parametrize("network", ["host", "container:vpn"])
+def test_no_request_reaches_another_container_of_a_shared_network_stack(cluster, docker, network):
+    cluster.config["docker"]["publishedPorts"] = True
+    engine = docker.alone(timeouts={"queue": "1s"})
+    engine.start("vpn", {}, published=8001)
+    engine.close_ports("vpn")
+    engine.start("shop", labels("shop"), network=network)
+    docker.expect("shop", "served")
+    assert docker.get() == "shop"
+    engine.agent.kill()
+    engine.close_ports("shop")
+    engine.start("blog", labels("blog"), network=network)
+    assert docker.get() == 503
+    engine.start_agent()
+    docker.expect("shop", "waiting", "another program or container listens on port 8000")
+    docker.expect("blog", "served")
+
+    # Both listen, and the kernel would give each a share of the connections.
+    engine.send_signal("shop", signal.SIGUSR2)
+    wait("the second listener", lambda: engine.log("shop").count("ready") == 2)
+    assert [docker.get(), docker.get("blog.apps.test")] == [503, 503]
+    engine.close_ports("blog")
+    wait("the site", lambda: docker.get() == "shop")
+    assert SHOP not in engine.log("blog") and "blog.apps.test" not in engine.log("shop")
+
+
+def test_a_server_restarts_in_a_shared_network_stack_without_a_failure(docker):
+    engine = docker.alone()
+    engine.start("shop", labels("shop"), network="host")
+    docker.expect("shop", "served")
+    engine.close_ports("shop")
+    if docker.kind is RealEngine:
+        engine.docker("exec", "--detach", "--user", "1000", "shop", *SERVER, "shop", "127.0.0.1:8000")
+    else:
+        engine.send_signal("shop", signal.SIGUSR2)
+    wait("the new server", lambda: ":8000" in engine.host.run("ss", "-ltn").out)
+    assert fetch(docker.cluster.client, SHOP, body=b"order").outcome == "shop"
+    limited = ["setpriv", "--bounding-set=-all,+dac_read_search", docker.cluster.binary, "docker", "--check"]
+    engine.host.run(*limited, DOCKER_HOST=engine.url, TRIAD_TOKEN=TOKEN).expect("waiting", "CAP_SYS_PTRACE")
+
+
+def test_the_owner_of_a_network_stack_may_have_the_labels_of_its_guests(docker):
+    engine = docker.alone()
+    engine.start("vpn", labels("shop"))
+    engine.close_ports("vpn")
+    engine.start("shop", {}, network="container:vpn")
+    wait("the site", lambda: docker.get() == "shop")
+
+
+@stand_in_only
+def test_a_docker_host_may_have_an_ipv6_address(cluster, docker):
+    (node,) = cluster.add_nodes(1)
+    node.address = "fd80::11"
+    node.ip(f"address add {node.address}/64 dev eth0 nodad")
+    cluster.config["nodes"] = cluster.members([node])
+    cluster.start()
+    engine = docker.engine(node)
+    engine.start_agent("--url", node.url)
+    for network in ("bridge", "host"):
+        engine.start(network, labels(network), network=network)
+        wait("the site", lambda: docker.get(f"{network}.apps.test") == network)
+
+
 @stand_in_only
 def test_the_next_owner_of_a_relay_port_gets_no_request_and_fails_the_check(docker):
     engine = docker.alone(timeouts={"queue": "1s"})
@@ -236,14 +300,20 @@ def test_the_next_owner_of_a_relay_port_gets_no_request_and_fails_the_check(dock
 
 
 @pytest.mark.parametrize("docker", [REAL], indirect=True)
-def test_no_request_reaches_an_address_that_a_running_container_has_lost(docker):
+@pytest.mark.parametrize("published", [0, 8001])
+def test_no_request_reaches_an_address_that_a_running_container_has_lost(docker, published):
     engine = docker.alone(timeouts={"queue": "1s"})
-    engine.start("shop", labels("shop"))
+    if published:
+        # As with rootless Docker, the relay can reach only the published port.
+        rule = "type filter hook output priority 0; ct original ip daddr 172.17.0.2 drop;"
+        engine.host.run("nft", f"table ip cut {{ chain out {{ {rule} }}; }}").expect()
+    engine.start("shop", labels("shop"), published)
     docker.expect("shop", "served")
     engine.agent.kill()
     engine.docker("network", "disconnect", "bridge", "shop")
-    engine.start("blog", labels("blog"))
-    wait("the same address", lambda: "blog" in engine.host.get("http://172.17.0.2:8000/"))
+    engine.start("blog", labels("blog"), published)
+    address = f"{engine.host.address}:{published}" if published else "172.17.0.2:8000"
+    wait("the same address", lambda: "blog" in engine.host.get(f"http://{address}/"))
     assert docker.get() == 503 and SHOP not in engine.log("blog")
 
 
@@ -443,19 +513,19 @@ def test_three_machines_need_init_join_and_the_unit(cluster, docker):
     for machine in (second, third):
         machine.triad("join", "-", stdin=init.out).expect()
     engine = docker.engine(third)
-    engine.start("shop", labels("shop"))
     # The machine has its own processes and files.
-    engine.api.containers["shop"]["State"]["Pid"] = 1
+    start = "systemd-run --quiet --unit shop triad api --id 1 --address 0.0.0.0 --port 8000; systemctl show -P MainPID shop"
+    engine.api.add("shop", labels("shop"), "", [8000], pid=int(third.sh(start).expect()), network="host")
     third.spawn("socket", "socat", f"UNIX-LISTEN:{third.root}/run/docker.sock,fork,mode=600", f"UNIX:{engine.api.path}")
     unit = (ROOT / "cluster/triad-docker.service").read_text()
     third.sh("cat >/etc/systemd/system/triad-docker.service; systemctl enable --now triad-docker", unit).expect()
     journal = third.background("agent", "journalctl", "--follow", "--unit", "triad-docker")
-    wait("the site", lambda: docker.get() == "shop")
+    wait("the site", lambda: docker.get() == 200)
     with docker.load() as outcomes:
         third.sh("systemctl restart triad-docker").expect()
         wait("the new agent", lambda: journal.output.count("watching") == 2)
         time.sleep(3)
-    assert outcomes == {"shop"}
+    assert outcomes == {200}
 
 
 @stand_in_only

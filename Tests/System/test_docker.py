@@ -112,11 +112,13 @@ def test_orphans_are_reaped_without_an_init_process(containers):
 @pytest.mark.needs("dockerd")
 def test_one_compose_file_serves_labelled_containers(cluster, image):
     def is_served():
-        return fetch(cluster.client, "shop.apps.test", at=cluster.servers.address).outcome == "shop"
+        at = cluster.servers.address
+        return all(fetch(cluster.client, f"{name}.apps.test", at=at).outcome == name for name in ("shop", "home"))
 
     with closing(RealEngine(cluster, cluster.servers)) as engine:
         run("sh", "-c", f"docker save triad:local | docker --host {engine.url} load", timeout=600).expect()
         engine.start("shop", labels("shop"))
+        engine.start("home", labels("home"), network="host")
         settings = {"DOCKER_HOST": engine.url, "DOCKER_SOCKET": f"{engine.folder}/socket", "NAMES": "*.apps.test"}
         for command in (["up", "--detach"], ["up", "--detach", "--force-recreate"]):
             run(*compose_program(), "--file", ROOT / "cluster/compose.labels.yaml", *command, **settings).expect()

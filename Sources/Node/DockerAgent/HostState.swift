@@ -95,9 +95,7 @@ struct HostState {
                     ports[key] = free.next().map(RelayPort.init)
                 }
                 if let own = ports[key] {
-                    routes[own.number] = (
-                        id, port, RelayRoute(port: own, target: target.address, process: known.run.process)
-                    )
+                    routes[own.number] = (id, port, RelayRoute(port: own, target: target, process: known.run.process))
                 }
             }
         }
@@ -111,6 +109,7 @@ struct HostState {
         containers.map { id, known in
             var container = known.container
             if stopping[id] != nil { container.state = .stopping }
+            if let doubt = known.doubt, container.finding == .usable { container.remark = doubt }
             for port in known.ports {
                 let (relay, target) = (ports[AgentReply.key(id, port: port)], known.accepted[port])
                 let open = (relay?.number).flatMap { routes[$0] != nil && !opening.contains($0) ? $0 : nil }

@@ -198,9 +198,13 @@ package enum ConnectionList {
     /// Reads an address and a port from their offsets in the message.
     private static func address(_ body: ArraySlice<UInt8>, _ offset: Int, port: Int) -> SocketAddress? {
         let host = body.part(offset, count: body.first == UInt8(AF_INET6) ? 16 : 4)
+        return unmapped(host, port: UInt16(clamping: body.number(port, count: 2) ?? 0))
+    }
+
+    /// A dual-stack socket has its IPv4 addresses in the form ::ffff:a.b.c.d.
+    static func unmapped(_ host: ArraySlice<UInt8>, port: UInt16) -> SocketAddress? {
         let isMapped = host.starts(with: [0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0xff, 0xff])
-        return Netlink.socketAddress(
-            isMapped ? host.suffix(4) : host, port: UInt16(clamping: body.number(port, count: 2) ?? 0))
+        return Netlink.socketAddress(isMapped ? host.suffix(4) : host, port: port)
     }
 }
 

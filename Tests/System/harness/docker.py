@@ -83,13 +83,20 @@ class DockerHost(ABC):
     def check(self, *options: Word, token: str = TOKEN) -> Result:
         return self.host.run(self.cluster.binary, "docker", "--check", *options, DOCKER_HOST=self.url, TRIAD_TOKEN=token)
 
-    def start(self, name: str, labels: Labels, published: int = 0, image: Labels | None = None, linger: int = 0) -> None:
+    def start(
+        self, name: str, labels: Labels, published: int = 0, image: Labels | None = None, linger: int = 0, network: str = "bridge"
+    ) -> None:
         """Runs programs/container.py, and waits until it listens. `image` has the labels of its image."""
-        self.create(name, labels, published, image, linger)
+        self.create(name, labels, published, image, linger, network)
         wait(f"{name} to listen", lambda: "ready" in self.log(name))
 
+    def close_ports(self, name: str) -> None:
+        """The container keeps running."""
+        self.send_signal(name, signal.SIGUSR1)
+        wait(f"{name} to close its ports", lambda: "closed" in self.log(name).rpartition("ready")[2])
+
     @abstractmethod
-    def create(self, name: str, labels: Labels, published: int, image: Labels | None, linger: int) -> None: ...
+    def create(self, name: str, labels: Labels, published: int, image: Labels | None, linger: int, network: str) -> None: ...
 
     @abstractmethod
     def send_signal(self, name: str, number: int) -> None: ...
@@ -120,13 +127,16 @@ class StandIn(DockerHost):
         self.running: dict[str, tuple[int, Process]] = {}
         host.ip("route add local 172.17.0.0/16 dev lo")
 
-    def create(self, name: str, labels: Labels, published: int, image: Labels | None, linger: int) -> None:
+    def create(self, name: str, labels: Labels, published: int, image: Labels | None, linger: int, network: str) -> None:
         number = min(set(range(2, 255)) - {used for used, _ in self.running.values()})
-        addresses = [f"172.17.0.{number}:{port}" for port in PORTS] + [f"0.0.0.0:{published}"] * bool(published)
+        if owner := network.partition(":")[2]:
+            number, network = self.running[owner][0], f"container:{self.api.containers[owner]['Id']}"
+        address = self.host.address if network == "host" else f"172.17.0.{number}"
+        addresses = [f"{address}:{port}" for port in PORTS] + [f"0.0.0.0:{published}"] * bool(published)
         log = f"{self.host}-{name}-{len(self.host.processes)}"
         process = self.host.spawn(log, *SERVER, name, *reversed(addresses), LINGER=str(linger))
         self.running[name] = (number, process)
-        self.api.add(name, labels, f"172.17.0.{number}", PORTS, published, image, process.popen.pid)
+        self.api.add(name, labels, address, PORTS, published, image, process.popen.pid, network)
 
     def send_signal(self, name: str, number: int) -> None:
         self.running[name][1].popen.send_signal(number)
@@ -165,7 +175,7 @@ class RealEngine(DockerHost):
     def docker(self, *words: Word, stdin: str = "") -> str:
         return run("docker", "--host", self.url, *words, stdin=stdin).expect().strip()
 
-    def create(self, name: str, labels: Labels, published: int, image: Labels | None, linger: int) -> None:
+    def create(self, name: str, labels: Labels, published: int, image: Labels | None, linger: int, network: str) -> None:
         changes = [f"EXPOSE {port}" for port in PORTS] + [f"LABEL {k}={json.dumps(v)}" for k, v in (image or {}).items()]
         if str(changes) not in self.images:
             self.images[str(changes)] = self.docker("import", *(f"--change={one}" for one in changes), "-", stdin="\0" * 1024)
@@ -173,7 +183,7 @@ class RealEngine(DockerHost):
         options = [f"--volume={folder}:{folder}:ro" for folder in folders if Path(folder).exists()]
         options += [f"--label={key}={value}" for key, value in labels.items()] + [f"-p{published}:{PORTS[0]}"] * bool(published)
         command = [self.images[str(changes)], *SERVER, name, *(f"0.0.0.0:{port}" for port in PORTS)]
-        self.docker("run", "--detach", "--name", name, f"--env=LINGER={linger}", *options, *command)
+        self.docker("run", "--detach", "--name", name, "--network", network, f"--env=LINGER={linger}", *options, *command)
 
     def send_signal(self, name: str, number: int) -> None:
         self.docker("kill", "--signal", str(int(number)), name)

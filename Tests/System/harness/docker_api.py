@@ -59,10 +59,12 @@ class DockerAPI:
         published: int = 0,
         image: Labels | None = None,
         pid: int = 0,
+        network: str = "bridge",
     ) -> None:
         """`published` is the host's port for the first of `ports`."""
         image_id, exposed = f"sha256:{secrets.token_hex(32) if image else '0' * 64}", [f"{port}/tcp" for port in ports]
         bindings = {exposed[0]: [{"HostIp": "0.0.0.0", "HostPort": str(published)}]} if published else {}
+        networks = {"bridge": {"bridge": {"IPAddress": address}}, "host": {"host": {"IPAddress": ""}}}.get(network, {})
         now = datetime.now(UTC).strftime("%Y-%m-%dT%H:%M:%S.%f000Z")
         self.images[image_id] = image or {}
         self.containers[name] = {
@@ -72,8 +74,8 @@ class DockerAPI:
             "Image": image_id,
             "State": {"Status": "running", "Running": True, "Paused": False, "Pid": pid or os.getpid(), "StartedAt": now},
             "Config": {"Labels": (image or {}) | labels, "ExposedPorts": {port: {} for port in exposed}, "Env": ["KEY=secret"]},
-            "HostConfig": {"NetworkMode": "bridge", "PortBindings": bindings},
-            "NetworkSettings": {"Ports": dict.fromkeys(exposed) | bindings, "Networks": {"bridge": {"IPAddress": address}}},
+            "HostConfig": {"NetworkMode": network, "PortBindings": bindings},
+            "NetworkSettings": {"Ports": dict.fromkeys(exposed) | bindings, "Networks": networks},
         }
         self.announce(self.containers[name], "start")
 

@@ -1,6 +1,7 @@
 """The server in a container: container.py NAME ADDRESS:PORT… It logs each request, and responds with what it received.
 
 /verify is a login service, /echo returns the body, and /slow takes two seconds. After SIGTERM it serves for LINGER seconds more.
+SIGUSR1 closes its ports, and SIGUSR2 opens them again. Other servers may share them.
 """
 
 import json
@@ -11,6 +12,7 @@ import sys
 import threading
 import time
 from contextlib import suppress
+from weakref import WeakSet
 
 
 def respond(target: str, headers: dict[str, str], body: bytes, port: int) -> bytes:
@@ -37,14 +39,32 @@ def serve(connection: socket.socket) -> None:
 
 
 def accept(listener: socket.socket) -> None:
-    while True:
-        threading.Thread(target=serve, args=[listener.accept()[0]], daemon=True).start()
+    with suppress(OSError):
+        while True:
+            sockets.add(connection := listener.accept()[0])
+            threading.Thread(target=serve, args=[connection], daemon=True).start()
 
 
-signal.pthread_sigmask(signal.SIG_BLOCK, [signal.SIGTERM, signal.SIGHUP])
-for address, _, number in (word.partition(":") for word in sys.argv[2:]):
-    threading.Thread(target=accept, args=[socket.create_server((address, int(number)))], daemon=True).start()
-print("ready", flush=True)
-signal.sigwait([signal.SIGTERM])
+def listen() -> None:
+    for address, _, number in (word.rpartition(":") for word in sys.argv[2:]):
+        family = socket.AF_INET6 if ":" in address else socket.AF_INET
+        sockets.add(listener := socket.create_server((address, int(number)), family=family, reuse_port=True))
+        threading.Thread(target=accept, args=[listener], daemon=True).start()
+    print("ready", flush=True)
+
+
+def close() -> None:
+    for one in list(sockets):
+        with suppress(OSError):
+            one.shutdown(socket.SHUT_RDWR)
+    print("closed", flush=True)
+
+
+sockets = WeakSet[socket.socket]()
+actions = {signal.SIGUSR1: close, signal.SIGUSR2: listen}
+signal.pthread_sigmask(signal.SIG_BLOCK, [signal.SIGTERM, signal.SIGHUP, *actions])
+listen()
+while action := actions.get(signal.Signals(signal.sigwait([signal.SIGTERM, *actions]))):
+    action()
 time.sleep(float(os.environ.get("LINGER", "0")))
 os._exit(0)

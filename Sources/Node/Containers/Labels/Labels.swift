@@ -71,6 +71,8 @@ package struct Labels: Sendable, Equatable {
     package var firstRouter: String? { routers.first?.name }
     package var isTooLarge: Bool { bytes > Self.bytesMax }
 
+    package var routersAlone: Labels { Labels(all.filter { $0.key.lowercased().hasPrefix("traefik.http.routers.") }) }
+
     /// With a rule for each router that has none.
     /// - Parameter router: the name of the router to add if there is none.
     package func completed(host: String, router: String) -> Labels {

@@ -11,7 +11,10 @@ struct Inspection: Sendable, Equatable {
     /// One run of a container on its networks. An address that accepted a connection is known to be the container's for
     /// as long as this stays the same.
     struct Run: Sendable, Equatable {
+        /// The first process of the container that owns the network stack.
         var process = 0
+        /// Its own first process, if the network stack is the host's or another container's.
+        var guest: Int?
         var startedAt = ""
         /// The preferred one first.
         var addresses: [SocketAddress] = []
@@ -23,7 +26,11 @@ struct Inspection: Sendable, Equatable {
 
     struct Target: Sendable, Hashable {
         let address: SocketAddress
+        /// Where the server listens. It differs from `address` for a published port.
+        let server: SocketAddress
         var needsRelay = true
+        /// In a shared network stack: the inodes of the container's listening sockets.
+        var sockets: Set<UInt32> = []
     }
 
     private static let swarmLabel = "com.docker.swarm.service.name"
@@ -36,6 +43,8 @@ struct Inspection: Sendable, Equatable {
     let stopTimeout: Duration
     /// By port: where the container has accepted a connection.
     var accepted: [UInt16: Target] = [:]
+    /// Why a port that accepts connections isn't among them.
+    var doubt: String?
 
     /// Whether users would expect a container with these labels to be served.
     static func isRelevant(_ labels: JSONValue) -> Bool {
@@ -62,9 +71,12 @@ struct Inspection: Sendable, Equatable {
         let exposed = [config["ExposedPorts"], json["NetworkSettings"]["Ports"]].flatMap(\.members)
         container.exposedPort = exposed.compactMap { Self.tcpPort($0.key) }.min() ?? 0
         read(config["Labels"].dictionary.compactMapValues(\.text), image: image, defaults)
-        if !container.labels.all.isEmpty { ports = container.labels.ports(exposed: container.exposedPort) }
+        if container.finding != .refused, !container.labels.all.isEmpty {
+            ports = container.labels.ports(exposed: container.exposedPort)
+        }
         (run.process, run.startedAt) = (network["State"]["Pid"].integer, state["StartedAt"].text ?? "")
         locate(network)
+        if container.usesHostNetwork || network["Id"].text != id { run.guest = state["Pid"].integer }
     }
 
     private mutating func read(_ all: [String: String], image: [String: String]?, _ defaults: LabelDefaults) {
@@ -107,6 +119,10 @@ struct Inspection: Sendable, Equatable {
                 (.usable, inherited.first.map { "labels from the image are ignored, such as \($0)" } ?? "")
             }
         if ![.ignored, .refused].contains(container.finding) { container.labels = labels }
+        // The routers say which requests no other container may get.
+        if container.finding == .refused, isEnabled, !labels.routersAlone.isTooLarge {
+            container.labels = labels.routersAlone
+        }
     }
 
     private mutating func locate(_ json: JSONValue) {
@@ -137,22 +153,30 @@ struct Inspection: Sendable, Equatable {
     mutating func markProcessHidden() {
         isRelayable = false
         guard container.finding == .usable else { return }
-        container.remark = "the agent can't see its process; if the agent runs in a container, give that `pid: host`"
+        container.remark =
+            run.process == 0 && run.guest != nil
+            ? "the container whose network it uses has stopped; start that one, and then restart this one"
+            : "the agent can't see its process; if the agent runs in a container, give that `pid: host`"
     }
 
     /// The ways to a port, the best first.
     func targets(of port: UInt16, _ settings: AgentReply) -> [Target] {
         let host = settings.host
-        func bound(_ address: SocketAddress) -> SocketAddress {
-            address.high == 0 && address.low == 0 && address.isIPv6 == host.isIPv6 ? host.at(address.port) : address
+        let own = container.usesHostNetwork ? [host, SocketAddress("127.0.0.1:0")].compactMap(\.self) : run.addresses
+        func forwarded(_ address: SocketAddress) -> Target {
+            let isAny = address.high == 0 && address.low == 0 && address.isIPv6 == host.isIPv6
+            let outer = isAny ? host.at(address.port) : address
+            return Target(address: outer, server: own.first?.at(port) ?? outer)
         }
-        let own = [host.at(port), SocketAddress(address: "127.0.0.1", port: port)].compactMap(\.self)
-        let published = container.usesHostNetwork ? own : run.published[port, default: []].map(bound)
-        let direct = published.filter { settings.usesPublishedPorts && $0.hasSameHost(as: host) }
-        let relayed = [run.addresses.map { $0.at(port) }, published, run.assigned[port, default: []].map(bound)]
-            .joined().filter { isRelayable && $0.unusableKind == nil && !direct.contains($0) }
-        return [direct.map { Target(address: $0, needsRelay: false) }, relayed.map { Target(address: $0) }].flatMap(
-            \.self)
+        var all = own.map { Target(address: $0.at(port), server: $0.at(port)) }
+        for var target in run.published[port, default: []].map(forwarded) {
+            // Only the relay would notice that a port of a shared network stack has changed hands.
+            target.needsRelay =
+                !settings.usesPublishedPorts || run.guest != nil || !target.address.hasSameHost(as: host)
+            all.insert(target, at: target.needsRelay ? all.count : 0)
+        }
+        all += run.assigned[port, default: []].map(forwarded)
+        return all.filter { !$0.needsRelay || isRelayable && $0.address.unusableKind == nil }
     }
 
     /// The ports that have yet to accept a connection.

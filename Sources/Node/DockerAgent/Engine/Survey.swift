@@ -102,13 +102,22 @@ struct Survey: Sendable {
         let targets = waiting.values.flatMap { known in known.awaitedPorts.flatMap { known.targets(of: $0, settings) } }
         let open = Self.accepting(targets.reversed().map(\.address))
         for (id, known) in waiting {
-            var accepted = known.accepted
+            var (accepted, doubts) = (known.accepted, [UInt16: String]())
             for port in known.awaitedPorts {
-                accepted[port] = known.targets(of: port, settings).first { open.contains($0.address) }
+                for var target in known.targets(of: port, settings)
+                where accepted[port] == nil && open.contains(target.address) {
+                    do {
+                        if known.run.guest != nil {
+                            target.sockets = try PortOwner.sockets(at: target.server, of: known)
+                        }
+                        (accepted[port], doubts[port]) = (target, nil)
+                    } catch { doubts[port] = error.text }
+                }
             }
-            if accepted == known.accepted { continue }
-            containers[id] = try inspect(id)
-            if containers[id]?.run == known.run { containers[id]?.accepted = accepted }
+            if accepted != known.accepted { containers[id] = try inspect(id) }
+            guard containers[id]?.run == known.run else { continue }
+            containers[id]?.accepted = accepted
+            containers[id]?.doubt = doubts.values.min()
         }
     }
 

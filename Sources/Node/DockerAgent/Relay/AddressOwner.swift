@@ -1,22 +1,26 @@
 // AddressOwner: tells without the engine whether an address is still a container's. Docker frees an address only after
-// the container's process has ended, or after it has removed the address from that process's network namespace.
+// the container's process has ended, or after it has removed the address from that process's network namespace. In a shared
+// network stack the address proves nothing, so the listening sockets must also be those that the agent found (`PortOwner`).
 
 import CLinux
 import Glibc
+import NodeNetlink
 import NodeSupport
 import Proxy
 
 final class AddressOwner {
-    private let process: Int
+    private let route: RelayRoute
+    private let isHostAddress: Bool
     /// Its directory in /proc, which doesn't pass to another process as its id does; -1 if /proc hides it.
     private let directory: Int32
     /// The file that lists the namespace's addresses, and this address as it is written there.
     private var entry: (file: String, text: String)?
 
     init(_ route: RelayRoute, host: SocketAddress) {
-        (process, directory) = (route.process, open("/proc/\(route.process)", O_RDONLY | O_DIRECTORY | O_CLOEXEC))
-        let address = route.target
-        if address.isLoopback || address.hasSameHost(as: host) { return }
+        (self.route, directory) = (route, open("/proc/\(route.process)", O_RDONLY | O_DIRECTORY | O_CLOEXEC))
+        let address = route.target.server
+        isHostAddress = address.isLoopback || address.hasSameHost(as: host)
+        if isHostAddress { return }
         entry =
             address.isIPv6 ? ("net/if_inet6", address.hostBytes.hexadecimal()) : ("net/fib_trie", " \(address.host)\n")
         // A sandboxed container has a network stack of its own.
@@ -29,9 +33,18 @@ final class AddressOwner {
         process > 0 && (kill(Int32(clamping: process), 0) == 0 || clinux_errno() == EPERM)
     }
 
-    var isRunning: Bool { directory < 0 ? Self.isVisible(process) : faccessat(directory, "stat", F_OK, 0) == 0 }
+    var isRunning: Bool { directory < 0 ? Self.isVisible(route.process) : faccessat(directory, "stat", F_OK, 0) == 0 }
 
-    var hasAddress: Bool {
+    /// Whether the connections that have been made until now are to the container's server; nil if /proc hides that.
+    var isConfirmed: Bool? {
+        guard hasAddress else { return false }
+        if route.target.sockets.isEmpty { return true }
+        return SocketInodes.listening(at: route.target.server, beside: isHostAddress ? nil : route.process).map {
+            !$0.isEmpty && $0.isSubset(of: route.target.sockets)
+        }
+    }
+
+    private var hasAddress: Bool {
         guard let entry else { return isRunning }
         let file = openat(directory, entry.file, O_RDONLY | O_CLOEXEC)
         if file < 0 { return false }

@@ -6,8 +6,8 @@ import Proxy
 
 struct RelayRoute: Equatable {
     let port: RelayPort
-    let target: SocketAddress
-    /// The container's first process.
+    let target: Inspection.Target
+    /// The first process of the container that owns the network stack.
     let process: Int
 }
 
@@ -19,7 +19,7 @@ enum RelayMessage: Equatable {
     /// From the relay.
     case opened(UInt16)
     case busy(UInt16)
-    /// The container has ended or has refused a connection.
+    /// The container has ended, has refused a connection, or has lost its address or port.
     case closed(UInt16)
     /// Anything else that the relay writes, for the log.
     case text(String)
@@ -32,9 +32,13 @@ enum RelayMessage: Equatable {
         case ("opened", let port?): self = .opened(port)
         case ("busy", let port?): self = .busy(port)
         case ("closed", let port?): self = .closed(port)
-        case ("open", _) where words.count == 4:
-            guard let port = RelayPort(text: words[1]), let target = SocketAddress(words[2]) else { fallthrough }
-            self = .open(RelayRoute(port: port, target: target, process: Int(words[3]) ?? 0))
+        case ("open", _) where words.count >= 5:
+            guard let port = RelayPort(text: words[1]), let address = SocketAddress(words[2]),
+                let server = SocketAddress(words[3])
+            else { fallthrough }
+            let sockets = Set(words.dropFirst(5).map { UInt32($0) ?? 0 })
+            let target = Inspection.Target(address: address, server: server, sockets: sockets)
+            self = .open(RelayRoute(port: port, target: target, process: Int(words[4]) ?? 0))
         default: self = .text(line)
         }
     }
@@ -42,7 +46,9 @@ enum RelayMessage: Equatable {
     var line: String {
         switch self {
         case .allow(let networks): "allow \(networks.map(\.description).joined(separator: " "))"
-        case .open(let route): "open \(route.port.text) \(route.target) \(route.process)"
+        case .open(let route):
+            "open \(route.port.text) \(route.target.address) \(route.target.server) \(route.process)"
+                + route.target.sockets.map { " \($0)" }.joined()
         case .close(let port): "close \(port)"
         case .opened(let port): "opened \(port)"
         case .busy(let port): "busy \(port)"

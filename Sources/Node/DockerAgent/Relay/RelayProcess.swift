@@ -1,7 +1,7 @@
 // RelayProcess: `triad docker-relay`, which accepts the nodes' connections at the host's address and passes them to
 // containers. The agent starts it, and it can't open the engine's socket. One thread.
 //
-// It closes a port as soon as its container has ended or refuses a connection, and only the agent opens it again. So it
+// It closes a port as soon as its container has ended or has lost its port, and only the agent opens it again. So it
 // can safely outlive the agent. On SIGTERM, which its successor sends, it closes all ports and finishes its connections.
 
 import CLinux
@@ -55,6 +55,8 @@ package final class RelayProcess {
     private var connections: [RelayedConnection?] = []
     /// The connections that have more to copy.
     private var queue: [RelayedConnection] = []
+    /// The ports whose owner has been checked since the latest wait for events.
+    private var confirmed: Set<UInt16> = []
     private var generation: UInt32 = 0
     private var buffer = [UInt8](repeating: 0, count: 64 << 10)
     private var nextComplaintNs: UInt64 = 0
@@ -85,6 +87,7 @@ package final class RelayProcess {
         try reactor.registerForReading(signals, Token(kind: Source.signals.rawValue, slot: 0))
         while !listeners.isEmpty || lock != nil && !agent.hasEnded || connections.contains(where: { $0 != nil }) {
             let count = reactor.wait(timeoutMs: queue.isEmpty ? Int32(Limit.sweepMs) : 0)
+            if !confirmed.isEmpty { confirmed = [] }
             for index in 0..<count {
                 let (token, readiness) = reactor.event(at: index)
                 switch Source(rawValue: token.kind) {
@@ -232,7 +235,7 @@ package final class RelayProcess {
     }
 
     private func connect(_ connection: RelayedConnection, _ reactor: borrowing Reactor) {
-        guard let target = listeners[connection.port]?.route.target else { return end(connection) }
+        guard let target = listeners[connection.port]?.route.target.address else { return end(connection) }
         do {
             connection.container.channel = Channel(try System.connecting(to: target))
             try watch(connection.container.channel.descriptor, as: .container, of: connection, reactor)
@@ -242,12 +245,20 @@ package final class RelayProcess {
         }
     }
 
-    /// If the container has the address after the connection was made, the connection is to its server.
     private func answer(_ connection: RelayedConnection) {
-        guard connection.container.channel.pendingError == 0, listeners[connection.port]?.owner.hasAddress == true
+        guard connection.container.channel.pendingError == 0, confirm(connection.port)
         else { return withdraw(connection.port) }
         connection.stage = .answered
         if !connection.handshake.send(on: &connection.node.channel) { end(connection) }
+    }
+
+    /// One check covers all connections that the latest wait has reported.
+    private func confirm(_ port: UInt16) -> Bool {
+        guard let listener = listeners[port] else { return false }
+        guard confirmed.insert(port).inserted else { return true }
+        if let isConfirmed = listener.owner.isConfirmed { return isConfirmed }
+        complain("can't see who listens at \(listener.route.target.server); mount /proc without hidepid")
+        return false
     }
 
     private func pump(_ connection: RelayedConnection) {

@@ -34,17 +34,9 @@ extension AdminClient {
     /// - Parameter scout: the process that runs this node's health checks.
     package static func isOtherProgram(_ origin: RequestOrigin, scout: Int32?) -> Bool {
         // WHY this order: a socket of this node that is closed during the scan has no inode afterwards.
-        let own = (["self"] + (scout.map { ["\($0)"] } ?? [])).map(openFiles)
+        let own = (["self"] + (scout.map { ["\($0)"] } ?? [])).map(SocketInodes.held)
         guard let server = origin.server, let inode = ConnectionList.inode(ofSocketAt: origin.client, to: server)
         else { return false }
-        return own.allSatisfy { $0?.contains("socket:[\(inode)]") == false }
-    }
-
-    /// nil if /proc doesn't tell them.
-    private static func openFiles(of process: String) -> Set<String>? {
-        let folder = "/proc/\(process)/fd"
-        guard let descriptors = Disk.names(in: folder) else { return nil }
-        let files = Set(descriptors.compactMap { Disk.link(at: "\(folder)/\($0)") })
-        return files.isEmpty && !descriptors.isEmpty ? nil : files
+        return own.allSatisfy { $0?.contains(inode) == false }
     }
 }
