@@ -38,6 +38,11 @@ struct InventoryBench {
     /// Such as `a served, b refused`.
     var states: String { served.discovery.sites.containers.map { "\($0.name) \($0.state)" }.joined(separator: ", ") }
 
+    mutating func leaveRoom(routes: Int) {
+        let route = file.frontends[0].routes[0]
+        file.frontends[0].routes = Array(repeating: route, count: ConfigurationReader.Bound.routes - routes)
+    }
+
     mutating func edit(_ body: (inout InventoryEditor) throws -> Void) throws {
         var editor = InventoryEditor(inventory, file, nowMs: nowMs)
         try body(&editor)

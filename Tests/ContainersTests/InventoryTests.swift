@@ -70,6 +70,26 @@ import Testing
         #expect(answers == (project == "shop" ? [503, nil] : [nil]))
     }
 
+    @Test(arguments: [
+        ("routers.x.rule=Host(`shop.test`) && Path(`/x`);routers.x.middlewares=lan@file", "refused"),
+        ("routers.x.rule=Host(`shop.test`) && Path(`/x`)", "served"), ("routers.web.middlewares=lan@file", "served"),
+    ]) func aContainerBeyondTheClustersLimitsClosesItsGuardedNames(labels: String, state: String) throws {
+        var bench = try InventoryBench()
+        bench.leaveRoom(routes: 2)
+        try bench.report([Container("a"), Container("b", "blog"), Container("c", "shop", labels, created: 2)])
+        #expect(bench.states == "a \(state), b served, c refused")
+    }
+
+    @Test func neitherAHostNorALargeContainerCrowdsOutTheOthers() throws {
+        var bench = try InventoryBench()
+        bench.leaveRoom(routes: 3)
+        let large = "routers.web.rule=Host(`1.test`, `2.test`, `3.test`, `4.test`)"
+        try bench.report([Container("a", "large", large)] + ["b", "c", "d"].map { Container($0, $0) }, on: 1)
+        #expect(bench.states == "a refused, b served, c served, d served")
+        try bench.report([Container("z", created: 2)])
+        #expect(bench.states == "a refused, b served, c served, d refused, z served")
+    }
+
     @Test(arguments: [true, false]) func aSilentHostKeepsPublishedPortsOnlyIfAllowed(isAllowed: Bool) throws {
         var (bench, direct) = (try InventoryBench("publishedPorts: \(isAllowed)"), Container("b", "blog"))
         direct.endpoints = [Container.Endpoint(port: 8_000, relay: nil, hostPort: 8_001)]

@@ -35,6 +35,7 @@ final class SiteBuilder {
         (members, catalog) = SiteMember.all(in: inventory, file, docker)
         (self.file, entrypoints, backendNames) = (file, Entrypoints(file, docker), catalog.fileBackends)
         for member in members { member.define(entrypoints, catalog) }
+        Capacity.enforce(on: members, file)
         let groups = group()
         addLogins(groups.joined().flatMap(\.definition.logins))
         addRoutes(groups.compactMap(addBackend))
@@ -43,29 +44,12 @@ final class SiteBuilder {
         sites.containers = members.compactMap { $0.status(in: file) }.sorted(on: { ($0.host, $0.name) }, by: <)
     }
 
-    /// The replicas of each site. The newest containers are refused if the cluster has no room for them.
+    /// The replicas of each site.
     private func group() -> [[Replica]] {
-        var (groups, indices, logins) = ([[Replica]](), [[String]: Int](), Set<String>())
-        var routes = file.frontends.map(\.routes.count).max() ?? 0
-        var (servers, rules) = (file.serverIDs.count, file.backends.reduce(0) { $0 + $1.requestRules.count })
-        for (index, member) in members.enumerated() where !member.definitions.isEmpty {
+        var (groups, indices) = ([[Replica]](), [[String]: Int]())
+        for (index, member) in members.enumerated() {
             for definition in member.definitions {
-                routes += definition.router.alternatives.pathCount
-                rules += definition.backend?.requestRules.count ?? 1
-                servers += definition.logins.filter { logins.insert($0.name).inserted }.reduce(1) {
-                    $0 + $1.containers.count
-                }
-            }
-            let backends = file.backends.count + logins.count + groups.count + member.definitions.count
-            guard backends < ConfigurationReader.Bound.backends, routes <= ConfigurationReader.Bound.routes,
-                servers <= Limits.serversMax, rules <= RequestRule.backendsCountMax
-            else {
-                members[index].error = LabelError(
-                    "the cluster has reached its limit of backends, servers, routes or rules")
-                continue
-            }
-            for definition in member.definitions {
-                let key = [member.container.project, definition.router.name] + definition.router.hosts
+                let key = member.identity(of: definition)
                 let number = indices[key] ?? groups.count
                 if indices.updateValue(number, forKey: key) == nil { groups.append([]) }
                 groups[number].append((index, definition))

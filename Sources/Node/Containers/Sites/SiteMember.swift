@@ -26,7 +26,7 @@ final class SiteMember {
     /// The container may use its names. With an error, its sites then answer 503.
     private(set) var hasClaim = false
     var error: LabelError?
-    private(set) var definitions: [Definition] = []
+    var definitions: [Definition] = []
     /// The names that it serves over HTTPS, and that no certificate of the file covers.
     private(set) var uncertified: [String] = []
     /// As `BACKEND/SERVER`.
@@ -56,6 +56,11 @@ final class SiteMember {
     }
 
     var isReady: Bool { definitions.contains { endpoint(for: $0) != nil } }
+
+    /// The same for all replicas of a site.
+    func identity(of definition: Definition) -> [String] {
+        [container.project, definition.router.name] + definition.router.hosts
+    }
 
     func endpoint(for definition: Definition) -> Container.Endpoint? {
         error == nil ? container.endpoint(at: definition.port) : nil
