@@ -165,7 +165,7 @@ class RealEngine(DockerHost):
         # The path of a socket is short.
         self.folder = Path(tempfile.mkdtemp(prefix="triad-engine-"))
         self.url, self.images = f"unix://{self.folder}/socket", dict[str, str]()
-        settings = {"hosts": [self.url], "data-root": f"{self.folder}/data", "storage-driver": "vfs", "live-restore": True}
+        settings = {"hosts": [self.url], "data-root": f"{self.folder}/data", "live-restore": True}
         (self.folder / "daemon.json").write_text(json.dumps(settings | {"bip": "172.17.0.1/16"}))
         script = "mount -t tmpfs run /run && echo ready && exec sleep infinity"
         self.mounts = host.spawn(f"{host}-mounts", "unshare", "--mount", "sh", "-c", script)
