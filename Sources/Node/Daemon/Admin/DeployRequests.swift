@@ -114,11 +114,7 @@ final class DeployRequests: Component {
 
     private func clusterRefusal(_ view: NodeView) -> (code: Int, text: String)? {
         let prefix = "all nodes must support deploys, but"
-        for member in view.otherMembers {
-            // Until the first metrics of a node's run arrive, the core knows only a lower bound of its version.
-            guard let version = view.core.wireVersion(of: member), version < WireVersion.deploys,
-                view.metrics(of: member)?[.wireVersion] == UInt64(version)
-            else { continue }
+        if let member = view.otherMembers.first(where: { view.isKnown($0, toPrecede: WireVersion.deploys) }) {
             return (409, "\(prefix) \(view.name(member)) runs an earlier version; upgrade it")
         }
         if let unknown = view.members(before: WireVersion.deploys).first {

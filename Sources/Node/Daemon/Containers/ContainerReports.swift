@@ -73,10 +73,8 @@ final class ContainerReports: Component {
             view.configuration, view.core.table.documents.published, keys: view.documentKeys, known: view.containers)
         (job.me, job.leader, job.leads, job.wallMs) = (view.me, view.leader, view.maintainsDocuments, view.wallMs)
         job.stamps = heard.mapValues(\.stamp)
-        // Until a node's metrics arrive, the core knows only a lower bound of its version.
         job.outdated = view.otherMembers.filter {
-            view.isAlive($0) && view.core.wireVersion(of: $0) ?? .max < WireVersion.containers
-                && view.telemetry.metrics.totals(of: $0.index)?.metrics[.wireVersion] ?? .max < WireVersion.containers
+            view.isAlive($0) && view.isKnown($0, toPrecede: WireVersion.containers)
         }.map(view.name)
         self.ticket = ticket
         if !task.start({ [job] in job.run(work) }), let ticket { emit(.respond(ticket, .busy)) }

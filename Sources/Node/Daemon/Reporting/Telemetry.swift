@@ -135,6 +135,12 @@ extension NodeView {
     /// The totals that a node last sent, however long ago.
     func metrics(of member: MemberID) -> NodeRow? { telemetry.metrics.totals(of: member.index)?.metrics }
 
+    /// Until the first metrics of a node's run arrive, the core knows only a lower bound of its version.
+    func isKnown(_ member: MemberID, toPrecede version: Int) -> Bool {
+        guard let own = core.wireVersion(of: member) else { return false }
+        return own < version && metrics(of: member)?[.wireVersion] == UInt64(own)
+    }
+
     func freshMetrics(of member: MemberID) -> NodeRow? {
         telemetry.metrics.totals(of: member.index).flatMap { $0.isFresh(now: now) ? $0.metrics : nil }
     }
