@@ -70,6 +70,15 @@ import Testing
         #expect(found.container.labels.all.values.sorted() == ["Host(`a.test`)", "m"])
     }
 
+    @Test(arguments: [(7, "01", false), (7, "03", true), (0, "01", true)])
+    func aContainerLosesItsNetworkWithTheOwnersRun(process: Int, day: String, isLost: Bool) throws {
+        let guest = json(
+            "{ Id: 'a', State: { Running: true, Pid: 8, StartedAt: '2026-01-02T00:00:00Z' }, Config: { Labels: { 'traefik.enable': '1' } } }"
+        )
+        let owner = json("{ Id: 'vpn', State: { Pid: \(process), StartedAt: '2026-01-\(day)T00:00:00Z' } }")
+        #expect(Inspection(guest, network: owner, image: [:])?.container.remark.contains("restart this one") == isLost)
+    }
+
     @Test func theRelayFollowsEventsAndReusesNoReservedPort() throws {
         var (host, lines, settings) = (HostState(), [String](), settings)
         func step(_ change: (inout HostState) throws -> Void) rethrows {

@@ -1,5 +1,6 @@
 // SocketInodesTests: sock_diag and /proc name the same listeners, for each way in which a server binds.
 
+import CLinux
 import Glibc
 import ProxySystem
 import Testing

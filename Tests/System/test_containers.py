@@ -247,13 +247,23 @@ def test_a_server_restarts_in_a_shared_network_stack_without_a_failure(docker):
     docker.expect("shop", "served")
     engine.close_ports("shop")
     if docker.kind is RealEngine:
-        engine.docker("exec", "--detach", "--user", "1000", "shop", *SERVER, "shop", "127.0.0.1:8000")
+        engine.docker("exec", "--detach", "--user", "1000", "shop", *SERVER, "shop", "172.17.0.1:8000")
     else:
         engine.send_signal("shop", signal.SIGUSR2)
     wait("the new server", lambda: ":8000" in engine.host.run("ss", "-ltn").out)
     assert fetch(docker.cluster.client, SHOP, body=b"order").outcome == "shop"
     limited = ["setpriv", "--bounding-set=-all,+dac_read_search", docker.cluster.binary, "docker", "--check"]
     engine.host.run(*limited, DOCKER_HOST=engine.url, TRIAD_TOKEN=TOKEN).expect("waiting", "CAP_SYS_PTRACE")
+
+
+@stand_in_only
+def test_a_server_in_the_hosts_network_may_bind_any_of_its_addresses(docker):
+    engine = docker.alone()
+    for port, address in enumerate(["172.17.0.1", "127.0.0.1", "::1", "::"], 7000):
+        name = f"site{port}"
+        server = engine.host.spawn(name, *SERVER, name, f"{address}:{port}")
+        engine.api.add(name, labels(name), "", [port], pid=server.popen.pid, network="host")
+        wait(f"the site at {address}", lambda: docker.get(f"{name}.apps.test") == name)
 
 
 def test_the_owner_of_a_network_stack_may_have_the_labels_of_its_guests(docker):

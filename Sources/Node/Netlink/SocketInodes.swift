@@ -25,14 +25,21 @@ package enum SocketInodes {
     package static func listening(at address: SocketAddress, beside process: Int?) -> Set<UInt32>? {
         // The kernel prefers an IPv4 socket to a dual-stack one.
         for family in address.isIPv6 ? [AF_INET6] : [AF_INET, AF_INET6] {
-            let dumped = process == nil ? dump(family, port: address.port) : nil
-            guard let all = dumped ?? table(family, of: process) else { return nil }
-            let found = all.filter { bound, _ in
-                bound.port == address.port && (bound.hasSameHost(as: address) || (bound.high, bound.low) == (0, 0))
-            }
+            guard let all = listeners(family, port: address.port, beside: process) else { return nil }
+            let found = all.filter { $0.address == address || ($0.address.high, $0.address.low) == (0, 0) }
             if !found.isEmpty { return Set(found.map(\.inode)) }
         }
         return []
+    }
+
+    /// The addresses that the port's listeners in this namespace are bound to.
+    package static func addresses(withPort port: UInt16) -> [SocketAddress] {
+        [AF_INET, AF_INET6].flatMap { listeners($0, port: port, beside: nil) ?? [] }.map(\.address)
+    }
+
+    private static func listeners(_ family: Int32, port: UInt16, beside process: Int?) -> [Listener]? {
+        let dumped = process == nil ? dump(family, port: port) : nil
+        return dumped ?? table(family, of: process)?.filter { $0.address.port == port }
     }
 
     /// nil if the kernel lacks sock_diag(7).

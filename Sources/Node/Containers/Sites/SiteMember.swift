@@ -154,9 +154,8 @@ final class SiteMember {
         }
         if container.state != .running { return (.waiting, "Docker reports it as \(container.state.rawValue)") }
         if let closed = definitions.first(where: { endpoint(for: $0) == nil }) {
-            return (
-                .waiting, container.remark.isEmpty ? "accepts no connections on port \(closed.port)" : container.remark
-            )
+            let text = "accepts no connections on port \(closed.port); check that its server listens there, on 0.0.0.0"
+            return (.waiting, container.remark.isEmpty ? text : container.remark)
         }
         guard let obstacle = sites.compactMap(\.obstacle).first else { return (.served, container.remark) }
         return sites.contains(where: \.hasRoute)

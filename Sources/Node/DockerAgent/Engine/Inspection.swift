@@ -34,6 +34,9 @@ struct Inspection: Sendable, Equatable {
     }
 
     private static let swarmLabel = "com.docker.swarm.service.name"
+    private static let lostNetwork =
+        "the container whose network it uses has stopped or restarted; restart this one after it"
+    private static let loopback = ["127.0.0.1", "::1"].compactMap { SocketAddress(address: $0, port: 0) }
 
     private(set) var container: Container
     private(set) var run = Run()
@@ -77,6 +80,12 @@ struct Inspection: Sendable, Equatable {
         (run.process, run.startedAt) = (network["State"]["Pid"].integer, state["StartedAt"].text ?? "")
         locate(network)
         if container.usesHostNetwork || network["Id"].text != id { run.guest = state["Pid"].integer }
+        let starts = [state, network["State"]].map { $0["StartedAt"].text.flatMap { WallTime.ms($0) } ?? 0 }
+        if container.usesHostNetwork {
+            run.process = state["Pid"].integer
+        } else if run.guest != nil, run.process == 0 || starts.first != starts.max() {
+            if container.finding == .usable { container.remark = Self.lostNetwork }
+        }
     }
 
     private mutating func read(_ all: [String: String], image: [String: String]?, _ defaults: LabelDefaults) {
@@ -152,17 +161,16 @@ struct Inspection: Sendable, Equatable {
     /// Without the container's process, the relay couldn't tell the container from the next owner of its address.
     mutating func markProcessHidden() {
         isRelayable = false
-        guard container.finding == .usable else { return }
-        container.remark =
-            run.process == 0 && run.guest != nil
-            ? "the container whose network it uses has stopped; start that one, and then restart this one"
-            : "the agent can't see its process; if the agent runs in a container, give that `pid: host`"
+        guard container.finding == .usable, container.remark != Self.lostNetwork else { return }
+        container.remark = "the agent can't see its process; if the agent runs in a container, give that `pid: host`"
     }
 
     /// The ways to a port, the best first.
-    func targets(of port: UInt16, _ settings: AgentReply) -> [Target] {
+    /// - Parameter bound: the host's addresses at which a port has listeners.
+    func targets(of port: UInt16, _ settings: AgentReply, bound: (UInt16) -> [SocketAddress] = { _ in [] }) -> [Target]
+    {
         let host = settings.host
-        let own = container.usesHostNetwork ? [host, SocketAddress("127.0.0.1:0")].compactMap(\.self) : run.addresses
+        let own = container.usesHostNetwork ? Array([[host], Self.loopback, bound(port)].joined()) : run.addresses
         func forwarded(_ address: SocketAddress) -> Target {
             let isAny = address.high == 0 && address.low == 0 && address.isIPv6 == host.isIPv6
             let outer = isAny ? host.at(address.port) : address
@@ -175,7 +183,7 @@ struct Inspection: Sendable, Equatable {
                 !settings.usesPublishedPorts || run.guest != nil || !target.address.hasSameHost(as: host)
             all.insert(target, at: target.needsRelay ? all.count : 0)
         }
-        all += run.assigned[port, default: []].map(forwarded)
+        all.append(contentsOf: run.assigned[port, default: []].map(forwarded))
         return all.filter { !$0.needsRelay || isRelayable && $0.address.unusableKind == nil }
     }
 

@@ -9,6 +9,7 @@ import Gossip
 import NodeConfiguration
 import NodeContainers
 import NodeHTTPClient
+import NodeNetlink
 import NodeSupport
 import Proxy
 
@@ -98,13 +99,16 @@ struct Survey: Sendable {
 
     private mutating func connect(_ settings: AgentReply) throws {
         let waiting = containers.filter { !$1.awaitedPorts.isEmpty }
+        func targets(of port: UInt16, in known: Inspection) -> [Inspection.Target] {
+            known.targets(of: port, settings, bound: SocketInodes.addresses)
+        }
         // The best target is tried last, so that it is chosen if the server starts in between.
-        let targets = waiting.values.flatMap { known in known.awaitedPorts.flatMap { known.targets(of: $0, settings) } }
-        let open = Self.accepting(targets.reversed().map(\.address))
+        let all = waiting.values.flatMap { known in known.awaitedPorts.flatMap { targets(of: $0, in: known) } }
+        let open = Self.accepting(all.reversed().map(\.address))
         for (id, known) in waiting {
             var (accepted, doubts) = (known.accepted, [UInt16: String]())
             for port in known.awaitedPorts {
-                for var target in known.targets(of: port, settings)
+                for var target in targets(of: port, in: known)
                 where accepted[port] == nil && open.contains(target.address) {
                     do {
                         if known.run.guest != nil {

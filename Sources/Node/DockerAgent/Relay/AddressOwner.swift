@@ -10,17 +10,18 @@ import Proxy
 
 final class AddressOwner {
     private let route: RelayRoute
-    private let isHostAddress: Bool
+    private let usesHostNetwork: Bool
     /// Its directory in /proc, which doesn't pass to another process as its id does; -1 if /proc hides it.
     private let directory: Int32
     /// The file that lists the namespace's addresses, and this address as it is written there.
     private var entry: (file: String, text: String)?
 
-    init(_ route: RelayRoute, host: SocketAddress) {
+    init(_ route: RelayRoute) {
         (self.route, directory) = (route, open("/proc/\(route.process)", O_RDONLY | O_DIRECTORY | O_CLOEXEC))
         let address = route.target.server
-        isHostAddress = address.isLoopback || address.hasSameHost(as: host)
-        if isHostAddress { return }
+        let local = route.target.sockets.isEmpty ? nil : SocketInodes.listening(at: address, beside: nil)
+        usesHostNetwork = local?.isDisjoint(with: route.target.sockets) == false
+        if usesHostNetwork { return }
         entry =
             address.isIPv6 ? ("net/if_inet6", address.hostBytes.hexadecimal()) : ("net/fib_trie", " \(address.host)\n")
         // A sandboxed container has a network stack of its own.
@@ -39,7 +40,7 @@ final class AddressOwner {
     var isConfirmed: Bool? {
         guard hasAddress else { return false }
         if route.target.sockets.isEmpty { return true }
-        return SocketInodes.listening(at: route.target.server, beside: isHostAddress ? nil : route.process).map {
+        return SocketInodes.listening(at: route.target.server, beside: usesHostNetwork ? nil : route.process).map {
             !$0.isEmpty && $0.isSubset(of: route.target.sockets)
         }
     }

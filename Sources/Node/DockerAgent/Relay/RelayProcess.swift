@@ -138,7 +138,7 @@ package final class RelayProcess {
 
     private func listen(_ port: UInt16, _ route: RelayRoute, _ reactor: borrowing Reactor) throws(SystemError) {
         let descriptor = try System.socket(host.family, SOCK_STREAM.rawValue)
-        listeners[port] = Listener(descriptor: descriptor, route: route, owner: AddressOwner(route, host: host))
+        listeners[port] = Listener(descriptor: descriptor, route: route, owner: AddressOwner(route))
         try System.setOption(descriptor, SOL_SOCKET, SO_REUSEADDR, 1)
         try System.bind(descriptor, host.at(port))
         try System.listen(descriptor, backlog: 4_096)
