@@ -80,6 +80,37 @@ import Testing
         #expect(bench.states == "a \(state), b served, c refused")
     }
 
+    @Test(arguments: [
+        "Host(`shop.test`, `far.example`) && Path(`/x`)", "Host('shop.test') && Path(`/x`", "Path(`/x`",
+        "Host(`shop.test`) && Path(`/x`\(String(repeating: ",`/x`", count: 4_000)))",
+        "Host(`shop.test`\((1...2_000).map { ",`\($0).test`" }.joined()))",
+    ]) func aRefusedGuardHoldsUntilItIsForgotten(rule: String) throws {
+        var bench = try InventoryBench()
+        var guarded = Container("b", "shop", "routers.x.rule=\(rule);routers.x.priority=99;routers.x.middlewares=m")
+        guarded.service = "admin"
+        if guarded.labels.isTooLarge { (guarded.finding, guarded.labels) = (.refused, guarded.labels.outline) }
+        func answer() -> Int? {
+            let served = bench.served
+            return served.backends[served.frontends[1].routes[0].backend].requestRules.first?.answer
+        }
+        for others in [[guarded], []] {
+            try bench.report([Container("a", "shop", "routers.web.tls=true")] + others)
+            #expect(answer() == 503 && bench.states.hasSuffix(others.isEmpty ? "b gone" : "b refused"))
+        }
+        try bench.edit { _ = try $0.forget("b") }
+        #expect(answer() == nil && bench.states == "a served")
+    }
+
+    @Test func aRefusedContainerGainsNoNameAfterItsEnd() throws {
+        var bench = try InventoryBench()
+        let labels = "routers.web.rule=Host(`shop.test`);routers.web.middlewares=lan@file"
+        try bench.report([Container("a"), Container("z", "rival", labels, created: 2)])
+        try bench.report([])
+        try bench.edit { _ = try $0.forget("a") }
+        try bench.report([Container("b", created: 3)])
+        #expect(bench.states == "b served")
+    }
+
     @Test func neitherAHostNorALargeContainerCrowdsOutTheOthers() throws {
         var bench = try InventoryBench()
         bench.leaveRoom(routes: 3)
@@ -88,6 +119,8 @@ import Testing
         #expect(bench.states == "a refused, b served, c served, d served")
         try bench.report([Container("z", created: 2)])
         #expect(bench.states == "a refused, b served, c served, d refused, z served")
+        try bench.report(["c", "d"].map { Container($0, $0) }, on: 1)
+        #expect(bench.states == "a gone, b gone, c served, d served, z served")
     }
 
     @Test(arguments: [true, false]) func aSilentHostKeepsPublishedPortsOnlyIfAllowed(isAllowed: Bool) throws {
@@ -120,6 +153,17 @@ import Testing
         try bench.report([user, Container("z", "rival", "\(Self.auth)=0.0.0.0/0")])
         try bench.pass(minutes: 3_000)
         #expect(bench.states == "b refused, a refused, z served")
+    }
+
+    @Test(arguments: [("auth", 1, "served"), ("auth", 0, "refused"), ("sso-1", 1, "refused")])
+    func onlyAContainersNameOutranksAServiceOfAnotherHost(name: String, host: Int, state: String) throws {
+        var (bench, own, other) = (try InventoryBench(), Container(name, "sso"), Container("z", "other"))
+        (own.service, other.service) = ("auth", "auth")
+        let user = Container(
+            "a", "shop", "routers.web.middlewares=m;middlewares.m.forwardauth.address=http://auth:8000/")
+        try bench.report([user, own] + (host == 0 ? [other] : []))
+        try bench.report(host == 1 ? [other] : [], on: 1)
+        #expect(bench.states.contains("a \(state)"))
     }
 
     @Test func ordersKeepToTheirLimitAndOutlastAContainer() throws {

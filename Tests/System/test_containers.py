@@ -272,6 +272,9 @@ def test_the_owner_of_a_network_stack_may_have_the_labels_of_its_guests(docker):
     engine.close_ports("vpn")
     engine.start("shop", {}, network="container:vpn")
     wait("the site", lambda: docker.get() == "shop")
+    engine.close_ports("shop")
+    engine.start("blog", labels("blog"), network="container:shop")
+    wait("the guest of a guest", lambda: docker.get("blog.apps.test") == "blog")
 
 
 @stand_in_only

@@ -146,7 +146,8 @@ package struct InventoryEditor {
         let listed = host.containers.filter(\.isListed)
         let replaced = Set(listed.filter(\.standing.ownsNames).map { [$0.project, $0.service] })
         for (index, container) in host.containers.enumerated() where container.state == .gone {
-            if replaced.contains([container.project, container.service]) || !container.standing.ownsNames
+            let hasEffect = container.standing.ownsNames || container.labels.isGuarded
+            if !hasEffect || replaced.contains([container.project, container.service])
                 || age(of: container) >= Limit.nameMs
             {
                 host.containers[index].forget()

@@ -15,6 +15,9 @@ package struct Labels: Sendable, Equatable {
         /// Sorted.
         var hosts: [String] = []
 
+        /// Any middleware may be a guard, so the router's requests must never go to another router instead.
+        var isGuarded: Bool { !middlewares.isEmpty }
+
         func error(_ key: String, _ text: String) -> LabelError {
             LabelError("traefik.http.routers.\(name).\(key): \(text)")
         }
@@ -70,8 +73,21 @@ package struct Labels: Sendable, Equatable {
     package var network: String? { value("traefik.docker.network") }
     package var firstRouter: String? { routers.first?.name }
     package var isTooLarge: Bool { bytes > Self.bytesMax }
+    var isGuarded: Bool { routers.contains(where: \.isGuarded) }
 
-    package var routersAlone: Labels { Labels(all.filter { $0.key.lowercased().hasPrefix("traefik.http.routers.") }) }
+    /// For a refused container: labels within the size limit, whose routers match at least its guarded requests.
+    package var outline: Labels {
+        let own = Labels(all.filter { $0.key.lowercased().hasPrefix("traefik.http.routers.") })
+        if !own.isTooLarge { return own }
+        let hosts = Set(routers.filter(\.isGuarded).flatMap(\.alternatives).map(\.host))
+        if hosts.isEmpty { return Labels([:]) }
+        func router(_ rule: String) -> Labels {
+            let key = "traefik.http.routers.all"
+            return Labels(["\(key).rule": rule, "\(key).middlewares": "any", "\(key).priority": "\(Int.max)"])
+        }
+        let named = router("Host(`\(hosts.compactMap(\.self).sorted().joined(separator: "`,`"))`)")
+        return hosts.contains(nil) || named.isTooLarge ? router("PathPrefix(`/`)") : named
+    }
 
     /// With a rule for each router that has none.
     /// - Parameter router: the name of the router to add if there is none.
@@ -128,18 +144,24 @@ package struct Labels: Sendable, Equatable {
                 "rule", "is missing; add one, such as Host(`app.example.com`), or set docker.defaultHost")
         }
         let rule: RouterRule
-        do { rule = try RouterRule(text) } catch { throw options.error("rule", error.text) }
+        do { rule = try RouterRule(text) } catch {
+            guard router.isGuarded else { throw options.error("rule", error.text) }
+            violation = options.error("rule", error.text)
+            rule = RouterRule(covering: text)
+        }
         (router.alternatives, router.priority) = (rule.alternatives, text.utf8.count)
         router.hosts = Set(rule.alternatives.compactMap(\.host)).sorted()
         if rule.alternatives.contains(where: { $0.host == nil }) {
-            violation = options.error("rule", "could match other sites' requests; give each alternative a Host(`…`)")
+            violation =
+                violation
+                ?? options.error("rule", "could match other sites' requests; give each alternative a Host(`…`)")
         }
         if let priority = try options.number("priority", in: Int.min...Int.max), priority != 0 {
             router.priority = priority
         }
         if try options.flag("tls") == false { router.usesTLS = false }
         if let part = rule.unsupported {
-            let effect = router.middlewares.isEmpty ? "" : ", so all requests that it might match get 503"
+            let effect = router.isGuarded ? ", so all requests that it might match get 503" : ""
             throw options.error("rule", "Triad doesn't support \(part)\(effect); use Host, Path and PathPrefix")
         }
         if let name = options.text("tls.options"), !["default", "default@file"].contains(name) {

@@ -54,6 +54,14 @@ struct RouterRule: Sendable, Equatable {
         if alternatives.isEmpty { throw LabelError("matches no request; join several hosts or paths with ||") }
     }
 
+    /// For a rule that can't be parsed: all requests for the names in its text, or for any name if it has none.
+    init(covering text: String) {
+        rest = ""
+        let words = Set(text.split { $0.isWhitespace || "`\"'(),:".contains($0) }.filter { $0.contains(".") })
+        let found = words.sorted().compactMap { try? alternative("host", String($0)) }
+        alternatives = found.isEmpty ? [Alternative()] : found
+    }
+
     private mutating func any(depth: Int) throws(LabelError) -> [Alternative] {
         var found = try all(depth: depth)
         while skip("||") { found.append(contentsOf: try all(depth: depth)) }

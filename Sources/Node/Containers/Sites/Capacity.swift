@@ -1,5 +1,6 @@
 // Capacity: shares the cluster's limits among the Docker hosts, so that no host can crowd out the others. The host that
-// has used the least gets the next turn, for its oldest remaining container. Pure.
+// has used the least gets the next turn, for its oldest remaining container. Containers that are gone and guard nothing
+// come last. Pure.
 
 import Gossip
 import NodeConfiguration
@@ -22,7 +23,8 @@ struct Capacity {
     }
 
     private static let excess =
-        "the cluster has reached its limit of backends, servers, routes or rules; stop containers, and `triad containers forget` them"
+        "the cluster has reached its limit of backends (\(ConfigurationReader.Bound.backends), one for each router), "
+        + "servers, routes or rules; stop containers, and `triad containers forget` them"
 
     private var used = Usage()
     /// The identities of the sites and login services that have a backend.
@@ -32,8 +34,12 @@ struct Capacity {
     /// - Parameter members: the oldest first.
     static func enforce(on members: [SiteMember], _ file: Configuration) {
         var hosts: [SocketAddress: Capacity] = [:]
-        let turns = members.filter { !$0.definitions.isEmpty }.map {
-            (member: $0, share: hosts[$0.container.host, default: Capacity()].add($0))
+        let turns = members.filter { !$0.definitions.isEmpty }.map { member in
+            let container = member.container
+            let isNeeded = container.isListed || container.labels.isGuarded
+            return (
+                member: member, share: isNeeded ? hosts[container.host, default: Capacity()].add(member) : .infinity
+            )
         }
         var cluster = Capacity()
         // One backend is for `Site.excluded`.
@@ -69,7 +75,7 @@ struct Capacity {
         var guarded: [String: String] = [:]
         for member in surplus {
             for definition in exchange(&member.definitions, with: [])
-            where !definition.router.middlewares.isEmpty && !backends.contains(member.identity(of: definition)) {
+            where definition.router.isGuarded && !backends.contains(member.identity(of: definition)) {
                 for name in definition.router.hosts { guarded[name] = member.container.name }
             }
             member.error = member.error ?? LabelError(Self.excess)

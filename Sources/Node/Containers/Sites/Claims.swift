@@ -39,6 +39,7 @@ final class Claims {
     /// Gives the container all of its names, or none.
     func grant(to container: Container) throws(LabelError) {
         if [.refused, .unverified].contains(container.finding) { throw LabelError(container.remark) }
+        if !container.isListed, !container.standing.ownsNames { throw LabelError("it ended without owning its names") }
         if let violation = container.labels.violation { throw violation }
         if let port = ownPort(in: container) { throw LabelError("port \(port) is one of Triad's own; use another") }
         for router in container.labels.routers {
@@ -54,7 +55,7 @@ final class Claims {
     /// For a container without a claim: its routers with middlewares, limited to the names that its project may use and
     /// that other containers serve. These would otherwise get the routers' requests without the middlewares.
     func guardedRouters(of container: Container) -> [Labels.Router] {
-        container.labels.routers.filter { container.isListed && !$0.middlewares.isEmpty }.map { router in
+        container.labels.routers.filter(\.isGuarded).map { router in
             var limited = router
             limited.alternatives = router.alternatives.flatMap { match in
                 let names = match.host.map { [$0] } ?? owners.filter { $1.project == container.project }.keys.sorted()

@@ -97,9 +97,9 @@ final class SiteBuilder {
         add(member.error == nil ? definition.backend : nil, as: name, origin: origin, ready)
         // All routers of a container are equally alive, so a guarded one never yields to an open one of lower priority.
         // A refused router with middlewares keeps its requests, which another container might serve without them.
-        let isClosed = member.error != nil && member.container.isListed && !router.middlewares.isEmpty
+        let isClosed = member.error != nil && router.isGuarded
         let life = member.isReady || isClosed ? 2 : member.container.isListed ? 1 : 0
-        let rank = [life, router.usesTLS ? 1 : 0, router.priority, index, router.middlewares.count]
+        let rank = [life, router.usesTLS || isClosed ? 1 : 0, router.priority, index, router.middlewares.count]
         let isUsable = member.error == nil && member.container.isListed
         let site = Site(backend: name, definition, rank: rank, failure: isUsable ? nil : origin)
         for replica in replicas { members[replica.member].sites.append(site) }

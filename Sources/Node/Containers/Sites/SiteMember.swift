@@ -121,7 +121,7 @@ final class SiteMember {
 
     /// nil for a container that users needn't see any more.
     func status(in file: Configuration) -> ContainerStatus? {
-        guard container.isListed || hasClaim else { return nil }
+        guard container.isListed || hasClaim || !definitions.isEmpty else { return nil }
         var status = ContainerStatus(host: host, name: container.name, project: container.project)
         (status.names, status.servers) = (container.labels.names, servers)
         (status.state, status.reason) = verdict
@@ -136,9 +136,10 @@ final class SiteMember {
     private var verdict: (ContainerStatus.State, String) {
         if container.state == .gone {
             let since = StatusText.date(Int64(container.standing.changedMs))
+            let effect = hasClaim ? "its names are reserved" : "its guarded paths answer 503"
             return (
                 .gone,
-                "since \(since) UTC; its names are reserved for 24h, or until `triad containers forget \(container.name)`"
+                "since \(since) UTC; \(effect) for 24h, or until `triad containers forget \(container.name)`"
             )
         }
         if container.finding == .ignored { return (.ignored, container.remark) }

@@ -127,11 +127,7 @@ struct Inspection: Sendable, Equatable {
             } else {
                 (.usable, inherited.first.map { "labels from the image are ignored, such as \($0)" } ?? "")
             }
-        if ![.ignored, .refused].contains(container.finding) { container.labels = labels }
-        // The routers say which requests no other container may get.
-        if container.finding == .refused, isEnabled, !labels.routersAlone.isTooLarge {
-            container.labels = labels.routersAlone
-        }
+        if isEnabled { container.labels = container.finding == .refused ? labels.outline : labels }
     }
 
     private mutating func locate(_ json: JSONValue) {
@@ -139,8 +135,8 @@ struct Inspection: Sendable, Equatable {
         let all = json["NetworkSettings"]["Networks"].dictionary.sorted { $0.key < $1.key }
         let wanted = container.labels.network.map { [$0, "\(container.project)_\($0)"] } ?? []
         let named = all.filter { wanted.contains($0.key) }
-        run.addresses = (named.isEmpty ? all : named).compactMap {
-            $1["IPAddress"].host ?? $1["GlobalIPv6Address"].host
+        run.addresses = (named.isEmpty ? all : named).flatMap {
+            [$1["IPAddress"], $1["GlobalIPv6Address"]].compactMap(\.host)
         }
         for (key, bindings) in json["NetworkSettings"]["Ports"].dictionary {
             let requested = json["HostConfig"]["PortBindings"][key].elements.map { $0["HostPort"].text }

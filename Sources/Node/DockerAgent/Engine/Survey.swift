@@ -17,6 +17,7 @@ struct Survey: Sendable {
     private static let connectMs = 250
     /// Docker's proxy for a published port accepts every connection, and closes it if the container refuses.
     private static let proxyMs: Int32 = 30
+    private static let joinsMax = 8
 
     private var engine: Engine
     private var defaults = LabelDefaults()
@@ -73,19 +74,24 @@ struct Survey: Sendable {
     /// nil if the container no longer runs.
     private mutating func inspect(_ id: String) throws -> Inspection? {
         guard let json = try description(of: id) else { return nil }
-        let (mode, image) = (json["HostConfig"]["NetworkMode"].text ?? "", json["Image"].text ?? "")
-        let network =
-            mode.hasPrefix("container:") ? try description(of: String(mode.trimmingPrefix("container:"))) : json
+        let (network, image) = (try networkOwner(of: json), json["Image"].text ?? "")
         if images[image] == nil, image.utf8.allSatisfy({ (33...126).contains($0) }) {
             do {
                 images[image] = try engine.get("/images/\(image)/json")["Config"]["Labels"].dictionary.compactMapValues(
                     \.text)
             } catch is Engine.Unavailable {}
         }
-        var inspection = Inspection(json, network: network ?? json, image: images[image], defaults)
+        var inspection = Inspection(json, network: network, image: images[image], defaults)
         if !AddressOwner.isVisible(inspection?.run.process ?? 0) { inspection?.markProcessHidden() }
         if let known = containers[id], known.run == inspection?.run { inspection?.accepted = known.accepted }
         return inspection
+    }
+
+    private func networkOwner(of json: JSONValue, depth: Int = 0) throws -> JSONValue {
+        guard depth < Self.joinsMax, let mode = json["HostConfig"]["NetworkMode"].text, mode.hasPrefix("container:"),
+            let joined = try description(of: String(mode.trimmingPrefix("container:")))
+        else { return json }
+        return try networkOwner(of: joined, depth: depth + 1)
     }
 
     private func description(of container: String) throws -> JSONValue? {
