@@ -21,14 +21,16 @@ export PYTHONPYCACHEPREFIX=$PWD/.build/pycache
 
 # Creates the virtual environment, unless it has the pinned versions already.
 install_python_packages() (
-    local pinned=Tests/System/requirements.txt
+    local pinned=Tests/System/requirements.txt python=/usr/bin/python3
     # Tests/lint and Tests/run may run at once.
     exec 9<$pinned
     flock 9
     ! cmp -s $pinned $venv/requirements.txt || return 0
-    python3 -c 'import ensurepip' 2>/dev/null || install_missing /usr/share/doc/python3-venv=python3-venv
+    # A distribution's Python is built with profile-guided optimization. One from pyenv needs up to half as much CPU time again.
+    $python -c 'import sys; sys.exit(sys.version_info < (3, 11))' 2>/dev/null || python=python3
+    $python -c 'import ensurepip' 2>/dev/null || install_missing /usr/share/doc/python3-venv=python3-venv
     echo "installing $pinned into $venv" >&2
-    python3 -m venv --clear $venv
+    $python -m venv --clear $venv
     $venv/bin/pip --quiet --disable-pip-version-check install --no-compile --requirement $pinned
     cp $pinned $venv
 )
