@@ -27,12 +27,14 @@ ENDPOINTS = {
     "ROBOT_ENDPOINT": URL,
     "OS_AUTH_URL": f"{URL}/v3",
 }
+# The AWS CLI and moto spend a third of their time in the garbage collector.
+WITHOUT_GC = {"PYTHONPATH": f"{ROOT}/Tests/System/programs/without_gc"}
 
 
 @pytest.fixture(autouse=True)
 def platforms(cluster):
     nodes = cluster.add_nodes()
-    stand_ins = cluster.servers.spawn("clouds", *program("clouds"), SERVERS, *(node.address for node in nodes))
+    stand_ins = cluster.servers.spawn("clouds", *program("clouds"), SERVERS, *(node.address for node in nodes), **WITHOUT_GC)
     stand_ins.wait_for("the clouds are there")
     cluster.config["backends"][0]["servers"][0]["address"] = f"{SERVERS}:80"
     vips = [{"address": vip, "interface": "eth0", "platform": f"{ROOT}/cluster/platforms/{name}"} for vip, name in VIPS.items()]
@@ -51,7 +53,7 @@ def owner(cluster):
 
 
 def environment(node):
-    return ENDPOINTS | {"HOME": str(node.folder), "ROBOT_SERVER_IP": node.address}
+    return ENDPOINTS | WITHOUT_GC | {"HOME": str(node.folder), "ROBOT_SERVER_IP": node.address}
 
 
 def clouds(cluster, **settings):

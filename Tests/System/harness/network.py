@@ -177,10 +177,10 @@ class Host:
     def pids(self) -> list[int]:
         """All processes on the host, including those that outlived their parents."""
         found, own = [], os.fstat(self.descriptor)
-        for path in Path("/proc").glob("[0-9]*"):
+        for pid in filter(str.isdigit, os.listdir("/proc")):
             with suppress(OSError):
-                if os.path.samestat((path / "ns/net").stat(), own):
-                    found.append(int(path.name))
+                if os.path.samestat(os.stat(f"/proc/{pid}/ns/net"), own):
+                    found.append(int(pid))
         return found
 
     def send_signal(self, number: int) -> None:
