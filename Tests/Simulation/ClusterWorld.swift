@@ -470,8 +470,8 @@ final class ClusterWorld {
     }
 
     private func keepPromises(_ node: Int) {
-        guard let member = nodes[node].member, nodes[node].kept?.covers(member) != true else { return }
-        nodes[node].kept = member.promises
+        let machine = nodes[node]
+        machine.member?.updateInPlace(&machine.kept)
     }
 
     private func endMain(_ node: Int) {
@@ -567,4 +567,8 @@ final class ClusterWorld {
 extension Member {
     // WHY: reading a property through the world would copy the whole member first, with every reference in it, at each step.
     fileprivate mutating func deadlineInPlace() -> Instant? { deadline }
+
+    mutating func updateInPlace(_ kept: inout Promises?) {
+        if kept?.covers(self) != true { kept = promises }
+    }
 }
