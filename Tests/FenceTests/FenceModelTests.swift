@@ -76,7 +76,8 @@ private struct FenceModel {
     var holds: [UInt64] = []
     var reports: [FenceAnswer] = []
     var ended = false
-    var scenario: [String] = []
+    /// Formatted only after a violation, because describing an event takes longer than running it.
+    var scenario: [() -> String] = []
     var violations: [String] = []
     var gate = ModelGate()
     var forward: FlowRoute?
@@ -96,7 +97,7 @@ private struct FenceModel {
     private mutating func check(_ holds: Bool, _ rule: String) {
         if holds { return }
         violations.append(rule)
-        scenario.append("VIOLATED: \(rule)")
+        scenario.append { "VIOLATED: \(rule)" }
     }
 
     private mutating func step() {
@@ -171,7 +172,7 @@ private struct FenceModel {
     private mutating func executeGateLine(refusing: Bool) {
         guard !gate.lines.isEmpty, !ended else { return }
         let line = gate.lines.removeFirst()
-        scenario.append("nft executes \(line.line)\(refusing ? ", which fails" : "")")
+        scenario.append { "nft executes \(line.line)\(refusing ? ", which fails" : "")" }
         if case .open(let until) = line.line {
             check(killAt.map { now < $0 } ?? false, "a line that opens is executed with the kernel's timer standing")
             check(
@@ -239,7 +240,7 @@ private struct FenceModel {
     private mutating func remove(by whom: String) {
         validUntil = Instant(nanoseconds: .max)
         guard hasVIP else { return }
-        scenario.append("removed by \(whom)")
+        scenario.append { "removed by \(whom)" }
         hasVIP = false
         announcements.append(.vanished(vip: 0))
     }
@@ -247,7 +248,7 @@ private struct FenceModel {
     private mutating func execute() {
         guard !lines.isEmpty, !ended else { return }
         let line = lines.removeFirst()
-        scenario.append("ip executes \(line)")
+        scenario.append { "ip executes \(line)" }
         switch line {
         case .put:
             if !isGated {
@@ -268,14 +269,14 @@ private struct FenceModel {
 
     private mutating func tell(_ event: FenceState.Event) {
         if ended { return }
-        scenario.append("\(now.nanoseconds / 1000): \(event)")
+        scenario.append { [now] in "\(now.nanoseconds / 1000): \(event)" }
         state.step(event, now: now)
         act()
     }
 
     private mutating func act() {
         while let effect = state.nextEffect() {
-            scenario.append("    \(effect)")
+            scenario.append { "    \(effect)" }
             switch effect {
             case .startTool: break
             case .announce:
@@ -294,7 +295,7 @@ private struct FenceModel {
                 lines.append(line)
             case .listAddresses:
                 while !announcements.isEmpty { state.step(announcements.removeFirst(), now: now) }
-                scenario.append("    looked: \(hasVIP)")
+                scenario.append { [hasVIP] in "    looked: \(hasVIP)" }
                 state.step(.listed(present: [hasVIP], strays: []), now: now)
             case .killAt(let time):
                 killAt = time
@@ -332,9 +333,8 @@ private struct FenceModel {
             var model = FenceModel(seed: seed)
             model.run(steps: 200)
             if !model.violations.isEmpty {
-                Issue.record(
-                    "seed \(seed): \(model.violations)\n\(model.scenario.filter { !$0.hasSuffix(": tick") }.suffix(30).joined(separator: "\n"))"
-                )
+                let lines = model.scenario.map { $0() }.filter { !$0.hasSuffix(": tick") }.suffix(30)
+                Issue.record("seed \(seed): \(model.violations)\n\(lines.joined(separator: "\n"))")
                 return
             }
             for report in model.reports {

@@ -41,10 +41,14 @@ import Testing
     /// Bytes in which a misplaced, lost or doubled range shows.
     static func pattern(_ count: Int) -> [UInt8] {
         var state: UInt32 = 12_345
-        return (0..<count).map { _ in
+        var (bytes, index) = ([UInt8](repeating: 0, count: count), 0)
+        // In a debug build, iterating over a range takes several times as long.
+        while index < count {
             state = state &* 1_664_525 &+ 1_013_904_223
-            return UInt8(state >> 24)
+            bytes[index] = UInt8(truncatingIfNeeded: state &>> 24)
+            index += 1
         }
+        return bytes
     }
 
     @Test("8 MiB up and down, by length and in chunks", arguments: [false, true]) func large(chunked: Bool) throws {

@@ -9,8 +9,12 @@ import Testing
 
     /// nil if a limit was hit.
     private func matches(_ pattern: String, _ subject: String) throws -> Bool? {
+        matches(try RegularExpression(pattern), subject)
+    }
+
+    private func matches(_ expression: RegularExpression, _ subject: String) -> Bool? {
         var table = ExpressionTable()
-        let (choices, bytes) = (table.append([try RegularExpression(pattern)]), Array(subject.utf8))
+        let (choices, bytes) = (table.append([expression]), Array(subject.utf8))
         table.renewBudget()
         let isMatch = table.matches(choices, bytes.span)
         return table.isExhausted ? nil : isMatch
@@ -22,10 +26,11 @@ import Testing
         #"^\x{61}*b$"#,
     ])
     func itMatchesLikeAShortOne(_ pattern: String) throws {
+        let long = try RegularExpression("\(pattern)|\(Self.words)")
         var results: Set<Bool?> = []
         for subject in ["|", "|*", "1|", "C", "(", "abc", "aab", "ab"] {
             let expected = try matches(pattern, subject)
-            #expect(try matches("\(pattern)|\(Self.words)", subject) == expected, "\(subject)")
+            #expect(matches(long, subject) == expected, "\(subject)")
             results.insert(expected)
         }
         #expect(results == [true, false])

@@ -192,6 +192,11 @@ extension Wire {
         return block
     }
 
+    /// Whether the next bytes are this block. A debug build compares `Data` much faster than arrays.
+    private static func readsBlock(_ number: Int, _ size: Int, from wire: Wire) throws -> Bool {
+        try Data(wire.read(size)) == Data(block(number, size))
+    }
+
     @Test("100 MiB arrive as they were sent, both ways at once") func large() throws {
         let (size, blocks) = (1 << 20, 100)
         let sight = Sight()
@@ -200,7 +205,7 @@ extension Wire {
                 for number in 0..<blocks { try? wire.send(Self.block(number + 1, size)) }
                 wire.shutdownWrite()
             }
-            for number in 0..<blocks where try wire.read(size) != Self.block(number, size) {
+            for number in 0..<blocks where try !Self.readsBlock(number, size, from: wire) {
                 return sight.set("block \(number) differs")
             }
             sight.set(wire.rest())
@@ -212,7 +217,7 @@ extension Wire {
             wire.shutdownWrite()
         }
         writer.start()
-        for number in 0..<blocks { try #require(try wire.read(size) == Self.block(number + 1, size)) }
+        for number in 0..<blocks { try #require(try Self.readsBlock(number + 1, size, from: wire)) }
         #expect(wire.rest() == "|ended")
         #expect(sight.wait() == "|ended")
         let metrics = plane.metrics { $0[.connections] == 0 }
@@ -307,7 +312,7 @@ extension Wire {
             return wire
         }
         for wire in wires {
-            #expect(try wire.read(size) == Self.block(3, size))
+            #expect(try Self.readsBlock(3, size, from: wire))
             wire.shutdownWrite()
         }
         #expect(plane.metrics { $0[.connections] == 0 }[.connections] == 0)

@@ -33,6 +33,12 @@ struct ModelState: Hashable, Sendable {
         var dirty: Set<Int> = []
         var isLengthDirty = false
 
+        /// The synthesized function hashes byte by byte, which is slow.
+        func hash(into hasher: inout Hasher) {
+            cache.withUnsafeBytes { hasher.combine(bytes: $0) }
+            durable.withUnsafeBytes { hasher.combine(bytes: $0) }
+        }
+
         mutating func write(_ bytes: ArraySlice<UInt8>, at offset: Int) {
             let end = offset + bytes.count
             if end > cache.count {

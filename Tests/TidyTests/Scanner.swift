@@ -46,13 +46,13 @@ struct Scanner {
     }
 
     private func sees(_ text: StaticString, at ahead: Int = 0) -> Bool {
-        let wanted = Array(text.description.utf8)
-        guard position + ahead + wanted.count <= bytes.count else { return false }
-        return bytes[(position + ahead)...].starts(with: wanted)
+        // Comparing the first byte alone avoids most slices, which are slow in a debug build.
+        peek(ahead) == text.utf8Start.pointee && bytes[(position + ahead)...].starts(with: text.description.utf8)
     }
 
     private mutating func advance(_ count: Int = 1) {
-        for _ in 0..<count where position < bytes.count {
+        let end = position + count
+        while position < end, position < bytes.count {
             if bytes[position] == UInt8(ascii: "\n") { line += 1 }
             position += 1
         }

@@ -16,8 +16,9 @@ extension SimulatedNode {
 extension Hour {
     /// The requests and failures of the cluster, and then those of the backend.
     fileprivate var totals: [Int] {
-        [cluster, backends["api"] ?? []].flatMap { [$0.map(\.requests), $0.map(\.failures)] }
-            .map { Int($0.reduce(0, +).rounded()) }
+        let api = backends["api"] ?? []
+        let series = [cluster.map(\.requests), cluster.map(\.failures), api.map(\.requests), api.map(\.failures)]
+        return series.map { Int($0.reduce(0, +).rounded()) }
     }
 }
 
@@ -70,7 +71,9 @@ extension SimulatedCluster {
         try cluster.run(for: .seconds(2))
         try cluster.request(.setWeight(ServerID(backend: "api", server: "a"), 5), on: other.id)
         try cluster.serve()
-        #expect(away.hour.observedMs.reduce(0, +) < other.hour.observedMs.reduce(0, +) - 4_000)
+        let awayMs = away.hour.observedMs.reduce(0, +)
+        let otherMs = other.hour.observedMs.reduce(0, +)
+        #expect(awayMs < otherMs - 4_000)
         cluster.heal()
         try cluster.run(for: .seconds(9))
         #expect(away.hour.totals == [200, 10, 200, 10])

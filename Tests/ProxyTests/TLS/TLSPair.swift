@@ -85,11 +85,18 @@ func hold(_ session: TLSSession, to version: TLSVersion) { session.set(124, Int(
 extension TLSSession {
     func send(_ text: String) -> Transfer { Array(text.utf8).withUnsafeBytes { send($0) } }
 
+    struct Received {
+        let transfer: Transfer
+        let bytes: [UInt8]
+        /// Computed on demand: decoding throws internally for each invalid byte, and Swift Testing records every backtrace.
+        var text: String { bytes.isEmpty ? "\(transfer)" : String(decoding: bytes, as: UTF8.self) }
+    }
+
     /// One `receive`, and what it brought.
-    func receive(atMost count: Int = 65_536) -> (transfer: Transfer, bytes: [UInt8], text: String) {
+    func receive(atMost count: Int = 65_536) -> Received {
         var bytes = [UInt8](repeating: 0, count: count)
         let transfer = bytes.withUnsafeMutableBytes { receive(into: $0) }
         if case .moved(let count) = transfer { bytes.removeSubrange(count...) } else { bytes = [] }
-        return (transfer, bytes, bytes.isEmpty ? "\(transfer)" : String(decoding: bytes, as: UTF8.self))
+        return Received(transfer: transfer, bytes: bytes)
     }
 }
