@@ -155,15 +155,18 @@ import Testing
         #expect(bench.states == "b refused, a refused, z served")
     }
 
-    @Test(arguments: [("auth", 1, "served"), ("auth", 0, "refused"), ("sso-1", 1, "refused")])
-    func onlyAContainersNameOutranksAServiceOfAnotherHost(name: String, host: Int, state: String) throws {
+    @Test(arguments: ["auth", "sso-1"], [0, 1])
+    func noProjectReplacesTheLoginServiceOfAnother(name: String, host: Int) throws {
         var (bench, own, other) = (try InventoryBench(), Container(name, "sso"), Container("z", "other"))
         (own.service, other.service) = ("auth", "auth")
         let user = Container(
             "a", "shop", "routers.web.middlewares=m;middlewares.m.forwardauth.address=http://auth:8000/")
         try bench.report([user, own] + (host == 0 ? [other] : []))
         try bench.report(host == 1 ? [other] : [], on: 1)
-        #expect(bench.states.contains("a \(state)"))
+        #expect(
+            bench.served.discovery.sites.containers.contains {
+                $0.name == "a" && $0.reason.contains("z of project other")
+            })
     }
 
     @Test func ordersKeepToTheirLimitAndOutlastAContainer() throws {

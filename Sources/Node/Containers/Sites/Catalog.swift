@@ -60,14 +60,10 @@ struct Catalog {
     }
 
     func login(_ name: String, port: UInt16, for container: Container) throws(LabelError) -> LoginService {
-        var candidates = named[name, default: []].map(\.container).filter {
+        let candidates = named[name, default: []].map(\.container).filter {
             $0.host == container.host || claims.isUnlimited($0.host)
         }
         .preferring { $0.project == container.project }
-        // A container's name is unique on its host, so other hosts can only add replicas.
-        if let own = candidates.first(where: { $0.host == container.host && $0.name == name }) {
-            candidates.removeAll { $0.host != own.host && $0.project != own.project }
-        }
         guard let first = candidates.first else {
             throw LabelError(
                 "\(name) is neither a backend of Triad's file nor a served container with traefik.enable=true")
@@ -75,7 +71,7 @@ struct Catalog {
         guard candidates.allSatisfy({ $0.project == first.project }) else {
             let meant = candidates.map { "\($0.name) of project \($0.project)" }.listed(atMost: 3)
             throw LabelError(
-                "\(name) matches \(meant); use a unique container name, or `triad containers forget` one that is gone")
+                "\(name) matches \(meant); use a name that only one has, or `triad containers forget` one that is gone")
         }
         // The same project may run on another host under other names, as a staging site does.
         let names = candidates.preferring { $0.host == container.host }.preferring(\.isListed)[0].labels.names

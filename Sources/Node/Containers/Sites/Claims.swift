@@ -39,7 +39,6 @@ final class Claims {
     /// Gives the container all of its names, or none.
     func grant(to container: Container) throws(LabelError) {
         if [.refused, .unverified].contains(container.finding) { throw LabelError(container.remark) }
-        if !container.isListed, !container.standing.ownsNames { throw LabelError("it ended without owning its names") }
         if let violation = container.labels.violation { throw violation }
         if let port = ownPort(in: container) { throw LabelError("port \(port) is one of Triad's own; use another") }
         for router in container.labels.routers {
@@ -49,6 +48,7 @@ final class Claims {
                 }
             }
         }
+        if !container.isListed, !container.standing.ownsNames { throw LabelError("it ended without owning its names") }
         for name in container.labels.names { owners[name] = owners[name] ?? container }
     }
 
