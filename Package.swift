@@ -9,7 +9,7 @@ let strict: [SwiftSetting] = [
     // Backtraces need only line numbers. It is a flag of the frontend, because SwiftPM passes its own -g last.
     .unsafeFlags(["-Xfrontend", "-gline-tables-only"], .when(configuration: .release)),
     // The verifier checks the compiler's own output and changes no code. It takes up to 4% of the build time.
-    .unsafeFlags(["-Xfrontend", "-disable-llvm-verify"]),
+    .unsafeFlags(["-Xfrontend", "-disable-llvm-verify"], .when(configuration: .debug)),
     // Deliberate faults, by which the simulator shows that it would find them. Never in a release build.
     .define("TRIAD_BREAKAGES", .when(configuration: .debug)),
 ]

@@ -42,8 +42,8 @@ static __thread struct counts *mine __attribute__((tls_model("initial-exec")));
 static __thread bool tracing __attribute__((tls_model("initial-exec")));
 
 static void leave_trace(enum kind kind) {
-    static __thread char name[16] __attribute__((tls_model("initial-exec")));
-    if (name[0] == 0) prctl(PR_GET_NAME, name);
+    char name[16] = "";
+    prctl(PR_GET_NAME, name);
     if (strncmp(name, "worker", 6) != 0) return;
     uint64_t place = __atomic_fetch_add(&shared->traced, 1, __ATOMIC_RELAXED);
     if (place >= TRACES_MAX) return;
