@@ -145,7 +145,10 @@ extension HAProxyReader {
     private mutating func convert(
         _ bind: HAProxyBind, _ proxy: HAProxyProxy, isNamed: Bool, _ rules: inout HAProxyRules
     ) -> String {
-        var backends = backendNames.mapValues { $0.at(bind.port) }
+        let name = proxy.defaultBackend?.words.last ?? (proxy.isBackend ? proxy.name : "")
+        // Only `use_backend` needs them all, which takes quadratic time with thousands of `listen` sections.
+        var backends = proxy.choices.isEmpty ? [:] : backendNames.mapValues { $0.at(bind.port) }
+        backends[name] = backendNames[name]?.at(bind.port)
         rules.convert(keepOutIPv4(bind, proxy) + proxy.rules.filter(\.kind.isOfConnections))
         if let line = proxy.monitor { monitor(line, isTCP: proxy.isTCP, &rules) }
         // The rules of a `listen` section run once: in its backend if other frontends need them there, and else here.
@@ -153,7 +156,6 @@ extension HAProxyReader {
             rules.convert(proxy.rules.filter { !$0.kind.isOfConnections })
             if proxy.isBackend { backends[proxy.name]?.rules = [] }
         }
-        let name = proxy.defaultBackend?.words.last ?? (proxy.isBackend ? proxy.name : "")
         let fallback = backends[name] ?? HAProxyBackendName(name: nobody)
         rules.choose(proxy.choices, among: backends, fallback: fallback)
         if rules.rest == nil { rules.enter(fallback, within: .all) }
