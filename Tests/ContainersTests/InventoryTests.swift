@@ -169,6 +169,21 @@ import Testing
             })
     }
 
+    @Test(arguments: [true, false]) func aLoginServiceThatIsGoneOrRefusedIsNotReplaced(isGone: Bool) throws {
+        var (bench, own) = (try InventoryBench(), Container("auth", "sso"))
+        own.labels = Labels([isGone ? "traefik.enable" : "traefik.typo": "true"])
+        let user = Container(
+            "a", "shop", "routers.web.middlewares=m;middlewares.m.forwardauth.address=http://auth:8000/")
+        try bench.report([user, own])
+        if isGone { try bench.report([user]) }
+        try bench.report([Container("auth", "other")], on: 1)
+        try bench.pass(minutes: 60)
+        #expect(bench.states.contains("a refused"))
+        try bench.report([user])
+        try bench.edit { _ = try $0.forget("sso") }
+        #expect(bench.states.contains("a served"))
+    }
+
     @Test func ordersKeepToTheirLimitAndOutlastAContainer() throws {
         var (bench, counts) = (try InventoryBench("ordersPerHour: 2"), [Int]())
         for (generation, minutes) in [("a", 0), ("b", 59), ("c", 1)] {

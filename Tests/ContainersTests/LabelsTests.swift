@@ -16,6 +16,7 @@ import Testing
         ("routers.web.tls.options=mtls@file", "TLS options", true),
         ("routers.web.service=api@internal", "part of Traefik", true),
         ("routers.admin.rule=Host(`shop.test`) && PathPrefix(`/admin`", "expected ) at character 41", true),
+        ("routers.web.rule=Host('shop.test');routers.web.middlewares=lan@file", "between backticks", true),
         ("routers.web.rule=Host(`shop.test`) && !Host(`a.test`)", "negation", true),
         ("routers.web.rule=Host(`shop.test`) && !(Path(`/a`) && Method(`GET`))", "Method", true),
         ("services.web.loadbalancer.server.port=http", "whole number", true),

@@ -146,8 +146,8 @@ package struct InventoryEditor {
         let listed = host.containers.filter(\.isListed)
         let replaced = Set(listed.filter(\.standing.ownsNames).map { [$0.project, $0.service] })
         for (index, container) in host.containers.enumerated() where container.state == .gone {
-            let hasEffect = container.standing.ownsNames || container.labels.isGuarded
-            if !hasEffect || replaced.contains([container.project, container.service])
+            // Even without names of its own, a container may guard paths or be a login service.
+            if container.finding == .ignored || replaced.contains([container.project, container.service])
                 || age(of: container) >= Limit.nameMs
             {
                 host.containers[index].forget()

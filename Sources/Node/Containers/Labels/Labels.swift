@@ -144,22 +144,24 @@ package struct Labels: Sendable, Equatable {
                 "rule", "is missing; add one, such as Host(`app.example.com`), or set docker.defaultHost")
         }
         let rule: RouterRule
+        var malformed: LabelError?
         do { rule = try RouterRule(text) } catch {
             guard router.isGuarded else { throw options.error("rule", error.text) }
-            violation = options.error("rule", error.text)
+            malformed = options.error("rule", error.text)
             rule = RouterRule(covering: text)
         }
         (router.alternatives, router.priority) = (rule.alternatives, text.utf8.count)
         router.hosts = Set(rule.alternatives.compactMap(\.host)).sorted()
         if rule.alternatives.contains(where: { $0.host == nil }) {
             violation =
-                violation
+                malformed
                 ?? options.error("rule", "could match other sites' requests; give each alternative a Host(`…`)")
         }
         if let priority = try options.number("priority", in: Int.min...Int.max), priority != 0 {
             router.priority = priority
         }
         if try options.flag("tls") == false { router.usesTLS = false }
+        if let malformed { throw malformed }
         if let part = rule.unsupported {
             let effect = router.isGuarded ? ", so all requests that it might match get 503" : ""
             throw options.error("rule", "Triad doesn't support \(part)\(effect); use Host, Path and PathPrefix")

@@ -24,16 +24,20 @@ struct Catalog {
     let claims: Claims
     /// By middleware, the containers that define it; the oldest first.
     private var definers: [String: [Container]] = [:]
-    /// By their own names and those of their services.
-    private var named: [String: [SiteMember]] = [:]
+    /// By their own names and those of their services. It includes refused ones, or a namesake would take their place.
+    private var named: [String: [(container: Container, isUsable: Bool)]] = [:]
 
     init(_ members: [SiteMember], _ claims: Claims, _ file: Configuration) {
         (fileBackends, policies, self.claims) = (Set(file.backends.map(\.name)), file.docker?.policies ?? [:], claims)
-        for member in members where member.container.finding == .usable {
+        for member in members where member.container.finding != .ignored {
             let container = member.container
-            for name in container.labels.middlewares.keys { definers[name, default: []].append(container) }
-            guard container.state != .forgotten, member.error == nil else { continue }
-            for name in Set([container.name, container.service]) { named[name, default: []].append(member) }
+            for name in container.labels.middlewares.keys where container.finding == .usable {
+                definers[name, default: []].append(container)
+            }
+            if container.state == .forgotten { continue }
+            for name in Set([container.name, container.service]) {
+                named[name, default: []].append((container, member.error == nil))
+            }
         }
     }
 
@@ -60,16 +64,17 @@ struct Catalog {
     }
 
     func login(_ name: String, port: UInt16, for container: Container) throws(LabelError) -> LoginService {
-        let candidates = named[name, default: []].map(\.container).filter {
-            $0.host == container.host || claims.isUnlimited($0.host)
+        let namesakes = named[name, default: []].filter {
+            $0.container.host == container.host || claims.isUnlimited($0.container.host)
         }
-        .preferring { $0.project == container.project }
+        .preferring { $0.container.project == container.project }
+        let candidates = namesakes.filter(\.isUsable).map(\.container)
         guard let first = candidates.first else {
             throw LabelError(
                 "\(name) is neither a backend of Triad's file nor a served container with traefik.enable=true")
         }
-        guard candidates.allSatisfy({ $0.project == first.project }) else {
-            let meant = candidates.map { "\($0.name) of project \($0.project)" }.listed(atMost: 3)
+        guard namesakes.allSatisfy({ $0.container.project == first.project }) else {
+            let meant = namesakes.map(\.container).map { "\($0.name) of project \($0.project)" }.listed(atMost: 3)
             throw LabelError(
                 "\(name) matches \(meant); use a name that only one has, or `triad containers forget` one that is gone")
         }
