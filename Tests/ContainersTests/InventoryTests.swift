@@ -177,7 +177,7 @@ import Testing
         try bench.report([user, own])
         if isGone { try bench.report([user]) }
         try bench.report([Container("auth", "other")], on: 1)
-        try bench.pass(minutes: 60)
+        try bench.pass(minutes: 3_000)
         #expect(bench.states.contains("a refused"))
         try bench.report([user])
         try bench.edit { _ = try $0.forget("sso") }

@@ -145,10 +145,14 @@ package struct InventoryEditor {
     private func expire(_ host: inout DockerHost) {
         let listed = host.containers.filter(\.isListed)
         let replaced = Set(listed.filter(\.standing.ownsNames).map { [$0.project, $0.service] })
+        let recreated = Set(listed.filter { $0.finding != .ignored }.map { [$0.project, $0.service] })
+        // If a login service expired while it is used, a namesake of another project would take its place.
+        lazy var logins = Catalog.loginNames(among: inventory.containers)
         for (index, container) in host.containers.enumerated() where container.state == .gone {
             // Even without names of its own, a container may guard paths or be a login service.
-            if container.finding == .ignored || replaced.contains([container.project, container.service])
-                || age(of: container) >= Limit.nameMs
+            let successors = container.labels.routers.isEmpty ? recreated : replaced
+            if container.finding == .ignored || successors.contains([container.project, container.service])
+                || age(of: container) >= Limit.nameMs && logins.isDisjoint(with: [container.name, container.service])
             {
                 host.containers[index].forget()
             }

@@ -76,7 +76,8 @@ struct Catalog {
         guard namesakes.allSatisfy({ $0.container.project == first.project }) else {
             let meant = namesakes.map(\.container).map { "\($0.name) of project \($0.project)" }.listed(atMost: 3)
             throw LabelError(
-                "\(name) matches \(meant); use a name that only one has, or `triad containers forget` one that is gone")
+                "\(name) matches \(meant); remove the one that isn't the login service, and run `triad containers forget PROJECT` for it"
+            )
         }
         // The same project may run on another host under other names, as a staging site does.
         let names = candidates.preferring { $0.host == container.host }.preferring(\.isListed)[0].labels.names
@@ -97,6 +98,19 @@ struct Catalog {
             used.formUnion(references.map(key).filter { container.labels.middlewares[$0] == nil })
         }
         return used
+    }
+
+    /// The names in the `forwardauth` middlewares that are still in use.
+    static func loginNames(among containers: [Container]) -> Set<String> {
+        var names = Set<String>()
+        let borrowed = middlewares(borrowedAmong: containers.filter(\.isListed))
+        for container in containers {
+            for (key, var options) in container.labels.middlewares where container.isListed || borrowed.contains(key) {
+                let parts = options.text("forwardauth.address")?.split { ":/?".contains($0) }
+                if let name = parts?.dropFirst().first { names.insert(String(name)) }
+            }
+        }
+        return names
     }
 
     private static func key(_ reference: String) -> String {
