@@ -70,6 +70,22 @@ import Testing
         try cluster.run("the next handover") { cluster.owner.map { $0.id != "n1" } ?? false }
     }
 
+    @Test(arguments: [0, 2]) func aConnectionIsCountedEvenIfScansAreRare(timeout: Int) throws {
+        let cluster = try SimulatedCluster.settled()
+        let (owner, end) = (try #require(cluster.owner), FlowRecord.Endpoint(high: 0, low: 1, port: 80))
+        // A slow scan causes the longest pause.
+        owner.process.delays["flows"] = .milliseconds(100)
+        owner.dataPlane.connections = 1
+        try cluster.run { owner.process.delays.isEmpty }
+        try cluster.run(for: .milliseconds(200))
+        owner.connections.records = [FlowRecord(client: end, vip: end, isIPv6: false)]
+        var request = EvacuationRequest(machine: owner.id)
+        request.drainTimeout = .seconds(timeout)
+        try cluster.request(.evacuate(request))
+        try cluster.run { owner.view.core.table.evacuations.records.contains { $0.phase != .draining } }
+        #expect(owner.view.core.table.evacuations[owner.id]?.closed == 1)
+    }
+
     @Test func removingAMachineEndsItsEvacuationAndAllowsADowngrade() throws {
         let cluster = try SimulatedCluster.settled()
         try cluster.evacuate("10.0.0.22")

@@ -94,6 +94,8 @@ final class Evacuations: Component {
         guard record.phase == .draining, timer.grantedAt.duration(to: view.now) >= record.drainTimeout,
             view.usage(of: grant).isComplete, !machine.nodes.contains(view.me) || view.move.isActive
         else { return nil }
+        // Metrics from before the grant may lack the newest connections.
+        if machine.nodes.compactMap(view.freshMetrics).contains(where: { $0[.stateIndex] < grant }) { return nil }
         return .advance(machine: name, grant: grant, to: .closing, closed: view.connections(of: record, machine))
     }
 

@@ -43,6 +43,8 @@ final class FlowSharing: Component {
     /// When the last scan began, and the proxy's connection counters at that time.
     private var scanned = (at: Instant(nanoseconds: 0), accepted: 0, open: 0)
     private var scanPause = Duration.zero
+    /// This node has given up the VIPs since the last scan began. Its drain must start with a current count.
+    private var hasYielded = false
     /// Since when another node has owned the VIPs and sent this one none of their packets.
     private var cutOffAt: Instant?
     private var peers = PeerConnections()
@@ -71,6 +73,7 @@ final class FlowSharing: Component {
             isBusy = sendChanges(view) || !pending.isEmpty
             tickleLostFlows(view)
             nextStep = view.now.advanced(by: isBusy ? Timing.busy : peers.isWatching ? Timing.watching : Timing.idle)
+        case .core(.yield): (hasYielded, nextStep) = (true, view.now)
         case .bulletin(.flows(.delta(let delta)), let member, let boot):
             send(.flows(.received(upTo: peers.receive(delta, from: member, boot: boot, now: view.now))), to: [member])
         case .bulletin(.flows(.received(let version)), let member, let boot):
@@ -100,7 +103,7 @@ final class FlowSharing: Component {
         } else if view.core.holdsAddress || view.core.keepsFlows || view.canaryPath.serving != nil {
             cutOffAt = nil
             let age = scanned.at.duration(to: view.now)
-            guard age >= scanPause else { return }
+            guard age >= scanPause || hasYielded else { return }
             let (accepted, open) = (dataPlane.totals[.accepted], dataPlane.connections)
             let hasChanged = open != scanned.open || open > 0 && accepted != scanned.accepted
             // The surplus belongs to other programs, or is still closing. An operator waits for a former owner's count.
@@ -119,7 +122,7 @@ final class FlowSharing: Component {
     }
 
     private func scan(_ vips: [SocketAddress], now: Instant) {
-        scanned.at = now
+        (scanned.at, hasYielded) = (now, false)
         scanning.start { [table, lastScan] in
             table.flows(at: vips).map { found in lastScan.slots.withLock { $0.update(to: found) } } ?? []
         }

@@ -11,6 +11,8 @@ final class SimulatedProcess: WorkRunner, @unchecked Sendable {
     /// Passes an event to the control thread.
     var handle: (NodeEvent) -> Void = { _ in }
     var canStartThreads = true
+    /// By task: how much longer its next run takes.
+    var delays: [String: Duration] = [:]
     private(set) var hasEnded = false
     private var postponed: [() -> Void] = []
 
@@ -37,6 +39,9 @@ final class SimulatedProcess: WorkRunner, @unchecked Sendable {
 
     func run(_ name: String, _ work: @escaping @Sendable () -> Void) throws(SystemError) {
         guard canStartThreads else { throw SystemError(call: "pthread_create", code: 11) }
+        if let delay = delays.removeValue(forKey: name) {
+            return schedule(at: world.now.advanced(by: delay)) { [self] in wake(.tasks, after: work) }
+        }
         wake(.tasks, withinMs: world.number(below: 10) == 0 ? 100 : 5, after: work)
     }
 
