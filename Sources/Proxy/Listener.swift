@@ -153,8 +153,3 @@ enum Listener {
         }
     }
 }
-
-extension SocketAddress {
-    /// `0.0.0.0` or `::`.
-    var isAny: Bool { high == 0 && low == 0 }
-}

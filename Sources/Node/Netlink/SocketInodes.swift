@@ -26,7 +26,7 @@ package enum SocketInodes {
         // The kernel prefers an IPv4 socket to a dual-stack one.
         for family in address.isIPv6 ? [AF_INET6] : [AF_INET, AF_INET6] {
             guard let all = listeners(family, port: address.port, beside: process) else { return nil }
-            let found = all.filter { $0.address == address || ($0.address.high, $0.address.low) == (0, 0) }
+            let found = all.filter { $0.address == address || $0.address.isAny }
             if !found.isEmpty { return Set(found.map(\.inode)) }
         }
         return []

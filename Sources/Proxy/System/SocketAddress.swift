@@ -133,3 +133,8 @@ extension SocketAddress {
         }
     }
 }
+
+extension SocketAddress {
+    /// `0.0.0.0` or `::`.
+    package var isAny: Bool { high == 0 && low == 0 }
+}

@@ -17,7 +17,7 @@ extension Setting {
     /// An address to listen on: the unspecified address is fine.
     func listenAddress(_ report: inout ConfigurationReport) -> String? {
         if case .string(let text) = value.content, let address = SocketAddress(address: text, port: 0),
-            address.high == 0, address.low == 0
+            address.isAny
         {
             return address.host
         }

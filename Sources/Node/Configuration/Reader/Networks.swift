@@ -25,7 +25,7 @@ extension ConfigurationReader {
         }
         let longest = address.isIPv6 ? 128 : 32
         guard parts.count == 2 else {
-            if address.high == 0, address.low == 0 {
+            if address.isAny {
                 report.warn(
                     setting, "matches no client; to match all addresses, write \"\(address.host)/0\"")
             } else if let network = address.likelyNetwork {

@@ -168,8 +168,7 @@ struct Inspection: Sendable, Equatable {
         let host = settings.host
         let own = container.usesHostNetwork ? Array([[host], Self.loopback, bound(port)].joined()) : run.addresses
         func forwarded(_ address: SocketAddress) -> Target {
-            let isAny = address.high == 0 && address.low == 0 && address.isIPv6 == host.isIPv6
-            let outer = isAny ? host.at(address.port) : address
+            let outer = address.isAny && address.isIPv6 == host.isIPv6 ? host.at(address.port) : address
             return Target(address: outer, server: own.first?.at(port) ?? outer)
         }
         var all = own.map { Target(address: $0.at(port), server: $0.at(port)) }

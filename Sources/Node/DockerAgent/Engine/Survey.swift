@@ -105,17 +105,15 @@ struct Survey: Sendable {
 
     private mutating func connect(_ settings: AgentReply) throws {
         let waiting = containers.filter { !$1.awaitedPorts.isEmpty }
-        func targets(of port: UInt16, in known: Inspection) -> [Inspection.Target] {
-            known.targets(of: port, settings, bound: SocketInodes.addresses)
+        let targets = waiting.mapValues { known in
+            known.awaitedPorts.map { (port: $0, all: known.targets(of: $0, settings, bound: SocketInodes.addresses)) }
         }
         // The best target is tried last, so that it is chosen if the server starts in between.
-        let all = waiting.values.flatMap { known in known.awaitedPorts.flatMap { targets(of: $0, in: known) } }
-        let open = Self.accepting(all.reversed().map(\.address))
+        let open = Self.accepting(targets.values.joined().flatMap(\.all).reversed().map(\.address))
         for (id, known) in waiting {
             var (accepted, doubts) = (known.accepted, [UInt16: String]())
-            for port in known.awaitedPorts {
-                for var target in targets(of: port, in: known)
-                where accepted[port] == nil && open.contains(target.address) {
+            for (port, all) in targets[id, default: []] {
+                for var target in all where accepted[port] == nil && open.contains(target.address) {
                     do {
                         if known.run.guest != nil {
                             target.sockets = try PortOwner.sockets(at: target.server, of: known)

@@ -9,7 +9,7 @@ extension SocketAddress {
 
     /// `a multicast`, … when no single machine can have this address.
     package var unusableKind: String? {
-        if high == 0, low == 0 { return "the unspecified" }
+        if isAny { return "the unspecified" }
         if isIPv6 { return high >> 56 == 0xff ? "a multicast" : nil }
         let first = high >> 56
         if first == 0 { return "a \"this network\"" }
