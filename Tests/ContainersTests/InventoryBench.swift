@@ -61,6 +61,13 @@ struct InventoryBench {
         }
     }
 
+    /// - Returns: the response or the refusal.
+    mutating func forget(_ name: String, hasConsent: Bool = false) -> String {
+        var text = ""
+        do { try edit { text = try $0.forget(name, hasConsent: hasConsent) } } catch { return "\(error)" }
+        return text
+    }
+
     mutating func pass(minutes: Int64) throws {
         nowMs += minutes * 60_000
         try edit { $0.sweep(silent: [:], failed: [:]) }

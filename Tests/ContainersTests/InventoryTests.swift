@@ -97,7 +97,9 @@ import Testing
             try bench.report([Container("a", "shop", "routers.web.tls=true")] + others)
             #expect(answer() == 503 && bench.states.hasSuffix(others.isEmpty ? "b gone" : "b refused"))
         }
-        try bench.edit { _ = try $0.forget("b") }
+        try bench.pass(minutes: 3_000)
+        #expect(bench.forget("b").contains("a would get requests for shop.test") && answer() == 503)
+        #expect(bench.forget("b", hasConsent: true) == "forgot b")
         #expect(answer() == nil && bench.states == "a served")
     }
 
@@ -106,7 +108,7 @@ import Testing
         let labels = "routers.web.rule=Host(`shop.test`);routers.web.middlewares=lan@file"
         try bench.report([Container("a"), Container("z", "rival", labels, created: 2)])
         try bench.report([])
-        try bench.edit { _ = try $0.forget("a") }
+        #expect(bench.forget("a") == "forgot a")
         try bench.report([Container("b", created: 3)])
         #expect(bench.states == "b served")
     }
@@ -153,6 +155,7 @@ import Testing
         try bench.report([user, Container("z", "rival", "\(Self.auth)=0.0.0.0/0")])
         try bench.pass(minutes: 3_000)
         #expect(bench.states == "b refused, a refused, z served")
+        #expect(bench.forget("l").contains("a would take the middleware auth from z of project rival"))
     }
 
     @Test(arguments: ["auth", "sso-1"], [0, 1])
@@ -180,8 +183,9 @@ import Testing
         try bench.pass(minutes: 3_000)
         #expect(bench.states.contains("a refused"))
         try bench.report([user])
-        try bench.edit { _ = try $0.forget("sso") }
-        #expect(bench.states.contains("a served"))
+        #expect(bench.forget("sso").contains("a would take the login service auth from auth of project other"))
+        #expect(bench.states.contains("a refused"))
+        #expect(bench.forget("sso", hasConsent: true) == "forgot auth" && bench.states.contains("a served"))
     }
 
     @Test func ordersKeepToTheirLimitAndOutlastAContainer() throws {

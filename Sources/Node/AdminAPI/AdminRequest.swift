@@ -25,7 +25,7 @@ package enum AdminRequest: Sendable, Equatable {
     case deploy(DeployRequest)
     /// The report of a Docker host. It may be large, so a background task parses it.
     case docker([UInt8])
-    case forgetContainers(String)
+    case forgetContainers(String, hasConsent: Bool)
     /// Re-enables work that this node has quarantined.
     case retry(String)
     /// A request about the configuration of the whole cluster.
@@ -89,7 +89,8 @@ package enum AdminRequest: Sendable, Equatable {
                 throw ParseError(text: "\"acceptTwoOwners\" must be true: \(Self.forceMeaning)")
             }
             self = .forceLeader(node: node)
-        case "containers-forget": self = .forgetContainers(try fields.requiredText("name"))
+        case "containers-forget":
+            self = .forgetContainers(try fields.requiredText("name"), hasConsent: try fields.flag("yes"))
         case "retry": self = .retry(try fields.requiredText("what"))
         case "certificate-add": self = .certificate(.add(pem: try fields.requiredText("pem")))
         case "certificate-remove": self = .certificate(.remove(name: try fields.requiredText("name").lowercased()))
@@ -143,7 +144,9 @@ package enum AdminRequest: Sendable, Equatable {
                 if let node { writer.field("to", node) }
             case .deploy(let request): request.write(to: &writer)
             case .reload, .configuration, .docker: break
-            case .forgetContainers(let name): writer.field("name", name)
+            case .forgetContainers(let name, let hasConsent):
+                writer.field("name", name)
+                if hasConsent { writer.field("yes", true) }
             case .bans(let request): request.write(to: &writer)
             case .forceLeader(let node):
                 writer.field("node", node)

@@ -14,7 +14,10 @@ package enum ContainersCommand {
         positionals: [
             .init(name: "ACTION", required: false, values: .words(["forget"])), .init(name: "NAME", required: false),
         ],
-        options: AdminCommands.options + [.flag("json", "print the list as JSON")],
+        options: AdminCommands.options + [
+            .flag("json", "print the list as JSON"),
+            .flag("yes", "forget a container even if that changes the guards of others"),
+        ],
         details: [
             "A site whose last container is gone answers 503, and keeps its name for 24h.",
             "`triad containers forget NAME` releases it now. NAME is a site, a container, a project, or a host whose agent is silent.",
@@ -22,7 +25,8 @@ package enum ContainersCommand {
     ) { (arguments) throws(UsageError) in
         if arguments["ACTION"] != nil {
             guard let name = arguments["NAME"] else { throw UsageError("NAME is missing") }
-            return try AdminCommands.send(.forgetContainers(name), "containers", arguments)
+            let request = AdminRequest.forgetContainers(name, hasConsent: arguments.has("yes"))
+            return try AdminCommands.send(request, "containers", arguments)
         }
         let client = try StatusCommand.client(arguments, timeoutMs: 20_000)
         do throws(HTTPError) {

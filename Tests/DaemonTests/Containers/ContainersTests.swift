@@ -53,7 +53,7 @@ extension SimulatedCluster {
         }
         #expect(counts == [2])
         #expect(try cluster.problems().mention("Docker host 10.0.0.40"))
-        #expect(try cluster.request(.forgetContainers("10.0.0.40")).status == 200)
+        #expect(try cluster.request(.forgetContainers("10.0.0.40", hasConsent: false)).status == 200)
         try cluster.run(within: .seconds(90), "no record of its server") { node.view.core.table.records.count == 2 }
     }
 }

@@ -38,6 +38,8 @@ extension Configuration {
         package var usesPublishedPorts = false
         package var defaults = LabelDefaults()
 
+        package init() {}
+
         static let keyTable = KeyTable(
             "docker", "Serves the containers that `triad docker` reports, by their Traefik labels.", DockerSection()
         ) {

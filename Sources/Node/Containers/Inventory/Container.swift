@@ -50,6 +50,12 @@ package struct Container: Sendable, Equatable {
         var orders: [String: Int] = [:]
     }
 
+    /// Unique in the cluster. An id alone isn't, because an agent can report any.
+    struct Key: Hashable {
+        let host: SocketAddress
+        let id: String
+    }
+
     package static let countMax = 1_000
     private static let textBytesMax = 128
     static let remarkBytesMax = 256
@@ -74,6 +80,8 @@ package struct Container: Sendable, Equatable {
 
     package init(id: String, name: String) { (self.id, self.name) = (id, name) }
 
+    var key: Key { Key(host: host, id: id) }
+    var title: String { "\(name) of project \(project)" }
     var isListed: Bool { state != .gone && state != .forgotten }
 
     /// Where nodes connect; nil while the container gets no requests.

@@ -1,9 +1,10 @@
 // InventoryEditor: works out how a report, the passing of time or an operator changes the inventory. Pure, apart from
 // OpenSSL.
 //
-//   listed ──▶ gone ── replaced, 24 hours, or `forget` ──▶ forgotten ── 10 minutes, unless still needed ──▶ deleted
+//   listed ──▶ gone ── replaced, 24 hours, or `forget` ──▶ forgotten ── 10 minutes ──▶ deleted
 //
-// Each step depends only on what is stored, so any leader can continue after any write.
+// Neither time nor lack of space removes a container on which guards depend (`Dependencies`). Each step depends only on
+// what is stored, so any leader can continue after any write.
 
 package import NodeCertificates
 package import NodeConfiguration
@@ -24,7 +25,13 @@ package struct InventoryEditor {
         static let hourMs = 3_600_000
         /// For a host's listed containers, and as much again for the others.
         static let hostBytes = 2 << 20
+        /// The lines of a refusal.
+        static let effects = 20
     }
+
+    private static let excess =
+        "it gets no new ones while the guards of those that are gone exceed \(Quantity.text(bytes: Limit.hostBytes)); "
+        + "run `triad containers forget` for them"
 
     package private(set) var inventory: Inventory
     private let file: Configuration
@@ -57,7 +64,6 @@ package struct InventoryEditor {
         let stored = inventory.hosts[address] ?? DockerHost(address: address)
         var host = stored
         (host.isScoped, host.isSilent, host.problem) = (isScoped, false, report.problem)
-        host.sinceMs = report.problem.isEmpty ? 0 : stored.sinceMs == 0 ? nowMs : stored.sinceMs
         if let listed = report.containers {
             guard listed.reduce(0, { $0 + $1.storedBytes }) <= Limit.hostBytes else {
                 throw Refusal(413, "the labels of this host exceed \(Quantity.text(bytes: Limit.hostBytes))")
@@ -69,9 +75,16 @@ package struct InventoryEditor {
                 host.containers.append(container)
             }
         }
-        expire(&host)
-        inventory.hosts[address] = host
-        if host != stored { grant() }
+        var pruned = expiring(host)
+        if pruned.containers.reduce(0, { $0 + ($1.isListed ? 0 : $1.storedBytes) }) > Limit.hostBytes {
+            let known = Set(stored.containers.map(\.id))
+            host.containers.removeAll { !known.contains($0.id) }
+            host.problem = Self.excess
+            pruned = expiring(host)
+        }
+        pruned.sinceMs = host.problem.isEmpty ? 0 : stored.sinceMs == 0 ? nowMs : stored.sinceMs
+        inventory.hosts[address] = pruned
+        if pruned != stored { grant() }
     }
 
     private func updated(_ stored: Container, by reported: Container?) -> Container {
@@ -136,44 +149,54 @@ package struct InventoryEditor {
                 let isForbidden = !published.isEmpty && file.docker?.usesPublishedPorts == false && host.sinceMs != 0
                 if hasFailed || isForbidden { host.containers[index].state = .unconfirmed }
             }
-            expire(&host)
-            inventory.hosts[host.address] = host
+            inventory.hosts[host.address] = expiring(host)
         }
         grant()
     }
 
-    private func expire(_ host: inout DockerHost) {
-        let listed = host.containers.filter(\.isListed)
+    /// The host without the containers that are replaced or too old, or for which it has no room.
+    private func expiring(_ before: DockerHost) -> DockerHost {
+        var host = before
+        let listed = host.containers.filter { $0.isListed && $0.finding != .ignored }
         let replaced = Set(listed.filter(\.standing.ownsNames).map { [$0.project, $0.service] })
-        let recreated = Set(listed.filter { $0.finding != .ignored }.map { [$0.project, $0.service] })
-        // If a login service expired while it is used, a namesake of another project would take its place.
-        lazy var logins = Catalog.loginNames(among: inventory.containers)
+        let recreated = Set(listed.map { [$0.project, $0.service] })
         for (index, container) in host.containers.enumerated() where container.state == .gone {
             // Even without names of its own, a container may guard paths or be a login service.
             let successors = container.labels.routers.isEmpty ? recreated : replaced
-            if container.finding == .ignored || successors.contains([container.project, container.service])
-                || age(of: container) >= Limit.nameMs && logins.isDisjoint(with: [container.name, container.service])
-            {
+            if container.finding == .ignored || successors.contains([container.project, container.service]) {
                 host.containers[index].forget()
             }
         }
-        // Only its own project replaces a middleware that others use.
-        let borrowed = Catalog.middlewares(borrowedAmong: host.containers)
-        var defined = Set(
-            listed.flatMap { container in container.labels.middlewares.keys.map { [container.project, $0] } })
-        var (room, deleted) = (Limit.hostBytes, Set<String>())
-        for container in host.containers.filter({ !$0.isListed }).sorted(on: \.createdMs, by: >) {
-            let defines =
-                container.labels.middlewares.keys.count {
-                    borrowed.contains($0) && defined.insert([container.project, $0]).inserted
-                } > 0
-            // The orders of the last hour count against the limit.
-            let keptMs = container.standing.orders.isEmpty ? Limit.relayPortMs : Limit.hourMs
-            let isKept = container.state == .gone || age(of: container) < keptMs && !container.endpoints.isEmpty
-            if isKept { room -= container.storedBytes }
-            if !defines, !isKept || room < 0 { deleted.insert(container.id) }
+        var all = inventory
+        all.hosts[host.address] = host
+        // A container that is being recreated still needs its guards.
+        lazy var needs = dependencies(in: all, on: { !$0.isListed }, of: { $0.isListed || age(of: $0) < Limit.nameMs })
+        for (index, container) in host.containers.enumerated()
+        where container.state == .gone && age(of: container) >= Limit.nameMs && needs.reason(toKeep: container) == nil {
+            host.containers[index].forget()
+        }
+        let former = host.containers.filter { !$0.isListed }.sorted(on: { (isDue($0) ? 0 : 1, $0.createdMs) }, by: <)
+        var (bytes, deleted) = (former.reduce(0) { $0 + $1.storedBytes }, Set<String>())
+        for container in former where (isDue(container) || bytes > Limit.hostBytes) && needs[container].isEmpty {
+            bytes -= container.storedBytes
+            deleted.insert(container.id)
         }
         host.containers.removeAll { deleted.contains($0.id) }
+        return host
+    }
+
+    /// Whether a forgotten container's relay ports and orders have rested for long enough.
+    private func isDue(_ container: Container) -> Bool {
+        // The orders of the last hour count against the limit.
+        let keptMs = container.standing.orders.isEmpty ? Limit.relayPortMs : Limit.hourMs
+        return container.state == .forgotten && (age(of: container) >= keptMs || container.endpoints.isEmpty)
+    }
+
+    private func dependencies(
+        in inventory: Inventory, on isLeaving: @escaping (Container) -> Bool, of isUser: (Container) -> Bool
+    ) -> Dependencies {
+        let (members, catalog) = SiteMember.all(in: inventory, file, file.docker ?? Configuration.DockerSection())
+        return Dependencies(members, catalog, on: isLeaving, of: isUser)
     }
 
     private func age(of container: Container) -> Int { nowMs - container.standing.changedMs }
@@ -182,7 +205,7 @@ package struct InventoryEditor {
 
     /// Releases the names and middlewares of the containers that are gone, or whose host is silent.
     /// - Parameter name: a host name, or the name of a container, project or Docker host.
-    package mutating func forget(_ name: String) throws(Refusal) -> String {
+    package mutating func forget(_ name: String, hasConsent: Bool) throws(Refusal) -> String {
         let meant = inventory.containers.filter {
             let own = [$0.name, $0.project, $0.host.host, file.name(ofDockerHost: $0.host)]
             return ($0.isListed || !$0.labels.all.isEmpty)
@@ -195,6 +218,7 @@ package struct InventoryEditor {
         if absent.allSatisfy({ $0.state == .forgotten }), let running = meant.first(where: \.isListed) {
             throw Refusal(409, "\(running.name) still runs on \(file.name(ofDockerHost: running.host)); stop it first")
         }
+        if !hasConsent { try refuseIfNeeded(absent) }
         for container in absent {
             change(container) {
                 $0.forget()
@@ -202,6 +226,17 @@ package struct InventoryEditor {
             }
         }
         return "forgot \(Set(absent.map(\.name)).sorted().listed(atMost: 10))"
+    }
+
+    private func refuseIfNeeded(_ absent: [Container]) throws(Refusal) {
+        let keys = Set(absent.map(\.key))
+        let needs = dependencies(
+            in: inventory, on: { keys.contains($0.key) }, of: { $0.state != .forgotten && !keys.contains($0.key) })
+        let effects = Set(absent.flatMap { needs[$0] }.map(\.effect)).sorted()
+        if effects.isEmpty { return }
+        let more = effects.count > Limit.effects ? ["and \(effects.count - Limit.effects) more"] : []
+        let lines = (effects.prefix(Limit.effects) + more).map { "  \($0)\n" }.joined()
+        throw Refusal(409, "nothing was forgotten, because guards would change:\n\(lines)To consent, add --yes")
     }
 
     package mutating func removeAll() { inventory.hosts = [:] }

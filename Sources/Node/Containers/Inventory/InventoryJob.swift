@@ -14,7 +14,7 @@ package struct InventoryJob: Sendable {
 
     package enum Work: Sendable {
         case report([UInt8], TokenScope?, RequestOrigin?)
-        case forget(String)
+        case forget(String, hasConsent: Bool)
         /// See `InventoryEditor.sweep`.
         case sweep(silent: [SocketAddress: Int], failed: [SocketAddress: Int])
         case clear
@@ -57,7 +57,7 @@ package struct InventoryJob: Sendable {
         do {
             switch work {
             case .report(let body, let scope, let origin): return try answer(body, scope, origin, &editor, vault)
-            case .forget(let name): text = try editor.forget(name)
+            case .forget(let name, let hasConsent): text = try editor.forget(name, hasConsent: hasConsent)
             case .sweep(let silent, let failed): editor.sweep(silent: silent, failed: failed)
             case .clear: editor.removeAll()
             }

@@ -148,18 +148,14 @@ struct MiddlewareChain {
     }
 
     private mutating func forwardAuth(_ options: inout LabelOptions) throws(LabelError) -> FragmentReader.Fragment {
-        let key = "forwardauth.address"
-        let url = options.text(key) ?? ""
-        let rest = url.trimmingPrefix("http://")
-        let authority = rest.prefix { $0 != "/" && $0 != "?" }
-        let (parts, target) = (authority.split(separator: ":"), rest.dropFirst(authority.count))
-        guard url.hasPrefix("http://"), !authority.contains("@"), (1...2).contains(parts.count),
-            let port = parts.count == 2 ? UInt16(parts[1]) : 80
-        else { throw options.error(key, "must be http://NAME:PORT/PATH, with the name of a container or a backend") }
-        var backend = String(parts[0])
+        let key = LoginAddress.key
+        guard let address = LoginAddress(&options) else {
+            throw options.error(key, "must be http://NAME:PORT/PATH, with the name of a container or a backend")
+        }
+        var backend = address.name
         if !catalog.fileBackends.contains(backend) {
             do {
-                let login = try catalog.login(backend, port: port, for: container)
+                let login = try catalog.login(backend, port: address.port, for: container)
                 logins.append(login)
                 backend = login.name
             } catch { throw options.error(key, error.text) }
@@ -170,7 +166,7 @@ struct MiddlewareChain {
         return { writer in
             writer.object("forwardAuth") {
                 $0.field("backend", backend)
-                $0.field("path", "/\(target.trimmingPrefix("/"))")
+                $0.field("path", address.path)
                 $0.list("copyHeaders", headers)
             }
         }

@@ -14,6 +14,8 @@ struct LoginService {
 }
 
 struct Catalog {
+    typealias Namesake = (container: Container, isUsable: Bool)
+
     enum Middleware {
         case policy([Configuration.RequestRule])
         case labels(LabelOptions)
@@ -25,7 +27,7 @@ struct Catalog {
     /// By middleware, the containers that define it; the oldest first.
     private var definers: [String: [Container]] = [:]
     /// By their own names and those of their services. It includes refused ones, or a namesake would take their place.
-    private var named: [String: [(container: Container, isUsable: Bool)]] = [:]
+    private var named: [String: [Namesake]] = [:]
 
     init(_ members: [SiteMember], _ claims: Claims, _ file: Configuration) {
         (fileBackends, policies, self.claims) = (Set(file.backends.map(\.name)), file.docker?.policies ?? [:], claims)
@@ -47,10 +49,7 @@ struct Catalog {
         if let own = container.labels.middlewares[key] { return .labels(own) }
         if let rules = policies[name] { return .policy(rules) }
         if isOfFile { throw LabelError("\(reference) isn't in docker.policies; add its rules there") }
-        let candidates = definers[key, default: []].filter { $0.host == container.host }
-            .preferring { $0.project == container.project }
-        let newest = Dictionary(grouping: candidates, by: \.project).values
-            .compactMap { $0.preferring(\.isListed).last }.sorted { $0.name < $1.name }
+        let newest = lenders(of: key, to: container).providers(for: container, preferring: \.isListed)
         guard let options = newest.first?.labels.middlewares[key] else {
             throw LabelError(
                 "no container of this host defines \(reference); check its spelling, or add it to docker.policies")
@@ -64,17 +63,14 @@ struct Catalog {
     }
 
     func login(_ name: String, port: UInt16, for container: Container) throws(LabelError) -> LoginService {
-        let namesakes = named[name, default: []].filter {
-            $0.container.host == container.host || claims.isUnlimited($0.container.host)
-        }
-        .preferring { $0.container.project == container.project }
+        let namesakes = namesakes(name, for: container).preferring { $0.container.project == container.project }
         let candidates = namesakes.filter(\.isUsable).map(\.container)
         guard let first = candidates.first else {
             throw LabelError(
                 "\(name) is neither a backend of Triad's file nor a served container with traefik.enable=true")
         }
         guard namesakes.allSatisfy({ $0.container.project == first.project }) else {
-            let meant = namesakes.map(\.container).map { "\($0.name) of project \($0.project)" }.listed(atMost: 3)
+            let meant = namesakes.map(\.container.title).listed(atMost: 3)
             throw LabelError(
                 "\(name) matches \(meant); remove the one that isn't the login service, and run `triad containers forget PROJECT` for it"
             )
@@ -89,32 +85,24 @@ struct Catalog {
             containers: serving)
     }
 
-    /// The middlewares that a host's sites refer to, and that their own containers don't define.
-    static func middlewares(borrowedAmong containers: [Container]) -> Set<String> {
-        var used = Set<String>()
-        for container in containers {
-            var references = container.state == .forgotten ? [] : container.labels.routers.flatMap(\.middlewares)
-            for var options in container.labels.middlewares.values { references += options.list("chain.middlewares") }
-            used.formUnion(references.map(key).filter { container.labels.middlewares[$0] == nil })
-        }
-        return used
+    func lenders(of key: String, to container: Container) -> [Container] {
+        definers[key, default: []].filter { $0.host == container.host }
     }
 
-    /// The names in the `forwardauth` middlewares that are still in use.
-    static func loginNames(among containers: [Container]) -> Set<String> {
-        var names = Set<String>()
-        let borrowed = middlewares(borrowedAmong: containers.filter(\.isListed))
-        for container in containers {
-            for (key, var options) in container.labels.middlewares where container.isListed || borrowed.contains(key) {
-                let parts = options.text("forwardauth.address")?.split { ":/?".contains($0) }
-                if let name = parts?.dropFirst().first { names.insert(String(name)) }
-            }
-        }
-        return names
+    func namesakes(_ name: String, for container: Container) -> [Namesake] {
+        named[name, default: []].filter { $0.container.host == container.host || claims.isUnlimited($0.container.host) }
     }
 
-    private static func key(_ reference: String) -> String {
+    static func key(_ reference: String) -> String {
         reference.dropLast(reference.hasSuffix("@docker") ? "@docker".count : 0).lowercased()
+    }
+}
+
+extension [Container] {
+    /// The newest container of the user's own project, or else of each project.
+    func providers(for user: Container, preferring isBetter: (Container) -> Bool) -> [Container] {
+        Dictionary(grouping: preferring { $0.project == user.project }, by: \.project).values
+            .compactMap { $0.preferring(isBetter).last }.sorted { ($0.name, $0.project) < ($1.name, $1.project) }
     }
 }
 

@@ -52,8 +52,8 @@ final class Claims {
         for name in container.labels.names { owners[name] = owners[name] ?? container }
     }
 
-    /// For a container without a claim: its routers with middlewares, limited to the names that its project may use and
-    /// that other containers serve. These would otherwise get the routers' requests without the middlewares.
+    /// The container's routers with middlewares, limited to the names that its project may use and that have an owner.
+    /// They count even without a claim, or other containers would get their requests without the middlewares.
     func guardedRouters(of container: Container) -> [Labels.Router] {
         container.labels.routers.filter(\.isGuarded).map { router in
             var limited = router

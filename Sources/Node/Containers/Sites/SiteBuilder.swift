@@ -41,7 +41,9 @@ final class SiteBuilder {
         addRoutes(groups.compactMap(addBackend))
         addOrders(docker.acme)
         sites.backends = sites.backends.sorted(on: { $0.name }, by: <)
-        sites.containers = members.compactMap { $0.status(in: file) }.sorted(on: { ($0.host, $0.name) }, by: <)
+        let dependencies = Dependencies(members, catalog, on: { $0.state == .gone }, of: \.isListed)
+        sites.containers = members.compactMap { $0.status(in: file, dependencies) }
+            .sorted(on: { ($0.host, $0.name) }, by: <)
     }
 
     /// The replicas of each site.
@@ -63,9 +65,7 @@ final class SiteBuilder {
             var service = ServiceLabels(port: login.port)
             let servers = members.indices.compactMap { index -> (Int, Container.Endpoint)? in
                 let container = members[index].container
-                guard login.containers.contains(where: { $0.id == container.id && $0.host == container.host }) else {
-                    return nil
-                }
+                guard login.containers.contains(where: { $0.key == container.key }) else { return nil }
                 return container.endpoint(at: login.port).map { (index, $0) }
             }
             add(

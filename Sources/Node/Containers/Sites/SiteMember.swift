@@ -120,11 +120,12 @@ final class SiteMember {
     }
 
     /// nil for a container that users needn't see any more.
-    func status(in file: Configuration) -> ContainerStatus? {
-        guard container.isListed || hasClaim || !definitions.isEmpty else { return nil }
+    func status(in file: Configuration, _ dependencies: Dependencies) -> ContainerStatus? {
+        let need = dependencies.reason(toKeep: container)
+        guard container.isListed || hasClaim || !definitions.isEmpty || need != nil else { return nil }
         var status = ContainerStatus(host: host, name: container.name, project: container.project)
         (status.names, status.servers) = (container.labels.names, servers)
-        (status.state, status.reason) = verdict
+        (status.state, status.reason) = container.state == .gone ? (.gone, retention(need: need)) : verdict
         if status.state == .served, let name = uncertified.first(where: { container.standing.orders[$0] == nil }) {
             let cause =
                 file.docker?.acme == nil ? "add one, or docker.acme" : "its order waits for docker.ordersPerHour"
@@ -133,15 +134,14 @@ final class SiteMember {
         return status
     }
 
+    private func retention(need: String?) -> String {
+        let since = "since \(StatusText.date(Int64(container.standing.changedMs))) UTC"
+        let until = "until `triad containers forget \(container.name)`"
+        if let need { return "\(since); kept \(until), because \(need)" }
+        return "\(since); \(hasClaim ? "its names are reserved" : "its guarded paths answer 503") for 24h, or \(until)"
+    }
+
     private var verdict: (ContainerStatus.State, String) {
-        if container.state == .gone {
-            let since = StatusText.date(Int64(container.standing.changedMs))
-            let effect = hasClaim ? "its names are reserved" : "its guarded paths answer 503"
-            return (
-                .gone,
-                "since \(since) UTC; \(effect) for 24h, or until `triad containers forget \(container.name)`"
-            )
-        }
         if container.finding == .ignored { return (.ignored, container.remark) }
         if let error { return (.refused, error.text) }
         if definitions.isEmpty, servers.isEmpty {

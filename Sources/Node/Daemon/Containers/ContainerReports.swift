@@ -41,7 +41,8 @@ final class ContainerReports: Component {
         switch event {
         case .request(.docker(let body), let ticket):
             enqueue(.report(body, ticket.scope, port.origin(of: ticket)), ticket)
-        case .request(.forgetContainers(let name), let ticket): enqueue(.forget(name), ticket)
+        case .request(.forgetContainers(let name, let hasConsent), let ticket):
+            enqueue(.forget(name, hasConsent: hasConsent), ticket)
         case .core(.serverChanged(let id)) where id.backend.hasPrefix(Inventory.backendPrefix):
             if view.core.table[id]?.health == .down { nextSweep = view.now }
         case .configurationChanged(.file): nextSweep = view.now

@@ -1,0 +1,81 @@
+// DependenciesTests: only an operator's consent removes a container on which guards depend, and all others expire.
+
+import NodeConfiguration
+import Testing
+
+@testable import NodeContainers
+
+@Suite struct DependenciesTests {
+    private static let asks = "middlewares.m.forwardauth.address=http://auth:8000/"
+    private let user = Container("a", "shop", "routers.web.middlewares=m;\(asks)")
+
+    private func login(of project: String) -> Container {
+        var container = Container("\(project)-auth", project)
+        (container.service, container.labels) = ("auth", Labels(["traefik.enable": "true"]))
+        return container
+    }
+
+    private func guarded(_ name: String, created: Int = 1) -> Container {
+        let labels = "routers.web.rule=Host(`shop.test`) && Path(`/\(name)`);routers.web.middlewares=lan@file"
+        var container = Container(name, "shop", labels, created: created)
+        container.service = name
+        return container
+    }
+
+    @Test func aLoginServiceOutlastsTheRecreationOfItsUser() throws {
+        var bench = try InventoryBench()
+        try bench.report([user, login(of: "sso")])
+        try bench.report([user])
+        try bench.pass(minutes: 3_000)
+        #expect(bench.forget("sso").contains("from any project that offers it"))
+        try bench.report([])
+        try bench.report([user, login(of: "other")])
+        #expect(bench.states == "a refused, other-auth ignored, sso-auth gone")
+        try bench.report([])
+        try bench.pass(minutes: 1_440)
+        #expect(bench.documents.isEmpty)
+    }
+
+    @Test func aLoginServiceIsFoundThroughBorrowedChains() throws {
+        var bench = try InventoryBench()
+        let borrower = Container("a", "shop", "routers.web.middlewares=c@docker")
+        let lenders = [Container("c", "c", "middlewares.c.chain.middlewares=m,c"), Container("m", "m", Self.asks)]
+        try bench.report([borrower, login(of: "sso")] + lenders)
+        try bench.report([borrower])
+        for _ in 1...3 { try bench.pass(minutes: 3_000) }
+        let responses = ["c", "m", "sso"].map { bench.forget($0) }
+        #expect(responses.allSatisfy { $0.contains("a would take the") })
+    }
+
+    @Test(arguments: [true, false]) func replicasAndUnusedNamesakesNeedNoConsent(expires: Bool) throws {
+        var bench = try InventoryBench()
+        let project = [user, login(of: "shop"), guarded("b")]
+        try bench.report(project)
+        try bench.report(project + [login(of: "preview")], on: 1)
+        try bench.report([], on: 1)
+        if !expires { #expect(bench.forget("10.0.0.40").hasPrefix("forgot")) }
+        try bench.pass(minutes: expires ? 1_440 : 60)
+        #expect(bench.inventory.containers.count == project.count)
+    }
+
+    @Test(arguments: [true, false]) func aFullHostKeepsItsGuards(isFullOfGuards: Bool) throws {
+        var bench = try InventoryBench()
+        try bench.report([user, login(of: "sso"), guarded("b")])
+        var (editor, report) = (InventoryEditor(bench.inventory, bench.file, nowMs: bench.nowMs), AgentReport())
+        func record(_ others: [Container]) throws -> String {
+            report.containers = [user] + others
+            try editor.record(report, from: InventoryBench.hosts[0], isScoped: false)
+            return editor.inventory.containers.map(\.name).sorted().joined(separator: " ")
+        }
+        for name in ["x", "y"] {
+            var large = isFullOfGuards ? guarded(name, created: 2) : Container(name, name, created: 2)
+            large.remark = String(repeating: "x", count: 1 << 20)
+            _ = try record([large])
+        }
+        #expect(try record([Container("z", "z")]) == "a b sso-auth \(isFullOfGuards ? "x y" : "y z")")
+        guard isFullOfGuards else { return }
+        #expect(editor.inventory.hosts.values.map { $0.problem.contains("no new ones") } == [true])
+        _ = try editor.forget("x", hasConsent: true)
+        #expect(try record([Container("z", "z")]) == "a b sso-auth y z")
+    }
+}
