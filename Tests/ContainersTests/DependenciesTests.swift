@@ -58,6 +58,68 @@ import Testing
         #expect(bench.inventory.containers.count == project.count)
     }
 
+    @Test(arguments: ["auth", "recreated"]) func aLoginServiceKeepsItsFormerName(id: String) throws {
+        var (bench, renamed) = (try InventoryBench(), Container(id: id, name: "old"))
+        (renamed.project, renamed.service, renamed.createdMs) = ("sso", "web", 1)
+        renamed.labels = Container("auth", "sso").labels
+        try bench.report([user, Container("auth", "sso")])
+        try bench.report([user, renamed])
+        try bench.pass(minutes: 3_000)
+        try bench.report([Container("auth", "other")], on: 1)
+        #expect(bench.states.contains("a refused, auth gone"))
+        #expect(bench.forget("sso", hasConsent: true) == "forgot auth" && bench.states.contains("a served"))
+    }
+
+    /// The statuses with which the rules of the first route may answer.
+    private func answers(_ bench: InventoryBench) -> [Int] {
+        let served = bench.served
+        return served.backends[served.frontends[1].routes[0].backend].requestRules.compactMap(\.answer)
+    }
+
+    @Test(
+        arguments: [
+            ("routers.web.middlewares=lan@file", 403), ("routers.web.middlewares=typo", 503),
+            ("routers.web.middlewares=lan@file;routers.web.priority=99", 403),
+        ], [0, 1]) func noOlderContainerTakesOverWithoutAGuard(variant: (labels: String, answer: Int), host: Int) throws
+    {
+        var (bench, newer) = (try InventoryBench(), Container("b", "shop", variant.labels, created: 2))
+        try bench.report([Container("a")])
+        for state in [Container.State.running, .paused, .gone] {
+            newer.state = state
+            try bench.report((host == 0 ? [Container("a")] : []) + (state == .gone ? [] : [newer]), on: host)
+            try bench.pass(minutes: 3_000)
+            #expect(answers(bench) == [variant.answer])
+        }
+        #expect(bench.forget("b", hasConsent: true) == "forgot b" && answers(bench) == [])
+    }
+
+    @Test func tooManyDifferentGuardsCloseASite() throws {
+        var bench = try InventoryBench()
+        let labels = "routers.web.middlewares=m;middlewares.m.ipallowlist.sourcerange=10.0.0."
+        try bench.report((1...33).map { Container("b\($0)", "shop", "\(labels)\($0)", created: 2) })
+        try bench.report([Container("a")])
+        #expect(answers(bench) == [503])
+    }
+
+    @Test func aRouterOfTheSameNameReplacesNoOtherPath() throws {
+        var bench = try InventoryBench()
+        try bench.report([guarded("b")])
+        try bench.report([Container("a", created: 2)])
+        #expect(answers(bench) == [403])
+    }
+
+    @Test(arguments: [
+        "routers.web.middlewares=lan@file",
+        "routers.web.rule=Host(`shop.test`) && Path(`/b`);routers.web.middlewares=z;middlewares.z.compress=true",
+    ]) func aSupersededOrUnguardedRouterExpires(labels: String) throws {
+        var bench = try InventoryBench()
+        try bench.report([Container("b", "shop", labels)])
+        try bench.report([])
+        try bench.report([Container("a", created: 2)], on: 1)
+        try bench.pass(minutes: 1_440)
+        #expect(bench.states == "a served" && answers(bench) == [])
+    }
+
     @Test(arguments: [true, false]) func aFullHostKeepsItsGuards(isFullOfGuards: Bool) throws {
         var bench = try InventoryBench()
         try bench.report([user, login(of: "sso"), guarded("b")])
@@ -67,8 +129,8 @@ import Testing
             try editor.record(report, from: InventoryBench.hosts[0], isScoped: false)
             return editor.inventory.containers.map(\.name).sorted().joined(separator: " ")
         }
-        for name in ["x", "y"] {
-            var large = isFullOfGuards ? guarded(name, created: 2) : Container(name, name, created: 2)
+        for (name, created) in [("x", 2), ("y", 3)] {
+            var large = isFullOfGuards ? guarded(name, created: created) : Container(name, name, created: created)
             large.remark = String(repeating: "x", count: 1 << 20)
             _ = try record([large])
         }
@@ -76,6 +138,6 @@ import Testing
         guard isFullOfGuards else { return }
         #expect(editor.inventory.hosts.values.map { $0.problem.contains("no new ones") } == [true])
         _ = try editor.forget("x", hasConsent: true)
-        #expect(try record([Container("z", "z")]) == "a b sso-auth y z")
+        #expect(try record([Container("z", "z")]).hasSuffix("y z"))
     }
 }

@@ -151,10 +151,10 @@ import Testing
         try bench.report([user])
         try bench.pass(minutes: 3_000)
         try bench.report([Container("b", "blog", "routers.web.middlewares=auth")], on: 1)
-        #expect(bench.states == "b refused, a served")
+        #expect(bench.states == "b refused, a served, l gone")
         try bench.report([user, Container("z", "rival", "\(Self.auth)=0.0.0.0/0")])
         try bench.pass(minutes: 3_000)
-        #expect(bench.states == "b refused, a refused, z served")
+        #expect(bench.states == "b refused, a refused, l gone, z served")
         #expect(bench.forget("l").contains("a would take the middleware auth from z of project rival"))
     }
 

@@ -34,6 +34,8 @@ package struct ContainerStatus: Sendable, Equatable {
     package var reason = ""
     /// As `BACKEND/SERVER`.
     package var servers: [String] = []
+    /// It is gone, and doesn't expire because guards depend on it.
+    package var isKept = false
 
     package init(host: String, name: String, project: String) {
         (self.host, self.name, self.project) = (host, name, project)

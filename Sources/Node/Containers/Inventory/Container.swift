@@ -83,6 +83,8 @@ package struct Container: Sendable, Equatable {
     var key: Key { Key(host: host, id: id) }
     var title: String { "\(name) of project \(project)" }
     var isListed: Bool { state != .gone && state != .forgotten }
+    /// An operator has forgotten it, so only its relay ports and orders count.
+    var isErased: Bool { state == .forgotten && labels.all.isEmpty }
 
     /// Where nodes connect; nil while the container gets no requests.
     func endpoint(at port: UInt16) -> Endpoint? {

@@ -23,7 +23,7 @@ package struct InventoryEditor {
         static let nameMs = 24 * hourMs
         static let relayPortMs = 600_000
         static let hourMs = 3_600_000
-        /// For a host's listed containers, and as much again for the others.
+        /// For each of a host's three groups: listed containers, former ones that guards need, and the others.
         static let hostBytes = 2 << 20
         /// The lines of a refusal.
         static let effects = 20
@@ -65,22 +65,25 @@ package struct InventoryEditor {
         var host = stored
         (host.isScoped, host.isSilent, host.problem) = (isScoped, false, report.problem)
         if let listed = report.containers {
-            guard listed.reduce(0, { $0 + $1.storedBytes }) <= Limit.hostBytes else {
+            guard listed.storedBytes <= Limit.hostBytes else {
                 throw Refusal(413, "the labels of this host exceed \(Quantity.text(bytes: Limit.hostBytes))")
             }
             var fresh = Dictionary(listed.map { ($0.id, $0) }) { first, _ in first }
             host.containers = stored.containers.map { updated($0, by: fresh.removeValue(forKey: $0.id)) }
+            host.containers += zip(stored.containers, host.containers).filter { $0.name != $1.name }.map {
+                $0.0.placeholder(at: nowMs)
+            }
             for var container in listed where fresh[container.id] != nil {
                 (container.host, container.standing) = (address, Container.Standing(changedMs: nowMs))
                 host.containers.append(container)
             }
         }
-        var pruned = expiring(host)
-        if pruned.containers.reduce(0, { $0 + ($1.isListed ? 0 : $1.storedBytes) }) > Limit.hostBytes {
+        var (pruned, isFull) = expiring(host)
+        if isFull {
             let known = Set(stored.containers.map(\.id))
-            host.containers.removeAll { !known.contains($0.id) }
+            host.containers.removeAll { $0.isListed && !known.contains($0.id) }
             host.problem = Self.excess
-            pruned = expiring(host)
+            pruned = expiring(host).host
         }
         pruned.sinceMs = host.problem.isEmpty ? 0 : stored.sinceMs == 0 ? nowMs : stored.sinceMs
         inventory.hosts[address] = pruned
@@ -149,40 +152,43 @@ package struct InventoryEditor {
                 let isForbidden = !published.isEmpty && file.docker?.usesPublishedPorts == false && host.sinceMs != 0
                 if hasFailed || isForbidden { host.containers[index].state = .unconfirmed }
             }
-            inventory.hosts[host.address] = expiring(host)
+            inventory.hosts[host.address] = expiring(host).host
         }
         grant()
     }
 
     /// The host without the containers that are replaced or too old, or for which it has no room.
-    private func expiring(_ before: DockerHost) -> DockerHost {
-        var host = before
-        let listed = host.containers.filter { $0.isListed && $0.finding != .ignored }
-        let replaced = Set(listed.filter(\.standing.ownsNames).map { [$0.project, $0.service] })
-        let recreated = Set(listed.map { [$0.project, $0.service] })
+    /// - Returns: also whether the former containers that guards need exceed their room.
+    private func expiring(_ before: DockerHost) -> (host: DockerHost, isFull: Bool) {
+        var (host, all, ended) = (before, inventory, [Int]())
+        let listed = Dictionary(grouping: host.containers.filter { $0.isListed && $0.finding != .ignored }) {
+            [$0.project, $0.service]
+        }
         for (index, container) in host.containers.enumerated() where container.state == .gone {
-            // Even without names of its own, a container may guard paths or be a login service.
-            let successors = container.labels.routers.isEmpty ? recreated : replaced
-            if container.finding == .ignored || successors.contains([container.project, container.service]) {
+            let successors = listed[[container.project, container.service], default: []].filter {
+                $0.standing.ownsNames || container.labels.routers.isEmpty
+            }
+            if container.finding == .ignored || successors.contains(where: { $0.createdMs >= container.createdMs }) {
                 host.containers[index].forget()
+            } else if !successors.isEmpty || age(of: container) >= Limit.nameMs {
+                ended.append(index)
             }
         }
-        var all = inventory
         all.hosts[host.address] = host
         // A container that is being recreated still needs its guards.
         lazy var needs = dependencies(in: all, on: { !$0.isListed }, of: { $0.isListed || age(of: $0) < Limit.nameMs })
-        for (index, container) in host.containers.enumerated()
-        where container.state == .gone && age(of: container) >= Limit.nameMs && needs.reason(toKeep: container) == nil {
-            host.containers[index].forget()
+        for index in ended where needs.allowsRelease(of: host.containers[index]) { host.containers[index].forget() }
+        host.containers.removeAll { isDue($0) && needs[$0].isEmpty }
+
+        let former = host.containers.filter { !$0.isListed }
+        guard former.storedBytes > Limit.hostBytes else { return (host, false) }
+        var (room, evicted) = (Limit.hostBytes, Set<String>())
+        for container in former.sorted(on: \.createdMs, by: >) where needs[container].isEmpty {
+            room -= container.storedBytes
+            if room < 0 { evicted.insert(container.id) }
         }
-        let former = host.containers.filter { !$0.isListed }.sorted(on: { (isDue($0) ? 0 : 1, $0.createdMs) }, by: <)
-        var (bytes, deleted) = (former.reduce(0) { $0 + $1.storedBytes }, Set<String>())
-        for container in former where (isDue(container) || bytes > Limit.hostBytes) && needs[container].isEmpty {
-            bytes -= container.storedBytes
-            deleted.insert(container.id)
-        }
-        host.containers.removeAll { deleted.contains($0.id) }
-        return host
+        host.containers.removeAll { evicted.contains($0.id) }
+        return (host, former.filter { !needs[$0].isEmpty }.storedBytes > Limit.hostBytes)
     }
 
     /// Whether a forgotten container's relay ports and orders have rested for long enough.
@@ -208,17 +214,22 @@ package struct InventoryEditor {
     package mutating func forget(_ name: String, hasConsent: Bool) throws(Refusal) -> String {
         let meant = inventory.containers.filter {
             let own = [$0.name, $0.project, $0.host.host, file.name(ofDockerHost: $0.host)]
-            return ($0.isListed || !$0.labels.all.isEmpty)
-                && (own.contains(name) || $0.labels.names.contains(name.lowercased()))
+            return !$0.isErased && (own.contains(name) || $0.labels.names.contains(name.lowercased()))
         }
         if meant.isEmpty {
             throw Refusal(404, "no site, container, project or host is named \(name.printable); see `triad containers`")
         }
         let absent = meant.filter { !$0.isListed || inventory.hosts[$0.host]?.isSilent == true || file.docker == nil }
-        if absent.allSatisfy({ $0.state == .forgotten }), let running = meant.first(where: \.isListed) {
+        let effects = effects(ofForgetting: absent)
+        if effects.isEmpty, absent.allSatisfy({ $0.state == .forgotten }), let running = meant.first(where: \.isListed)
+        {
             throw Refusal(409, "\(running.name) still runs on \(file.name(ofDockerHost: running.host)); stop it first")
         }
-        if !hasConsent { try refuseIfNeeded(absent) }
+        guard effects.isEmpty || hasConsent else {
+            let more = effects.count > Limit.effects ? ["and \(effects.count - Limit.effects) more"] : []
+            let lines = (effects.prefix(Limit.effects) + more).map { "  \($0)\n" }.joined()
+            throw Refusal(409, "nothing was forgotten, because guards would change:\n\(lines)To consent, add --yes")
+        }
         for container in absent {
             change(container) {
                 $0.forget()
@@ -228,15 +239,11 @@ package struct InventoryEditor {
         return "forgot \(Set(absent.map(\.name)).sorted().listed(atMost: 10))"
     }
 
-    private func refuseIfNeeded(_ absent: [Container]) throws(Refusal) {
+    private func effects(ofForgetting absent: [Container]) -> [String] {
         let keys = Set(absent.map(\.key))
         let needs = dependencies(
             in: inventory, on: { keys.contains($0.key) }, of: { $0.state != .forgotten && !keys.contains($0.key) })
-        let effects = Set(absent.flatMap { needs[$0] }.map(\.effect)).sorted()
-        if effects.isEmpty { return }
-        let more = effects.count > Limit.effects ? ["and \(effects.count - Limit.effects) more"] : []
-        let lines = (effects.prefix(Limit.effects) + more).map { "  \($0)\n" }.joined()
-        throw Refusal(409, "nothing was forgotten, because guards would change:\n\(lines)To consent, add --yes")
+        return Set(absent.flatMap { needs[$0] }.map(\.effect)).sorted()
     }
 
     package mutating func removeAll() { inventory.hosts = [:] }
@@ -250,4 +257,17 @@ package struct InventoryEditor {
 
 extension Container {
     fileprivate mutating func forget() { (state, standing.ownsNames) = (.forgotten, false) }
+
+    /// Holds the name of a renamed container for as long as a `forwardauth` middleware refers to it.
+    fileprivate func placeholder(at nowMs: Int) -> Container {
+        var former = Container(id: "renamed".asName(identity: [id, name]), name: name)
+        (former.project, former.service, former.host, former.page) = (project, name, host, page)
+        (former.state, former.finding, former.standing.changedMs) = (.forgotten, finding, nowMs)
+        former.labels = Labels(["traefik.enable": "true"])
+        return former
+    }
+}
+
+extension [Container] {
+    fileprivate var storedBytes: Int { reduce(0) { $0 + $1.storedBytes } }
 }

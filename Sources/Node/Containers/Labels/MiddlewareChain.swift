@@ -10,8 +10,14 @@ import Proxy
 struct MiddlewareChain {
     typealias Rule = Configuration.RequestRule
 
+    /// A middleware that restricts access.
+    struct Guard {
+        let name: String
+        let rules: [Rule]
+    }
+
     /// It also ends chains that contain themselves.
-    private static let lengthMax = 32
+    static let lengthMax = 32
     private static let kinds = [
         "basicauth", "chain", "compress", "forwardauth", "headers", "ipallowlist", "redirectscheme", "stripprefix",
     ]
@@ -30,8 +36,7 @@ struct MiddlewareChain {
     /// Writes the backend's `compress`.
     private(set) var compression: FragmentReader.Fragment = { _ in }
     private(set) var logins: [LoginService] = []
-    /// The names of the middlewares that restrict access.
-    private(set) var guards: [String] = []
+    private(set) var guards: [Guard] = []
 
     var rules: [Rule] { requestRules + responseRules }
 
@@ -73,7 +78,7 @@ struct MiddlewareChain {
                     "middlewares", "\(name) wouldn't see the changes of \(earlier); put it first, or merge them")
             }
         }
-        if settings.contains(where: \.isGuard) { guards.append(name) }
+        if settings.contains(where: \.isGuard) { guards.append(Guard(name: name, rules: rules)) }
         if settings.contains(where: { $0.path != nil }) { pathChanger = name }
         for change in settings.flatMap(\.requestFields) { headerChangers[RequestRule.folded(change.name)] = name }
         requestRules += zip(rules, settings).filter { !$1.changesOnlyResponses }.map(\.0)

@@ -27,6 +27,10 @@ struct RouterRule: Sendable, Equatable {
         var path = Path()
         var excluded: Set<Path> = []
 
+        var identity: String {
+            ([path] + excluded.sorted()).reduce(host ?? "") { "\($0)\n\($1.isExact) \($1.text)" }
+        }
+
         func covers(_ other: Path) -> Bool { path.covers(other) && !excluded.contains { $0.covers(other) } }
 
         /// The requests that match both; nil if there are none.

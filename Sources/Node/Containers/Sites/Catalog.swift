@@ -16,9 +16,17 @@ struct LoginService {
 struct Catalog {
     typealias Namesake = (container: Container, isUsable: Bool)
 
-    enum Middleware {
+    enum Middleware: Equatable {
         case policy([Configuration.RequestRule])
         case labels(LabelOptions)
+
+        var mayGuard: Bool {
+            switch self {
+            case .policy(let rules): rules.contains(where: \.settings.isGuard)
+            case .labels(let options):
+                !options.kinds.allSatisfy(["compress", "headers", "redirectscheme", "stripprefix"].contains)
+            }
+        }
     }
 
     let fileBackends: Set<String>
@@ -26,7 +34,7 @@ struct Catalog {
     let claims: Claims
     /// By middleware, the containers that define it; the oldest first.
     private var definers: [String: [Container]] = [:]
-    /// By their own names and those of their services. It includes refused ones, or a namesake would take their place.
+    /// By their own names and those of their services. It includes refused and former ones, or a namesake would replace them.
     private var named: [String: [Namesake]] = [:]
 
     init(_ members: [SiteMember], _ claims: Claims, _ file: Configuration) {
@@ -36,9 +44,9 @@ struct Catalog {
             for name in container.labels.middlewares.keys where container.finding == .usable {
                 definers[name, default: []].append(container)
             }
-            if container.state == .forgotten { continue }
+            if container.isErased { continue }
             for name in Set([container.name, container.service]) {
-                named[name, default: []].append((container, member.error == nil))
+                named[name, default: []].append((container, member.error == nil && container.state != .forgotten))
             }
         }
     }
@@ -66,8 +74,9 @@ struct Catalog {
         let namesakes = namesakes(name, for: container).preferring { $0.container.project == container.project }
         let candidates = namesakes.filter(\.isUsable).map(\.container)
         guard let first = candidates.first else {
+            if !namesakes.isEmpty { throw LabelError("\(name) is gone, renamed or refused; see `triad containers`") }
             throw LabelError(
-                "\(name) is neither a backend of Triad's file nor a served container with traefik.enable=true")
+                "\(name) is neither a backend of Triad's file nor a container with traefik.enable=true")
         }
         guard namesakes.allSatisfy({ $0.container.project == first.project }) else {
             let meant = namesakes.map(\.container.title).listed(atMost: 3)

@@ -41,8 +41,7 @@ struct Dependencies {
 
     subscript(container: Container) -> [Dependency] { found[container.key, default: []] }
 
-    /// Why a container that is gone keeps its sites and names; nil if it may expire.
-    func reason(toKeep container: Container) -> String? { self[container].first { !$0.isMiddleware }?.effect }
+    func allowsRelease(of container: Container) -> Bool { self[container].allSatisfy(\.isMiddleware) }
 
     private mutating func addMiddlewares(of user: Container) {
         var (open, seen) = (user.labels.routers.flatMap(\.middlewares), Set<String>())
@@ -80,30 +79,42 @@ struct Dependencies {
     private mutating func addPaths(of member: SiteMember, _ offers: [String?: [Offer]]) {
         let container = member.container
         for router in catalog.claims.guardedRouters(of: container) {
-            for match in router.alternatives {
+            let guards = router.middlewares.filter { meaning(of: $0, in: container)?.mayGuard != false }
+            for match in router.alternatives where !guards.isEmpty {
                 let others = offers[match.host, default: []].filter {
                     $0.member !== member && ($0.member.hasClaim || $0.member.container.project == container.project)
                 }
                 let isReplaced = others.contains {
                     $0.match == match && $0.member.hasClaim && !isLeaving($0.member.container)
-                        && $0.router.guardsAsMuch(as: router)
+                        && $0.router.covers(router)
+                        && ($0.member.container.createdMs > container.createdMs || has($0, guards, of: container))
                 }
                 let heir = others.first {
                     $0.match.covers(match.path) || match.covers($0.match.path) && $0.router.priority <= router.priority
                 }
                 guard !isReplaced, let name = heir?.member.container.name else { continue }
-                let (place, guards) = ("\(match.host ?? "")\(match.path.text)", router.middlewares.listed(atMost: 3))
+                let place = "\(match.host ?? "")\(match.path.text)"
                 found[container.key, default: []].append(
-                    Dependency(effect: "\(name) would get requests for \(place) without \(guards)"))
+                    Dependency(effect: "\(name) would get requests for \(place) without \(guards.listed(atMost: 3))"))
             }
         }
+    }
+
+    private func has(_ offer: Offer, _ guards: [String], of container: Container) -> Bool {
+        guards.allSatisfy {
+            offer.router.middlewares.contains($0)
+                && meaning(of: $0, in: offer.member.container) == meaning(of: $0, in: container)
+        }
+    }
+
+    private func meaning(of reference: String, in container: Container) -> Catalog.Middleware? {
+        try? catalog.middleware(reference, for: container)
     }
 }
 
 extension Labels.Router {
     /// For two routers with the same rule, such as those of replicas.
-    fileprivate func guardsAsMuch(as other: Labels.Router) -> Bool {
+    fileprivate func covers(_ other: Labels.Router) -> Bool {
         entrypoints == other.entrypoints && usesTLS == other.usesTLS && priority >= other.priority
-            && other.middlewares.allSatisfy(middlewares.contains)
     }
 }

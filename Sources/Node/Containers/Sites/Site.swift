@@ -13,7 +13,8 @@ final class Site {
 
     let backend: String
     let definition: SiteMember.Definition
-    /// Decides between equal rules; the greater wins.
+    /// These two decide between equal rules; the greater wins.
+    private let life: Int
     private let rank: [Int]
     /// Names its container, if that is refused or gone.
     private let failure: String?
@@ -21,8 +22,9 @@ final class Site {
     /// The `failure` of a site that takes all requests of one of this site's paths.
     private(set) var obstacle: String?
 
-    init(backend: String, _ definition: SiteMember.Definition, rank: [Int], failure: String?) {
-        (self.backend, self.definition, self.rank, self.failure) = (backend, definition, rank, failure)
+    init(backend: String, _ definition: SiteMember.Definition, life: Int, rank: [Int], failure: String?) {
+        (self.backend, self.definition, self.failure) = (backend, definition, failure)
+        (self.life, self.rank) = (life, rank)
     }
 
     /// The routes of one frontend, in matching order. It sets each site's `hasRoute` and `obstacle`.
@@ -36,8 +38,14 @@ final class Site {
         return offers.keys.sorted().flatMap { route(offers[$0, default: []], host: $0) }
     }
 
+    /// A site of lower rank stands in for a failed one only if it has the same guards.
+    private func yields(to lower: Site) -> Bool {
+        life < lower.life && lower.definition.missingGuards(of: definition).isEmpty
+    }
+
     private static func route(_ offers: [Offer], host: String) -> [Configuration.Route] {
-        let best = Dictionary(offers.map { ($0, $1) }) { $0.rank.lexicographicallyPrecedes($1.rank) ? $1 : $0 }
+        let ranked = offers.sorted { $1.site.rank.lexicographicallyPrecedes($0.site.rank) }
+        let best = Dictionary(ranked.map { ($0, $1) }) { $0.yields(to: $1) ? $1 : $0 }
         let ordered = offers.filter { best[$0.match] === $0.site }.sorted {
             ($0.site.definition.router.priority, $0.match.path) > ($1.site.definition.router.priority, $1.match.path)
         }

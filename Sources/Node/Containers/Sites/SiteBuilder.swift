@@ -1,7 +1,7 @@
 // SiteBuilder: derives backends, routes and certificate orders from the file and the inventory. Pure, so all nodes get the
 // same result.
 //
-// A site is a router's name and hosts within one project. All containers that have this router are its servers, and the
+// A site is a router's name and rule within one project. All containers that have this router are its servers, and the
 // newest one that is ready defines its routes and rules.
 
 import Gossip
@@ -41,7 +41,7 @@ final class SiteBuilder {
         addRoutes(groups.compactMap(addBackend))
         addOrders(docker.acme)
         sites.backends = sites.backends.sorted(on: { $0.name }, by: <)
-        let dependencies = Dependencies(members, catalog, on: { $0.state == .gone }, of: \.isListed)
+        let dependencies = Dependencies(members, catalog, on: { !$0.isListed }, of: \.isListed)
         sites.containers = members.compactMap { $0.status(in: file, dependencies) }
             .sorted(on: { ($0.host, $0.name) }, by: <)
     }
@@ -74,18 +74,31 @@ final class SiteBuilder {
         }
     }
 
+    /// The replica that defines a site. It also gets the guards of newer ones, so that their failure opens nothing.
+    private func definer(among replicas: [Replica]) -> Replica? {
+        let best = replicas.preferring { members[$0.member].container.isListed }
+            .preferring { members[$0.member].error == nil }
+            .preferring { members[$0.member].endpoint(for: $0.definition) != nil }
+        guard let chosen = best.last else { return nil }
+        for newer in replicas where newer.member > chosen.member {
+            let known = chosen.definition.router.middlewares
+            if members[newer.member].error != nil, !newer.definition.router.middlewares.allSatisfy(known.contains) {
+                return newer
+            }
+            chosen.definition.addGuards(of: newer.definition)
+        }
+        return chosen
+    }
+
     private func addBackend(_ replicas: [Replica]) -> Site? {
         let ready = replicas.compactMap { index, definition in
             members[index].endpoint(for: definition).map { (index, $0) }
         }
-        let best = replicas.preferring { members[$0.member].container.isListed }
-            .preferring { members[$0.member].error == nil }
-            .preferring { members[$0.member].endpoint(for: $0.definition) != nil }
-        guard let (index, definition) = best.last else { return nil }
+        guard let (index, definition) = definer(among: replicas) else { return nil }
         let (member, router) = (members[index], definition.router)
         // Queued requests reach a new container if the name stays. It must change if they lack one of its guards.
         var (name, identity) = ("", [member.container.project, router.name, router.alternatives.first?.host ?? ""])
-        identity += member.definitions.flatMap(\.guards)
+        identity += member.definitions.flatMap(\.guards).map(\.name)
         repeat {
             name = "\(Self.prefix)\(member.container.project).\(router.name)".asName(identity: identity)
             identity += router.hosts
@@ -99,9 +112,9 @@ final class SiteBuilder {
         // A refused router with middlewares keeps its requests, which another container might serve without them.
         let isClosed = member.error != nil && router.isGuarded
         let life = member.isReady || isClosed ? 2 : member.container.isListed ? 1 : 0
-        let rank = [life, router.usesTLS || isClosed ? 1 : 0, router.priority, index, router.middlewares.count]
+        let rank = [router.usesTLS || isClosed ? 1 : 0, router.priority, index, router.middlewares.count]
         let isUsable = member.error == nil && member.container.isListed
-        let site = Site(backend: name, definition, rank: rank, failure: isUsable ? nil : origin)
+        let site = Site(backend: name, definition, life: life, rank: rank, failure: isUsable ? nil : origin)
         for replica in replicas { members[replica.member].sites.append(site) }
         return site
     }

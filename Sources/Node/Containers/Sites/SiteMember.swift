@@ -13,10 +13,22 @@ final class SiteMember {
         var port: UInt16 = 0
         var backend: Configuration.Backend?
         var logins: [LoginService] = []
-        var guards: [String] = []
+        var guards: [MiddlewareChain.Guard] = []
 
         init(router: Labels.Router, frontends: [Entrypoints.Frontend]) {
             (self.router, self.frontends) = (router, frontends)
+        }
+
+        func missingGuards(of other: Definition) -> [MiddlewareChain.Guard] {
+            other.guards.filter { wanted in !guards.contains { $0.rules == wanted.rules } }
+        }
+
+        /// With more guards than a chain may have, the site answers 503.
+        func addGuards(of other: Definition) {
+            let missing = missingGuards(of: other)
+            guard guards.count + missing.count <= MiddlewareChain.lengthMax else { return backend = nil }
+            guards += missing
+            backend?.requestRules += missing.flatMap(\.rules)
         }
     }
 
@@ -57,9 +69,11 @@ final class SiteMember {
 
     var isReady: Bool { definitions.contains { endpoint(for: $0) != nil } }
 
-    /// The same for all replicas of a site.
+    /// The same for all replicas of a site. They match the same requests, so none takes a guarded path from another.
     func identity(of definition: Definition) -> [String] {
-        [container.project, definition.router.name] + definition.router.hosts
+        let router = definition.router
+        return [container.project, router.name, "\(router.priority)"] + definition.frontends.map(\.name).sorted()
+            + router.alternatives.map(\.identity).sorted()
     }
 
     func endpoint(for definition: Definition) -> Container.Endpoint? {
@@ -121,11 +135,12 @@ final class SiteMember {
 
     /// nil for a container that users needn't see any more.
     func status(in file: Configuration, _ dependencies: Dependencies) -> ContainerStatus? {
-        let need = dependencies.reason(toKeep: container)
+        let need = dependencies[container].first?.effect
         guard container.isListed || hasClaim || !definitions.isEmpty || need != nil else { return nil }
         var status = ContainerStatus(host: host, name: container.name, project: container.project)
-        (status.names, status.servers) = (container.labels.names, servers)
-        (status.state, status.reason) = container.state == .gone ? (.gone, retention(need: need)) : verdict
+        (status.servers, status.isKept) = (servers, need != nil)
+        if container.state != .forgotten { status.names = container.labels.names }
+        (status.state, status.reason) = container.isListed ? verdict : (.gone, retention(need: need))
         if status.state == .served, let name = uncertified.first(where: { container.standing.orders[$0] == nil }) {
             let cause =
                 file.docker?.acme == nil ? "add one, or docker.acme" : "its order waits for docker.ordersPerHour"

@@ -51,7 +51,7 @@ final class ContainerReports: Component {
             if view.maintainsDocuments { leadsSince = leadsSince ?? view.now } else { (leadsSince, heard) = (nil, [:]) }
             if !silentHosts(view).isEmpty { nextSweep = view.now }
         case .documentWritten(_, .containers, let result):
-            if case .failure(let error) = result { writing = InventoryJob.Outcome(.admin(503, error.description)) }
+            if case .failure(let error) = result { writing = InventoryJob.Outcome(.admin(503, "\(error); try again")) }
             writeNext()
         case .tick:
             if let outcome = task.take() {

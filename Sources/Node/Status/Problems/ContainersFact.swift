@@ -30,7 +30,7 @@ package struct ContainersFact: Fact {
                 if container.state == .refused { return Problem(.warning, text).ofBackend }
                 guard [.waiting, .gone].contains(container.state),
                     let name = container.names.first(where: { !served.contains($0) })
-                else { return nil }
+                else { return container.isKept ? Problem(.notice, text).ofBackend : nil }
                 return Problem(container.state == .gone ? .notice : .warning, "\(name) answers 503, because \(text)")
                     .ofBackend
             }

@@ -20,7 +20,7 @@ extension ContainerStatus {
             switch unused.health {
             case .down: (.down, "the nodes' check of \(unused.address) fails: \(unused.reason)")
             case .unknown: (.waiting, "the nodes haven't checked it yet")
-            default: (.waiting, "server \(unused.name) is drained, in maintenance or has weight 0")
+            default: (.waiting, "server \(unused.name) is drained, evacuated, in maintenance or has weight 0")
             }
         return status
     }
