@@ -28,7 +28,7 @@ struct RouterRule: Sendable, Equatable {
         var excluded: Set<Path> = []
 
         var identity: String {
-            ([path] + excluded.sorted()).reduce(host ?? "") { "\($0)\n\($1.isExact) \($1.text)" }
+            [[path], excluded.sorted()].joined().reduce(host ?? "") { "\($0)\n\($1.isExact) \($1.text)" }
         }
 
         func covers(_ other: Path) -> Bool { path.covers(other) && !excluded.contains { $0.covers(other) } }
