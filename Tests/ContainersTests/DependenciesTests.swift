@@ -93,6 +93,18 @@ import Testing
         #expect(bench.forget("b", hasConsent: true) == "forgot b" && answers(bench) == [])
     }
 
+    @Test func aChangedGuardReplacesItsOlderVersionUntilItsContainerIsGone() throws {
+        let list = "middlewares.m.ipallowlist"
+        let labels = "routers.web.middlewares=m;\(list).sourcerange=10.0.0.1;\(list).rejectstatuscode="
+        var (bench, newer) = (try InventoryBench(), Container("b", "shop", "\(labels)404", created: 2))
+        newer.state = .starting
+        try bench.report([Container("a", "shop", "\(labels)403")])
+        try bench.report([newer], on: 1)
+        #expect(answers(bench) == [404])
+        try bench.report([], on: 1)
+        #expect(answers(bench) == [403, 404])
+    }
+
     @Test func tooManyDifferentGuardsCloseASite() throws {
         var bench = try InventoryBench()
         let labels = "routers.web.middlewares=m;middlewares.m.ipallowlist.sourcerange=10.0.0."

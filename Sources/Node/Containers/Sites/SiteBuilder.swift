@@ -85,6 +85,10 @@ final class SiteBuilder {
             if members[newer.member].error != nil, !newer.definition.router.middlewares.allSatisfy(known.contains) {
                 return newer
             }
+            // One that is gone may have been rolled back for being too lax, so it only adds.
+            if members[newer.member].container.isListed, members[newer.member].error == nil {
+                chosen.definition.updateGuards(from: newer.definition)
+            }
             chosen.definition.addGuards(of: newer.definition)
         }
         return chosen

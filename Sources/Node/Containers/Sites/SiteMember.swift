@@ -23,6 +23,17 @@ final class SiteMember {
             other.guards.filter { wanted in !guards.contains { $0.rules == wanted.rules } }
         }
 
+        /// Takes the other's version of each guard of the same name. No client could pass both versions of a password.
+        func updateGuards(from other: Definition) {
+            for (index, old) in guards.enumerated() {
+                guard let new = other.guards.first(where: { $0.name == old.name }),
+                    let range = backend?.requestRules.firstRange(of: old.rules)
+                else { continue }
+                backend?.requestRules.replaceSubrange(range, with: new.rules)
+                guards[index] = new
+            }
+        }
+
         /// With more guards than a chain may have, the site answers 503.
         func addGuards(of other: Definition) {
             let missing = missingGuards(of: other)
