@@ -78,16 +78,15 @@ package struct InventoryEditor {
                 host.containers.append(container)
             }
         }
-        var (pruned, isFull) = expiring(host)
-        if isFull {
+        if store([host]) {
             let known = Set(stored.containers.map(\.id))
             host.containers.removeAll { $0.isListed && !known.contains($0.id) }
             host.problem = Self.excess
-            pruned = expiring(host).host
+            store([host])
         }
-        pruned.sinceMs = host.problem.isEmpty ? 0 : stored.sinceMs == 0 ? nowMs : stored.sinceMs
-        inventory.hosts[address] = pruned
-        if pruned != stored { grant() }
+        let sinceMs = stored.sinceMs == 0 ? nowMs : stored.sinceMs
+        inventory.hosts[address]?.sinceMs = host.problem.isEmpty ? 0 : sinceMs
+        if inventory.hosts[address] != stored { grant() }
     }
 
     private func updated(_ stored: Container, by reported: Container?) -> Container {
@@ -152,15 +151,39 @@ package struct InventoryEditor {
                 let isForbidden = !published.isEmpty && file.docker?.usesPublishedPorts == false && host.sinceMs != 0
                 if hasFailed || isForbidden { host.containers[index].state = .unconfirmed }
             }
-            inventory.hosts[host.address] = expiring(host).host
+            inventory.hosts[host.address] = host
         }
+        store(Array(inventory.hosts.values))
         grant()
     }
 
-    /// The host without the containers that are replaced or too old, or for which it has no room.
-    /// - Returns: also whether the former containers that guards need exceed their room.
-    private func expiring(_ before: DockerHost) -> (host: DockerHost, isFull: Bool) {
-        var (host, all, ended) = (before, inventory, [Int]())
+    /// Stores the hosts without the containers that are replaced or too old, or for which they have no room.
+    /// - Returns: whether the former containers that guards need exceed the room of a host.
+    @discardableResult
+    private mutating func store(_ hosts: [DockerHost]) -> Bool {
+        let aged = hosts.map(aging)
+        for (host, _) in aged { inventory.hosts[host.address] = host }
+        let before = self
+        // A container that is being recreated still needs its guards.
+        lazy var needs = before.dependencies(
+            on: { !$0.isListed }, of: { $0.isListed || before.age(of: $0) < Limit.nameMs })
+        var isFull = false
+        for var (host, ended) in aged {
+            ended.removeAll { !needs.allowsRelease(of: host.containers[$0]) }
+            for index in ended { host.containers[index].forget() }
+            host.containers.removeAll { isDue($0) && needs[$0].isEmpty }
+            if host.former.storedBytes > Limit.hostBytes {
+                host.evict(beyond: Limit.hostBytes) { needs[$0].isEmpty }
+                isFull = isFull || host.former.filter { !needs[$0].isEmpty }.storedBytes > Limit.hostBytes
+            }
+            inventory.hosts[host.address] = host
+        }
+        return isFull
+    }
+
+    /// The host with its replaced containers forgotten, and the positions of those that only a dependency can keep.
+    private func aging(_ before: DockerHost) -> (host: DockerHost, ended: [Int]) {
+        var (host, ended) = (before, [Int]())
         let listed = Dictionary(grouping: host.containers.filter { $0.isListed && $0.finding != .ignored }) {
             [$0.project, $0.service]
         }
@@ -174,21 +197,7 @@ package struct InventoryEditor {
                 ended.append(index)
             }
         }
-        all.hosts[host.address] = host
-        // A container that is being recreated still needs its guards.
-        lazy var needs = dependencies(in: all, on: { !$0.isListed }, of: { $0.isListed || age(of: $0) < Limit.nameMs })
-        for index in ended where needs.allowsRelease(of: host.containers[index]) { host.containers[index].forget() }
-        host.containers.removeAll { isDue($0) && needs[$0].isEmpty }
-
-        let former = host.containers.filter { !$0.isListed }
-        guard former.storedBytes > Limit.hostBytes else { return (host, false) }
-        var (room, evicted) = (Limit.hostBytes, Set<String>())
-        for container in former.sorted(on: \.createdMs, by: >) where needs[container].isEmpty {
-            room -= container.storedBytes
-            if room < 0 { evicted.insert(container.id) }
-        }
-        host.containers.removeAll { evicted.contains($0.id) }
-        return (host, former.filter { !needs[$0].isEmpty }.storedBytes > Limit.hostBytes)
+        return (host, ended)
     }
 
     /// Whether a forgotten container's relay ports and orders have rested for long enough.
@@ -198,9 +207,9 @@ package struct InventoryEditor {
         return container.state == .forgotten && (age(of: container) >= keptMs || container.endpoints.isEmpty)
     }
 
-    private func dependencies(
-        in inventory: Inventory, on isLeaving: @escaping (Container) -> Bool, of isUser: (Container) -> Bool
-    ) -> Dependencies {
+    private func dependencies(on isLeaving: @escaping (Container) -> Bool, of isUser: (Container) -> Bool)
+        -> Dependencies
+    {
         let (members, catalog) = SiteMember.all(in: inventory, file, file.docker ?? Configuration.DockerSection())
         return Dependencies(members, catalog, on: isLeaving, of: isUser)
     }
@@ -226,8 +235,7 @@ package struct InventoryEditor {
             throw Refusal(409, "\(running.name) still runs on \(file.name(ofDockerHost: running.host)); stop it first")
         }
         guard effects.isEmpty || hasConsent else {
-            let more = effects.count > Limit.effects ? ["and \(effects.count - Limit.effects) more"] : []
-            let lines = (effects.prefix(Limit.effects) + more).map { "  \($0)\n" }.joined()
+            let lines = effects.abridged(to: Limit.effects).map { "  \($0)\n" }.joined()
             throw Refusal(409, "nothing was forgotten, because guards would change:\n\(lines)To consent, add --yes")
         }
         for container in absent {
@@ -242,7 +250,7 @@ package struct InventoryEditor {
     private func effects(ofForgetting absent: [Container]) -> [String] {
         let keys = Set(absent.map(\.key))
         let needs = dependencies(
-            in: inventory, on: { keys.contains($0.key) }, of: { $0.state != .forgotten && !keys.contains($0.key) })
+            on: { keys.contains($0.key) }, of: { $0.state != .forgotten && !keys.contains($0.key) })
         return Set(absent.flatMap { needs[$0] }.map(\.effect)).sorted()
     }
 
@@ -265,6 +273,20 @@ extension Container {
         (former.state, former.finding, former.standing.changedMs) = (.forgotten, finding, nowMs)
         former.labels = Labels(["traefik.enable": "true"])
         return former
+    }
+}
+
+extension DockerHost {
+    fileprivate var former: [Container] { containers.filter { !$0.isListed } }
+
+    /// Of the former containers that are dispensable, keeps only the newest that fit.
+    fileprivate mutating func evict(beyond bytes: Int, where isDispensable: (Container) -> Bool) {
+        var (room, evicted) = (bytes, Set<String>())
+        for container in former.sorted(on: \.createdMs, by: >) where isDispensable(container) {
+            room -= container.storedBytes
+            if room < 0 { evicted.insert(container.id) }
+        }
+        containers.removeAll { evicted.contains($0.id) }
     }
 }
 

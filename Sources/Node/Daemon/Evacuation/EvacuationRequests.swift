@@ -257,13 +257,11 @@ final class EvacuationRequests: Component {
 
     private func refusal(_ call: Call, _ reasons: [String], isWithdrawn: Bool = false) -> String {
         let name = call.record.machine
-        let more = reasons.count > Self.reasonsMax ? ["and \(reasons.count - Self.reasonsMax) more"] : []
         let state =
             isWithdrawn
             ? ". It is back in service"
             : call.record.grant > 0 ? ". It stays evacuated until `triad restore \(name)`" : ""
-        return "\(name) must not go down now: " + (reasons.prefix(Self.reasonsMax) + more).joined(separator: "; ")
-            + state
+        return "\(name) must not go down now: " + reasons.abridged(to: Self.reasonsMax).joined(separator: "; ") + state
     }
 
     private func finish(_ call: Call, _ result: EvacuationRequest.Result, _ text: String, grant: UInt64? = nil) -> Call?

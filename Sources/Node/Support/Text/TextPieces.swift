@@ -46,6 +46,11 @@ extension [String] {
     package func listed(atMost limit: Int) -> String {
         count <= limit ? listed : "\(prefix(limit).joined(separator: ", ")) and \(count - limit) more"
     }
+
+    /// The first `limit` elements, and `and 7 more` in place of the rest.
+    package func abridged(to limit: Int) -> [String] {
+        count <= limit ? self : prefix(limit) + ["and \(count - limit) more"]
+    }
 }
 
 extension Double {
