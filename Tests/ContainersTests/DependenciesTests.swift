@@ -103,6 +103,53 @@ import Testing
         #expect(answers(bench) == [404])
         try bench.report([], on: 1)
         #expect(answers(bench) == [403, 404])
+        #expect(bench.served.discovery.sites.containers.map(\.reason).contains("with the guards of b"))
+    }
+
+    private static let chain = "routers.web.middlewares=c;middlewares.c.chain.middlewares=m"
+    private static let allows = "middlewares.m.ipallowlist.sourcerange=10.0.0."
+
+    @Test(arguments: [
+        ("\(chain);\(allows)1", 403), ("\(chain),z;\(allows)1;middlewares.z.compress=true", 403), (chain, 403),
+        ("\(chain);\(allows)2", 503), ("\(chain),lan@file;\(allows)1", 503), ("\(chain);\(asks)", 503),
+    ]) func aRefusedReplicaClosesItsSiteOnlyIfItsGuardsDiffer(labels: String, answer: Int) throws {
+        var bench = try InventoryBench()
+        try bench.report([Container("a", "shop", "\(Self.chain);\(Self.allows)1")])
+        try bench.report([Container("b", "shop", "\(labels);routers.web.typo=1", created: 2)], on: 1)
+        #expect(answers(bench) == [answer] && bench.states.contains(answer == 503 ? "a waiting" : "a served"))
+        try bench.report([], on: 1)
+        try bench.pass(minutes: 3_000)
+        #expect(answers(bench) == [answer] && bench.states.contains("b gone") == (answer == 503))
+    }
+
+    @Test(arguments: [true, false]) func anUnknownGuardEqualsNoOther(isOutline: Bool) throws {
+        var (bench, newer) = (try InventoryBench(), Container("b", "shop", "routers.web.middlewares=m", created: 2))
+        if isOutline { newer.finding = .refused }
+        try bench.report([Container("a", "shop", "routers.web.middlewares=m;\(Self.allows)1")])
+        let lenders = [Container("x", "x", "\(Self.allows)1"), Container("y", "y", "\(Self.allows)2")]
+        try bench.report([newer] + lenders.prefix(isOutline ? 1 : 2), on: 1)
+        #expect(answers(bench) == [503])
+    }
+
+    @Test func aKeptContainerKeepsTheGuardThatItBorrows() throws {
+        var (bench, uses) = (try InventoryBench(), "routers.web.middlewares=m")
+        try bench.report([Container("a", "shop", "\(uses);middlewares.m.compress=true")])
+        try bench.report([Container("b", "shop", uses, created: 2), Container("x", "x", "\(Self.allows)1")], on: 1)
+        try bench.report([], on: 1)
+        for _ in 1...3 { try bench.pass(minutes: 3_000) }
+        #expect(answers(bench) == [403])
+    }
+
+    @Test(arguments: [1, 99]) func aGuardedSuccessorMustOutrankOpenRouters(priority: Int) throws {
+        var bench = try InventoryBench()
+        let labels =
+            "routers.web.rule=Host(`shop.test`) && Path(`/b`);routers.web.middlewares=lan@file;routers.web.priority="
+        try bench.report([Container("b", "shop", "\(labels)100")], on: 1)
+        try bench.report([Container("a"), Container("c", "shop", "\(labels)\(priority)", created: 2)])
+        try bench.report([], on: 1)
+        try bench.pass(minutes: 1_440)
+        #expect(bench.states.contains("b gone") == (priority == 1))
+        #expect(answers(bench) == [403])
     }
 
     @Test func tooManyDifferentGuardsCloseASite() throws {

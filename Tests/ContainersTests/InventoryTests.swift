@@ -72,7 +72,8 @@ import Testing
 
     @Test(arguments: [
         ("routers.x.rule=Host(`shop.test`) && Path(`/x`);routers.x.middlewares=lan@file", "refused"),
-        ("routers.x.rule=Host(`shop.test`) && Path(`/x`)", "served"), ("routers.web.middlewares=lan@file", "served"),
+        ("routers.x.rule=Host(`shop.test`) && Path(`/x`)", "served"), ("routers.web.middlewares=lan@file", "waiting"),
+        ("routers.web.middlewares=z;middlewares.z.compress=true", "served"),
     ]) func aContainerBeyondTheClustersLimitsClosesItsGuardedNames(labels: String, state: String) throws {
         var bench = try InventoryBench()
         bench.leaveRoom(routes: 2)

@@ -74,9 +74,13 @@ struct Capacity {
     private func refuse(_ surplus: [SiteMember], among members: [SiteMember]) {
         var guarded: [String: String] = [:]
         for member in surplus {
-            for definition in exchange(&member.definitions, with: [])
-            where definition.router.isGuarded && !backends.contains(member.identity(of: definition)) {
-                for name in definition.router.hosts { guarded[name] = member.container.name }
+            for definition in exchange(&member.definitions, with: []) where definition.router.isGuarded {
+                if backends.contains(member.identity(of: definition)) {
+                    // It takes no room as a refused replica, which closes its site if the others lack its guards.
+                    member.definitions.append(.init(router: definition.router, frontends: definition.frontends))
+                } else {
+                    for name in definition.router.hosts { guarded[name] = member.container.name }
+                }
             }
             member.error = member.error ?? LabelError(Self.excess)
         }

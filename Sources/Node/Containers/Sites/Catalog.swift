@@ -19,14 +19,6 @@ struct Catalog {
     enum Middleware: Equatable {
         case policy([Configuration.RequestRule])
         case labels(LabelOptions)
-
-        var mayGuard: Bool {
-            switch self {
-            case .policy(let rules): rules.contains(where: \.settings.isGuard)
-            case .labels(let options):
-                !options.kinds.allSatisfy(["compress", "headers", "redirectscheme", "stripprefix"].contains)
-            }
-        }
     }
 
     let fileBackends: Set<String>

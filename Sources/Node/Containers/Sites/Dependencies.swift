@@ -78,43 +78,39 @@ struct Dependencies {
 
     private mutating func addPaths(of member: SiteMember, _ offers: [String?: [Offer]]) {
         let container = member.container
-        for router in catalog.claims.guardedRouters(of: container) {
-            let guards = router.middlewares.filter { meaning(of: $0, in: container)?.mayGuard != false }
-            for match in router.alternatives where !guards.isEmpty {
-                let others = offers[match.host, default: []].filter {
-                    $0.member !== member && ($0.member.hasClaim || $0.member.container.project == container.project)
-                }
-                let isReplaced = others.contains {
-                    $0.match == match && $0.member.hasClaim && !isLeaving($0.member.container)
-                        && $0.router.covers(router)
-                        && ($0.member.container.createdMs > container.createdMs || has($0, guards, of: container))
-                }
-                let heir = others.first {
-                    $0.match.covers(match.path) || match.covers($0.match.path) && $0.router.priority <= router.priority
-                }
-                guard !isReplaced, let name = heir?.member.container.name else { continue }
-                let place = "\(match.host ?? "")\(match.path.text)"
-                found[container.key, default: []].append(
-                    Dependency(effect: "\(name) would get requests for \(place) without \(guards.listed(atMost: 3))"))
-            }
+        let effects = catalog.claims.guardedRouters(of: container).flatMap { router in
+            router.alternatives.compactMap { effect(ofRemoving: (member, router, $0), offers[$0.host, default: []]) }
         }
+        if effects.isEmpty { return }
+        found[container.key, default: []] += effects.map { Dependency(effect: $0) }
+        // Its guards must keep their meaning for as long as it is kept.
+        addMiddlewares(of: container)
     }
 
-    private func has(_ offer: Offer, _ guards: [String], of container: Container) -> Bool {
-        guards.allSatisfy {
-            offer.router.middlewares.contains($0)
-                && meaning(of: $0, in: offer.member.container) == meaning(of: $0, in: container)
+    /// nil if no router would get the offer's requests without its guards.
+    private func effect(ofRemoving offer: Offer, _ rivals: [Offer]) -> String? {
+        let (container, router, match) = (offer.member.container, offer.router, offer.match)
+        let guards = RouterGuards(of: router, in: container, catalog)
+        func missing(from other: Offer) -> [String] {
+            guards.missing(from: RouterGuards(of: other.router, in: other.member.container, catalog))
         }
-    }
-
-    private func meaning(of reference: String, in container: Container) -> Catalog.Middleware? {
-        try? catalog.middleware(reference, for: container)
-    }
-}
-
-extension Labels.Router {
-    /// For two routers with the same rule, such as those of replicas.
-    fileprivate func covers(_ other: Labels.Router) -> Bool {
-        entrypoints == other.entrypoints && usesTLS == other.usesTLS && priority >= other.priority
+        var others = rivals.filter {
+            $0.member !== offer.member && ($0.member.hasClaim || $0.member.container.project == container.project)
+        }
+        let successor = others.sorted(on: \.router.priority, by: >).first {
+            $0.match == match && $0.member.hasClaim && !isLeaving($0.member.container)
+                && $0.router.entrypoints == router.entrypoints && $0.router.usesTLS == router.usesTLS
+                && ($0.member.container.createdMs > container.createdMs || missing(from: $0).isEmpty)
+        }
+        if let priority = successor?.router.priority {
+            if priority >= router.priority { return nil }
+            others.removeAll { $0.router.priority < priority }
+        }
+        let heirs = others.filter {
+            $0.match.covers(match.path) || match.covers($0.match.path) && $0.router.priority <= router.priority
+        }
+        guard let heir = heirs.first(where: { !missing(from: $0).isEmpty }) else { return nil }
+        return "\(heir.member.container.name) would get requests for \(match.host ?? "")\(match.path.text) "
+            + "without \(container.name)'s \(missing(from: heir).listed(atMost: 3))"
     }
 }

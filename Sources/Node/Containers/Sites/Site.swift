@@ -18,7 +18,8 @@ final class Site {
     private let rank: [Int]
     /// Names its container, if that is refused or gone.
     private let failure: String?
-    private(set) var hasRoute = false
+    /// A route leads to its servers.
+    private(set) var isReached = false
     /// The `failure` of a site that takes all requests of one of this site's paths.
     private(set) var obstacle: String?
 
@@ -27,7 +28,7 @@ final class Site {
         (self.life, self.rank) = (life, rank)
     }
 
-    /// The routes of one frontend, in matching order. It sets each site's `hasRoute` and `obstacle`.
+    /// The routes of one frontend, in matching order. It sets each site's `isReached` and `obstacle`.
     static func route(_ sites: [Site]) -> [Configuration.Route] {
         var offers: [String: [Offer]] = [:]
         for site in sites {
@@ -43,16 +44,28 @@ final class Site {
         life < lower.life && lower.definition.missingGuards(of: definition).isEmpty
     }
 
+    /// A third site may outrank a failed site's stand-in. It needs the same guards too.
+    private func withholds(from other: Site) -> Bool {
+        definition.router.priority >= other.definition.router.priority
+            && !other.definition.missingGuards(of: definition).isEmpty
+    }
+
     private static func route(_ offers: [Offer], host: String) -> [Configuration.Route] {
         let ranked = offers.sorted { $1.site.rank.lexicographicallyPrecedes($0.site.rank) }
-        let best = Dictionary(ranked.map { ($0, $1) }) { $0.yields(to: $1) ? $1 : $0 }
+        var (best, failed) = ([RouterRule.Alternative: Site](), [Offer]())
+        for (match, site) in ranked where best[match]?.yields(to: site) != false {
+            if let former = best.updateValue(site, forKey: match) { failed.append((match, former)) }
+        }
         let ordered = offers.filter { best[$0.match] === $0.site }.sorted {
             ($0.site.definition.router.priority, $0.match.path) > ($1.site.definition.router.priority, $1.match.path)
         }
         let paths = Set(offers.flatMap { [$0.match.path] + $0.match.excluded }).sorted(by: >)
         var winners: [RouterRule.Path: Site] = [:]
-        for path in paths { winners[path] = ordered.first { $0.match.covers(path) }?.site }
-        for site in winners.values { site.hasRoute = true }
+        for path in paths {
+            guard let winner = ordered.first(where: { $0.match.covers(path) })?.site else { continue }
+            winners[path] = failed.first { $0.match.covers(path) && $0.site.withholds(from: winner) }?.site ?? winner
+        }
+        for site in winners.values { site.isReached = site.failure == nil }
         for (match, site) in offers { site.obstacle = site.obstacle ?? winners[match.path]?.failure }
         return paths.map {
             Configuration.Route(

@@ -25,13 +25,13 @@ final class SiteBuilder {
 
     /// The oldest first.
     private let members: [SiteMember]
+    private let catalog: Catalog
     private(set) var sites = DiscoveredSites()
     private let file: Configuration
     private let entrypoints: Entrypoints
     private var backendNames: Set<String>
 
     init(_ inventory: Inventory, _ file: Configuration, _ docker: Configuration.DockerSection) {
-        let catalog: Catalog
         (members, catalog) = SiteMember.all(in: inventory, file, docker)
         (self.file, entrypoints, backendNames) = (file, Entrypoints(file, docker), catalog.fileBackends)
         for member in members { member.define(entrypoints, catalog) }
@@ -81,17 +81,18 @@ final class SiteBuilder {
             .preferring { members[$0.member].endpoint(for: $0.definition) != nil }
         guard let chosen = best.last else { return nil }
         for newer in replicas where newer.member > chosen.member {
-            let known = chosen.definition.router.middlewares
-            if members[newer.member].error != nil, !newer.definition.router.middlewares.allSatisfy(known.contains) {
+            let member = members[newer.member]
+            if member.error == nil {
+                chosen.definition.adoptGuards(of: newer.definition, in: member.container)
+            } else if !guards(of: newer).missing(from: guards(of: chosen)).isEmpty {
                 return newer
             }
-            // One that is gone may have been rolled back for being too lax, so it only adds.
-            if members[newer.member].container.isListed, members[newer.member].error == nil {
-                chosen.definition.updateGuards(from: newer.definition)
-            }
-            chosen.definition.addGuards(of: newer.definition)
         }
         return chosen
+    }
+
+    private func guards(of replica: Replica) -> RouterGuards {
+        RouterGuards(of: replica.definition.router, in: members[replica.member].container, catalog)
     }
 
     private func addBackend(_ replicas: [Replica]) -> Site? {
@@ -111,6 +112,7 @@ final class SiteBuilder {
             "router \(router.name) of container \(member.container.name) on \(member.host)"
             + (member.error.map { ", which is refused: \($0.text)" }
                 ?? (member.container.isListed ? "" : ", which is gone"))
+            + (definition.adoption.map { ", \($0)" } ?? "")
         add(member.error == nil ? definition.backend : nil, as: name, origin: origin, ready)
         // All routers of a container are equally alive, so a guarded one never yields to an open one of lower priority.
         // A refused router with middlewares keeps its requests, which another container might serve without them.

@@ -14,6 +14,7 @@ final class SiteMember {
         var backend: Configuration.Backend?
         var logins: [LoginService] = []
         var guards: [MiddlewareChain.Guard] = []
+        private var sources: [String] = []
 
         init(router: Labels.Router, frontends: [Entrypoints.Frontend]) {
             (self.router, self.frontends) = (router, frontends)
@@ -23,8 +24,19 @@ final class SiteMember {
             other.guards.filter { wanted in !guards.contains { $0.rules == wanted.rules } }
         }
 
+        /// Names the newer replicas whose guards it has adopted.
+        var adoption: String? { sources.isEmpty ? nil : "with the guards of \(sources.listed(atMost: 3))" }
+
+        func adoptGuards(of newer: Definition, in container: Container) {
+            if missingGuards(of: newer).isEmpty { return }
+            sources.append(container.name)
+            // A container that is gone may have been rolled back for being too lax, so it only adds.
+            if container.isListed { updateGuards(from: newer) }
+            addGuards(of: newer)
+        }
+
         /// Takes the other's version of each guard of the same name. No client could pass both versions of a password.
-        func updateGuards(from other: Definition) {
+        private func updateGuards(from other: Definition) {
             for (index, old) in guards.enumerated() {
                 guard let new = other.guards.first(where: { $0.name == old.name }),
                     let range = backend?.requestRules.firstRange(of: old.rules)
@@ -35,7 +47,7 @@ final class SiteMember {
         }
 
         /// With more guards than a chain may have, the site answers 503.
-        func addGuards(of other: Definition) {
+        private func addGuards(of other: Definition) {
             let missing = missingGuards(of: other)
             guard guards.count + missing.count <= MiddlewareChain.lengthMax else { return backend = nil }
             guards += missing
@@ -184,8 +196,12 @@ final class SiteMember {
             let text = "accepts no connections on port \(closed.port); check that its server listens there, on 0.0.0.0"
             return (.waiting, container.remark.isEmpty ? text : container.remark)
         }
-        guard let obstacle = sites.compactMap(\.obstacle).first else { return (.served, container.remark) }
-        return sites.contains(where: \.hasRoute)
-            ? (.served, "some of its requests go to \(obstacle)") : (.waiting, "its requests go to \(obstacle)")
+        let isReached = sites.isEmpty || sites.contains(where: \.isReached)
+        if let obstacle = sites.compactMap(\.obstacle).first {
+            return isReached
+                ? (.served, "some of its requests go to \(obstacle)") : (.waiting, "its requests go to \(obstacle)")
+        }
+        if !isReached { return (.served, "other routers take precedence for all its requests; see `triad explain`") }
+        return (.served, sites.compactMap(\.definition.adoption).first ?? container.remark)
     }
 }
