@@ -14,6 +14,7 @@ struct InventoryBench {
     var file: Configuration
     var nowMs: Int64 = 1_800_000_000_000
     private(set) var documents: [String: Document] = [:]
+    private(set) var inventory = Inventory()
     private(set) var writes: UInt64 = 0
     private let vault = Vault(gossipKeys: [[1]])
 
@@ -26,8 +27,6 @@ struct InventoryBench {
             """
         file = try Examples.read(text, environment: Examples.secrets).get()
     }
-
-    var inventory: Inventory { Inventory(documents.values.sorted { $0.name < $1.name }, vault) }
 
     var served: Configuration {
         var configuration = file
@@ -50,6 +49,7 @@ struct InventoryBench {
             writes += 1
             documents[change.name] = change.bytes.map { Document(name: change.name, revision: writes, bytes: $0) }
         }
+        inventory = Inventory(documents.values.sorted { $0.name < $1.name }, vault, former: inventory)
     }
 
     /// Repeats the report until it changes nothing, as an agent does.

@@ -74,6 +74,7 @@ package struct Labels: Sendable, Equatable {
     package var firstRouter: String? { routers.first?.name }
     package var isTooLarge: Bool { bytes > Self.bytesMax }
     var isGuarded: Bool { routers.contains(where: \.isGuarded) }
+    var usesTLS: Bool { routers.contains(where: \.usesTLS) }
 
     /// For a refused container: labels within the size limit, whose routers match at least its guarded requests.
     package var outline: Labels {

@@ -49,7 +49,10 @@ struct Catalog {
         if let own = container.labels.middlewares[key] { return .labels(own) }
         if let rules = policies[name] { return .policy(rules) }
         if isOfFile { throw LabelError("\(reference) isn't in docker.policies; add its rules there") }
-        let newest = lenders(of: key, to: container).providers(for: container, preferring: \.isListed)
+        // An older container of a project doesn't overrule a newer one by outliving it.
+        let lenders = lenders(of: key, to: container)
+        var newest = lenders.providers(for: container, preferring: \.isListed)
+        newest += lenders.providers(for: container) { _ in true }.filter { !newest.contains($0) }
         guard let options = newest.first?.labels.middlewares[key] else {
             throw LabelError(
                 "no container of this host defines \(reference); check its spelling, or add it to docker.policies")

@@ -60,12 +60,16 @@ struct Dependencies {
     }
 
     /// Each project that a reference may mean has to keep one container, or another project would take its place.
+    /// If their definitions differ, it must be the newest.
     /// - Returns: those containers.
     @discardableResult
     private mutating func add(_ name: String, isMiddleware: Bool, of user: Container, from candidates: [Container])
         -> [Container]
     {
-        let providers = candidates.providers(for: user) { !isLeaving($0) }
+        let versions =
+            isMiddleware ? candidates.preferring { $0.project == user.project }.map { $0.labels.middlewares[name] } : []
+        let areAlike = versions.allSatisfy { $0 == versions[0] }
+        let providers = candidates.providers(for: user) { !areAlike || !isLeaving($0) }
         for provider in providers where isLeaving(provider) && provider.key != user.key {
             let what = "the \(isMiddleware ? "middleware" : "login service") \(name)"
             let successors = candidates.filter { !isLeaving($0) }.providers(for: user, preferring: \.isListed)
@@ -97,14 +101,17 @@ struct Dependencies {
         var others = rivals.filter {
             $0.member !== offer.member && ($0.member.hasClaim || $0.member.container.project == container.project)
         }
-        let successor = others.sorted(on: \.router.priority, by: >).first {
+        let ranked = others.sorted(
+            on: { ($0.router.priority, $0.member.container.createdMs, $0.router.middlewares.count) }, by: >)
+        let successor = ranked.first {
             $0.match == match && $0.member.hasClaim && !isLeaving($0.member.container)
                 && $0.router.entrypoints == router.entrypoints && $0.router.usesTLS == router.usesTLS
-                && ($0.member.container.createdMs > container.createdMs || missing(from: $0).isEmpty)
+                && $0.member.container.labels.usesTLS == container.labels.usesTLS
         }
-        if let priority = successor?.router.priority {
-            if priority >= router.priority { return nil }
-            others.removeAll { $0.router.priority < priority }
+        if let successor, successor.member.container.createdMs > container.createdMs || missing(from: successor).isEmpty
+        {
+            if successor.router.priority >= router.priority { return nil }
+            others.removeAll { $0.router.priority < successor.router.priority }
         }
         let heirs = others.filter {
             $0.match.covers(match.path) || match.covers($0.match.path) && $0.router.priority <= router.priority

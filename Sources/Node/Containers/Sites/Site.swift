@@ -39,31 +39,37 @@ final class Site {
         return offers.keys.sorted().flatMap { route(offers[$0, default: []], host: $0) }
     }
 
+    private var priority: Int { definition.router.priority }
+
+    private func hasGuards(of other: Site) -> Bool { definition.missingGuards(of: other.definition).isEmpty }
+
     /// A site of lower rank stands in for a failed one only if it has the same guards.
     private func yields(to lower: Site) -> Bool {
-        life < lower.life && lower.definition.missingGuards(of: definition).isEmpty
+        life < lower.life && lower.priority <= priority && lower.hasGuards(of: self)
     }
 
-    /// A third site may outrank a failed site's stand-in. It needs the same guards too.
-    private func withholds(from other: Site) -> Bool {
-        definition.router.priority >= other.definition.router.priority
-            && !other.definition.missingGuards(of: definition).isEmpty
-    }
-
-    private static func route(_ offers: [Offer], host: String) -> [Configuration.Route] {
-        let ranked = offers.sorted { $1.site.rank.lexicographicallyPrecedes($0.site.rank) }
+    /// One offer for each match, in matching order, and the offers that have yielded to these.
+    private static func select(_ offers: [Offer]) -> (ordered: [Offer], failed: [Offer]) {
         var (best, failed) = ([RouterRule.Alternative: Site](), [Offer]())
+        let ranked = offers.sorted { $1.site.rank.lexicographicallyPrecedes($0.site.rank) }
         for (match, site) in ranked where best[match]?.yields(to: site) != false {
             if let former = best.updateValue(site, forKey: match) { failed.append((match, former)) }
         }
-        let ordered = offers.filter { best[$0.match] === $0.site }.sorted {
-            ($0.site.definition.router.priority, $0.match.path) > ($1.site.definition.router.priority, $1.match.path)
-        }
+        // A site that answers 503 also takes the places of those that it hides, or a third would get their requests.
+        let places = offers.filter { best[$0.match] === $0.site || best[$0.match]?.failure != nil }
+        let ordered = places.sorted(on: { ($0.site.priority, $0.match.path) }, by: >)
+        return (ordered.map { ($0, best[$0] ?? $1) }, failed)
+    }
+
+    private static func route(_ offers: [Offer], host: String) -> [Configuration.Route] {
+        let (ordered, failed) = select(offers)
         let paths = Set(offers.flatMap { [$0.match.path] + $0.match.excluded }).sorted(by: >)
         var winners: [RouterRule.Path: Site] = [:]
         for path in paths {
-            guard let winner = ordered.first(where: { $0.match.covers(path) })?.site else { continue }
-            winners[path] = failed.first { $0.match.covers(path) && $0.site.withholds(from: winner) }?.site ?? winner
+            guard let first = ordered.first(where: { $0.match.covers(path) })?.site else { continue }
+            // A third site may outrank a stand-in. It needs the failed site's guards too.
+            let holder = failed.first { $0.covers(path) && $1.priority >= first.priority && !first.hasGuards(of: $1) }
+            winners[path] = holder?.site ?? first
         }
         for site in winners.values { site.isReached = site.failure == nil }
         for (match, site) in offers { site.obstacle = site.obstacle ?? winners[match.path]?.failure }

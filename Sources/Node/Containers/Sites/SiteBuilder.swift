@@ -99,7 +99,7 @@ final class SiteBuilder {
         let ready = replicas.compactMap { index, definition in
             members[index].endpoint(for: definition).map { (index, $0) }
         }
-        guard let (index, definition) = definer(among: replicas) else { return nil }
+        guard let (index, definition) = definer(among: replicas), let newest = replicas.last else { return nil }
         let (member, router) = (members[index], definition.router)
         // Queued requests reach a new container if the name stays. It must change if they lack one of its guards.
         var (name, identity) = ("", [member.container.project, router.name, router.alternatives.first?.host ?? ""])
@@ -118,7 +118,12 @@ final class SiteBuilder {
         // A refused router with middlewares keeps its requests, which another container might serve without them.
         let isClosed = member.error != nil && router.isGuarded
         let life = member.isReady || isClosed ? 2 : member.container.isListed ? 1 : 0
-        let rank = [router.usesTLS || isClosed ? 1 : 0, router.priority, index, router.middlewares.count]
+        // The newest replica gives the rank, so that its failure favours no other site.
+        let position = members[newest.member].definitions.firstIndex { $0 === newest.definition } ?? 0
+        let rank = [
+            router.usesTLS || isClosed ? 1 : 0, router.priority, newest.member,
+            newest.definition.router.middlewares.count, -position,
+        ]
         let isUsable = member.error == nil && member.container.isListed
         let site = Site(backend: name, definition, life: life, rank: rank, failure: isUsable ? nil : origin)
         for replica in replicas { members[replica.member].sites.append(site) }

@@ -132,7 +132,7 @@ final class SiteMember {
         }
         guard router.usesTLS else {
             // Traefik's entry point may add TLS to a router. If the labels do that themselves, this router is for HTTP.
-            return container.labels.routers.contains(where: \.usesTLS) ? named.preferring { !$0.isSecure } : named
+            return container.labels.usesTLS ? named.preferring { !$0.isSecure } : named
         }
         if !named.contains(where: \.isSecure) {
             error = error ?? router.error("tls", "none of the router's entry points is a frontend with tls")
