@@ -93,16 +93,24 @@ import Testing
         #expect(bench.forget("b", hasConsent: true) == "forgot b" && answers(bench) == [])
     }
 
-    @Test func aChangedGuardReplacesItsOlderVersionUntilItsContainerIsGone() throws {
-        let list = "middlewares.m.ipallowlist"
-        let labels = "routers.web.middlewares=m;\(list).sourcerange=10.0.0.1;\(list).rejectstatuscode="
-        var (bench, newer) = (try InventoryBench(), Container("b", "shop", "\(labels)404", created: 2))
-        newer.state = .starting
-        try bench.report([Container("a", "shop", "\(labels)403")])
+    @Test(arguments: [true, false]) func onlyAPasswordOfAListedReplicaReplacesAnother(isPassword: Bool) throws {
+        func login(_ user: String) -> String {
+            "middlewares.m.basicauth.users=\(user):{SHA}UWuXg/ylF+7L0dBk2i0WUxCxl1k="
+        }
+        var (bench, uses) = (try InventoryBench(), "routers.web.middlewares=m")
+        func guards() -> [Configuration.RequestRule] {
+            bench.served.discovery.sites.backends.flatMap(\.requestRules).filter(\.settings.isGuard)
+        }
+        try bench.report([Container("a", "shop", "\(uses);\(login("old"))")])
+        let old = guards()
+        var newer = Container("b", "shop", "\(uses);\(isPassword ? login("new") : "\(Self.allows)1")", created: 2)
         try bench.report([newer], on: 1)
-        #expect(answers(bench) == [404])
+        let new = guards()
+        newer.state = .starting
+        try bench.report([newer], on: 1)
+        #expect(old != new && guards() == (isPassword ? new : old + new))
         try bench.report([], on: 1)
-        #expect(answers(bench) == [403, 404])
+        #expect(guards() == old + new)
         #expect(bench.served.discovery.sites.containers.map(\.reason).contains("with the guards of b"))
     }
 
@@ -138,6 +146,16 @@ import Testing
         try bench.report([], on: 1)
         for _ in 1...3 { try bench.pass(minutes: 3_000) }
         #expect(answers(bench) == [403])
+    }
+
+    @Test func aReplicaThatWasScaledAwayHoldsBackNoChange() throws {
+        var (bench, uses) = (try InventoryBench(), "routers.web.middlewares=m")
+        let (older, lender) = (Container("a", "shop", uses), Container("x", "x", "\(Self.allows)1"))
+        try bench.report([older, lender])
+        try bench.report([Container("b", "shop", uses, created: 2), lender], on: 1)
+        try bench.report([], on: 1)
+        try bench.report([older, Container("y", "x", "\(Self.allows)2", created: 3)])
+        #expect(answers(bench) == [403] && !bench.states.contains("b gone"))
     }
 
     @Test(arguments: [1, 99]) func aGuardedSuccessorMustOutrankOpenRouters(priority: Int) throws {

@@ -193,11 +193,20 @@ package struct InventoryEditor {
             }
             if container.finding == .ignored || successors.contains(where: { $0.createdMs >= container.createdMs }) {
                 host.containers[index].forget()
-            } else if !successors.isEmpty || age(of: container) >= Limit.nameMs {
+            } else if !successors.isEmpty || age(of: container) >= Limit.nameMs || isSurplus(container) {
                 ended.append(index)
             }
         }
         return (host, ended)
+    }
+
+    /// Whether a guarded container has a twin on another host. If it stayed, its guards would hold back the twin's changes.
+    private func isSurplus(_ container: Container) -> Bool {
+        container.labels.isGuarded
+            && inventory.hosts.values.lazy.filter { $0.address != container.host }.flatMap(\.containers).contains {
+                $0.isListed && $0.standing.ownsNames && $0.project == container.project
+                    && $0.labels.all == container.labels.all
+            }
     }
 
     /// Whether a forgotten container's relay ports and orders have rested for long enough.

@@ -14,6 +14,8 @@ struct MiddlewareChain {
     struct Guard {
         let name: String
         let rules: [Rule]
+
+        var checksPassword: Bool { rules.map(\.settings).filter(\.isGuard).allSatisfy { $0.users != nil } }
     }
 
     /// It also ends chains that contain themselves.

@@ -117,7 +117,8 @@ struct Dependencies {
             $0.match.covers(match.path) || match.covers($0.match.path) && $0.router.priority <= router.priority
         }
         guard let heir = heirs.first(where: { !missing(from: $0).isEmpty }) else { return nil }
-        return "\(heir.member.container.name) would get requests for \(match.host ?? "")\(match.path.text) "
+        let place = "\(match.host ?? "")\(max(match.path, heir.match.path).text)"
+        return "\(heir.member.container.name) would get requests for \(place) "
             + "without \(container.name)'s \(missing(from: heir).listed(atMost: 3))"
     }
 }

@@ -31,14 +31,14 @@ final class SiteMember {
             if missingGuards(of: newer).isEmpty { return }
             sources.append(container.name)
             // A container that is gone may have been rolled back for being too lax, so it only adds.
-            if container.isListed { updateGuards(from: newer) }
+            if container.isListed { updatePasswords(from: newer) }
             addGuards(of: newer)
         }
 
-        /// Takes the other's version of each guard of the same name. No client could pass both versions of a password.
-        private func updateGuards(from other: Definition) {
-            for (index, old) in guards.enumerated() {
-                guard let new = other.guards.first(where: { $0.name == old.name }),
+        /// Takes the other's version of each `basicauth` of the same name, because no client can send two passwords.
+        private func updatePasswords(from other: Definition) {
+            for (index, old) in guards.enumerated() where old.checksPassword {
+                guard let new = other.guards.first(where: { $0.name == old.name && $0.checksPassword }),
                     let range = backend?.requestRules.firstRange(of: old.rules)
                 else { continue }
                 backend?.requestRules.replaceSubrange(range, with: new.rules)
