@@ -91,6 +91,11 @@ struct Dependencies {
         addMiddlewares(of: container)
     }
 
+    /// The order in which `Site` prefers routers with the same match.
+    private static func rank(of offer: Offer) -> (Int, Int, Int) {
+        (offer.router.priority, offer.member.container.createdMs, offer.router.middlewares.count)
+    }
+
     /// nil if no router would get the offer's requests without its guards.
     private func effect(ofRemoving offer: Offer, _ rivals: [Offer]) -> String? {
         let (container, router, match) = (offer.member.container, offer.router, offer.match)
@@ -101,13 +106,12 @@ struct Dependencies {
         var others = rivals.filter {
             $0.member !== offer.member && ($0.member.hasClaim || $0.member.container.project == container.project)
         }
-        let ranked = others.sorted(
-            on: { ($0.router.priority, $0.member.container.createdMs, $0.router.middlewares.count) }, by: >)
-        let successor = ranked.first {
+        let candidates = others.filter {
             $0.match == match && $0.member.hasClaim && !isLeaving($0.member.container)
                 && $0.router.entrypoints == router.entrypoints && $0.router.usesTLS == router.usesTLS
                 && $0.member.container.labels.usesTLS == container.labels.usesTLS
         }
+        let successor = candidates.max { Self.rank(of: $0) < Self.rank(of: $1) }
         if let successor, successor.member.container.createdMs > container.createdMs || missing(from: successor).isEmpty
         {
             if successor.router.priority >= router.priority { return nil }
