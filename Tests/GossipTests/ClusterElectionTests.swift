@@ -367,6 +367,24 @@ extension ClusterSettings {
         #expect(world.health(settings.servers[1], at: 0) == .up)
     }
 
+    @Test func aHeartbeatThatArrivesAfterItsLeadersReleaseDelaysNoElection() throws {
+        let world = ClusterWorld.settled()
+        let leader = try world.someLeader()
+        let term = try #require(world.leaderTerm)
+        world.sent = []
+        world.run(.milliseconds(50))
+        let heartbeat = try #require(world.sent?.last { if case .append = $0.message { true } else { false } })
+        let followers = world.followers
+        world.crash(leader)
+        for node in followers {
+            for message in [.released(term: term), heartbeat.message] {
+                world.step(node, .message(message, from: MemberID(leader), boot: world.nodes[leader].boot))
+            }
+        }
+        #expect(world.run(atMost: Timing.standard.electionTimeoutMin / 2) { $0.hasLeader })
+        #expect(world.violation == nil)
+    }
+
     @Test func withoutVIPThereIsALeaderAndNoOwner() throws {
         var settings = ClusterSettings()
         settings.hasVIP = false

@@ -143,4 +143,38 @@ import Testing
         #expect(world.run(atMost: .seconds(15)) { $0.nodes[0].roster?.nodes.map(\.name) == ["n0", "n3", "n4"] })
         #expect(world.violation == nil)
     }
+
+    /// A joining node numbers the members from its file, so its slot may be that of a member with later requests.
+    @Test(
+        arguments: [("n1", 9, false), ("n1", 5, false), ("n9", 9, false), ("n9", 5, true)] as [(String, UInt64, Bool)])
+    func aSnapshotAcknowledgesOnlyTheNodesOwnChange(slotHolder: String, boot: UInt64, isAcknowledged: Bool) {
+        func roster(_ names: String...) -> Roster {
+            Roster(founding: names.map { Roster.Node(name: $0) }, leaseTerms: Timing.standard.leaseTerms)
+        }
+        let slot = MemberID(2)
+        let server = ServerID(backend: "api", server: "a")
+        let change = Command.setWeight(server, weight: 3)
+        var table = BackendTable()
+        _ = table.apply(Entry(index: 1, term: 1, request: nil, command: roster("a", "b", slotHolder).command))
+        _ = table.apply(
+            Entry(index: 2, term: 1, request: RequestID(origin: slot, boot: boot, number: 1), command: change))
+        var progress = PeerProgress()
+        progress.begin(Snapshot(lastIndex: 2, lastTerm: 1, bytes: table.encode()))
+
+        let configuration = ClusterConfiguration(
+            roster: roster("a", "b", "n9"), me: slot, wanted: [], timing: .standard, fencing: .wait, hasVIP: false,
+            digest: 7, leadership: LeadershipRules(), servers: [server])
+        let now = Instant(nanoseconds: 1_000_000_000)
+        var member = Member(configuration, recovered: RecoveredState(), boot: 5, seed: 1, now: now)
+        member.step(.propose(change, RequestID(origin: slot, boot: 5, number: 1)), now: now)
+        if let chunk = progress.snapshot?.nextChunk(term: 1) {
+            member.step(.message(.snapshot(chunk), from: MemberID(0), boot: 1), now: now)
+        }
+        var outcomes: [Outcome] = []
+        while let effect = member.nextEffect() {
+            if case .answer(_, let outcome) = effect { outcomes.append(outcome) }
+        }
+        #expect(member.appliedIndex == 2)
+        #expect(outcomes == (isAcknowledged ? [.done] : []))
+    }
 }

@@ -162,7 +162,8 @@ struct ClusterRun {
         // Who lags behind hears of the others' terms one after the other, each from one that refuses it.
         let terms = Set(world.nodes.compactMap { $0.member?.term }).count
         let electionTime = electionTime + timing.electionTimeoutMax * (terms - 1)
-        if !await(world, within: electionTime, { $0.hasLeader }) {
+        // A leader on the wrong side of the cut still has a lease at first, but it must be replaced.
+        if !await(world, within: electionTime, { $0.hasLeader && $0.leaderReachesMajority }) {
             return .failed(
                 "no leader \(electionTime) after faults ended, though someone reaches a majority: \(world.portrait)")
         }
@@ -258,14 +259,21 @@ extension ClusterWorld {
     /// A node and a majority that may vote hear each other.
     var someoneCanLead: Bool {
         nodes.indices.contains { node in
-            let reached = nodes.indices.filter { other in
-                hasVote(other) && (node == other || (!isCut(from: node, to: other) && !isCut(from: other, to: node)))
-            }
+            let reached = nodes.indices.filter { hasVote($0) && areConnected(node, $0) }
             guard hasVote(node), let roster = nodes[node].roster, let me = member(node, of: node), roster.votes(me),
                 !settings.leadership.votesOnly(MemberID(node))
             else { return false }
             return roster.isMajority { self.node($0, of: node).map(reached.contains) ?? false }
         }
+    }
+
+    var leaderReachesMajority: Bool {
+        guard let leader, let roster = nodes[leader].roster else { return false }
+        return roster.isMajority { member in node(member, of: leader).map { areConnected(leader, $0) } ?? false }
+    }
+
+    private func areConnected(_ one: Int, _ other: Int) -> Bool {
+        one == other || !isCut(from: one, to: other) && !isCut(from: other, to: one)
     }
 
     /// Whoever may be asked has the same members in mind, and no file another one.

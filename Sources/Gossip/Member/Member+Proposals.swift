@@ -140,7 +140,7 @@ extension Member {
 
     /// Completes the pending local change if an installed snapshot includes it.
     mutating func snapshotApplied(now: Instant) {
-        guard let head = proposals.first, table.hasApplied(head.request) else { return }
+        guard let head = proposals.first, table.isLast(head.request, of: configuration.name(me)) else { return }
         proposals.removeFirst()
         emit(.answer(head.request, snapshotOutcome(of: head.command)))
         dispatchProposal(now: now)

@@ -103,6 +103,9 @@ extension Member {
             return send(.appendReply(reply), to: sender)
         }
         guard append.term > term || role != .leader else { return }
+        // The sender's release has overtaken its last heartbeat. Following it would delay the election by a timeout.
+        let hasSteppedDown = released.terms[sender.index] == append.term
+        if hasSteppedDown { return }
         if append.term > term || role != .follower || currentLeader != sender {
             becomeFollower(term: append.term, leader: sender, now: now)
         }

@@ -144,6 +144,13 @@ public struct BackendTable: Equatable, Sendable {
         }
     }
 
+    /// This very request is the last one that was applied for the named node. A joining node's requests carry a slot
+    /// that may be another member's, so `hasApplied` proves nothing to their proposer.
+    func isLast(_ request: RequestID, of node: String) -> Bool {
+        let isOwnSlot = documents.roster.map { $0.name(request.origin) == node } ?? true
+        return isOwnSlot && lastRequests.contains(request)
+    }
+
     /// Forgets the last request of each reassigned slot, because its new member has made none.
     private mutating func forgetRequests(after former: Roster?) {
         guard let former, let roster = documents.roster else { return }
