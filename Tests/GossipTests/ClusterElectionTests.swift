@@ -375,12 +375,16 @@ extension ClusterSettings {
         world.run(.milliseconds(50))
         let heartbeat = try #require(world.sent?.last { if case .append = $0.message { true } else { false } })
         let followers = world.followers
-        world.crash(leader)
+        world.setLink(followers[0], followers[1], up: false)
+        world.killMain(leader)
+        try #require(
+            world.run(atMost: .milliseconds(50)) { world in
+                followers.allSatisfy { world.nodes[$0].member?.released.terms[leader] == term }
+            })
         for node in followers {
-            for message in [.released(term: term), heartbeat.message] {
-                world.step(node, .message(message, from: MemberID(leader), boot: world.nodes[leader].boot))
-            }
+            world.step(node, .message(heartbeat.message, from: MemberID(leader), boot: world.nodes[leader].boot))
         }
+        world.heal()
         #expect(world.run(atMost: Timing.standard.electionTimeoutMin / 2) { $0.hasLeader })
         #expect(world.violation == nil)
     }
@@ -410,6 +414,22 @@ extension ClusterSettings {
 }
 
 @Suite("Partial partitions") struct ClusterPartialPartitionTests {
+    @Test(arguments: 1...5) func aHandoverThatACutInterruptsCostsOneFailedElection(_ seed: UInt64) throws {
+        var settings = ClusterSettings()
+        settings.members = 5
+        let world = ClusterWorld.settled(seed: seed, settings)
+        let hub = try world.someLeader()
+        let term = try #require(world.leaderTerm)
+        let others = world.followers
+        for one in others { for other in others where one < other { world.setLink(one, other, up: false) } }
+        world.step(hub, .handover(to: MemberID(others[0])))
+        world.run(Timing.standard.electionTimeoutMax * 3)
+        #expect(world.leader == hub)
+        world.run(.seconds(5))
+        #expect(world.highestTerm == term + 2 && world.owners == [hub])
+        #expect(world.violation == nil)
+    }
+
     @Test(arguments: 1...5) func theOnlyNodeThatReachesAMajorityLeadsThoughItsLogIsBehind(_ seed: UInt64) throws {
         var settings = ClusterSettings()
         settings.members = 5

@@ -177,4 +177,18 @@ import Testing
         #expect(member.appliedIndex == 2)
         #expect(outcomes == (isAcknowledged ? [.done] : []))
     }
+
+    @Test func aClusterWithSlowDisksStartsWithLongerTimeouts() throws {
+        let world = world()
+        try #require(world.run(atMost: .seconds(3)) { $0.hasConverged && $0.nodes[0].member?.hasAgreedMembers == true })
+        world.run(.milliseconds(100))
+        for node in 0..<3 {
+            world.crash(node)
+            world.nodes[node].file.timing = ClusterFile.timings[2]
+            world.nodes[node].disk.lasting = 700_000_000...800_000_000
+        }
+        for node in 0..<3 { world.start(node) }
+        #expect(world.run(atMost: .seconds(10)) { $0.hasLeader && $0.isServed }, "\(world.portrait)")
+        #expect(world.violation == nil)
+    }
 }

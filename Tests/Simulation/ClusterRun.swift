@@ -172,6 +172,9 @@ struct ClusterRun {
         }
         // A hand-over may be under way, and a condition of the time before may still be told.
         world.run(.milliseconds(900) + writingTime * 2)
+        // A hand-over that the cut has interrupted costs a failed election. That takes up to three timeouts, which may be long ones.
+        let rest = timing.electionTimeoutMax * 3 - .milliseconds(900)
+        if rest > .zero { world.run(atMost: rest, until: \.hasLeader) }
         // For a successor that it hears, and that lacks entries, a leader waits two seconds and an election timeout.
         if let (node, at) = world.lastHandover {
             let end = at + UInt64((.seconds(2) + timing.electionTimeoutMax).nanoseconds)

@@ -89,6 +89,26 @@ extension Member {
         return role == .follower || role == .preCandidate && ballot.isOpen(candidate)
     }
 
+    /// As a new leader without a lease: until when its followers' disks explain that; nil if they don't.
+    ///
+    /// After the timeouts were raised, followers acknowledge no round until they have stored the longer lease terms. If
+    /// the leader stepped down before those writes, so would every successor. It stays only while a majority follows
+    /// it, and for less time than a member with a lost disk withholds its acknowledgements (`isAnswering`).
+    var firstLeaseAwaitedUntil: Instant? {
+        guard leaseEnd == nil, commitIndex < log.lastIndex else { return nil }
+        let limit = lease.begunAt.advanced(by: Self.writingMax)
+        let followedAt: Instant? = configuration.roster.agreed { member in
+            if member == me { return limit }
+            guard let summary = peers[member.index].summary, let receivedAt = peers[member.index].summaryAt,
+                summary.term == term, summary.leader == me, !summary.isRecovering,
+                summary.echo <= receivedAt.nanoseconds / 1000
+            else { return nil }
+            // The echo is this member's own clock, so a delayed summary doesn't look recent.
+            return Instant(nanoseconds: summary.echo * 1000)
+        }
+        return followedAt.map { min($0.advanced(by: timing.silence / 2), limit) }
+    }
+
     /// As leader: the successor is making progress. It is writing the last entries or its vote, or waiting for votes.
     func isProgressing(_ handover: PlannedMove.Handover, now: Instant) -> Bool {
         let target = peers[handover.target.index]

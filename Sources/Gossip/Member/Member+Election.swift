@@ -363,6 +363,7 @@ extension Member {
 
     mutating func leaderElapsed(now: Instant) {
         watchCommits(now: now)
+        if now >= quorumDeadline, let end = firstLeaseAwaitedUntil, now < end { lease.giveGrace(until: end) }
         if now >= quorumDeadline, !breaks(.noCheckQuorum) {
             // The leader was frozen and couldn't receive replies. It sends one more round before it steps down.
             if aloneSince == nil, !hadGrace, now >= nextHeartbeat.advanced(by: timing.heartbeat) {
