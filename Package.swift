@@ -105,7 +105,7 @@ let unitTests = [
     tests("Containers", on: ["NodeContainers", "ConfigurationTestSupport"]),
     tests("DockerAgent", on: ["NodeDockerAgent"]),
     tests("Import", on: ["NodeImport", "ConfigurationTestSupport"]),
-    tests("Demo", on: ["NodeDemo", "Triad"]),
+    tests("Demo", on: ["NodeDemo", "Triad", "CommonTestSupport"]),
     tests("Triad", on: ["Triad", "StatusTestSupport"]),
 ]
 
@@ -136,7 +136,8 @@ let package = Package(
             name: "GossipTests", dependencies: ["Gossip", "Simulation"], exclude: ["Transcripts"],
             swiftSettings: strict),
         .testTarget(
-            name: "ProxyTests", dependencies: ["COpenSSL", "Proxy"], exclude: ["Fixtures"], swiftSettings: strict),
+            name: "ProxyTests", dependencies: ["COpenSSL", "Proxy", "CommonTestSupport"], exclude: ["Fixtures"],
+            swiftSettings: strict),
         .testTarget(
             name: "FuzzTests", dependencies: ["NodeCommands", "NodeDaemon", "NodeDockerAgent", "NodeImport"],
             path: "Tests/Fuzz",

@@ -6,6 +6,7 @@ import Gossip
 import NodeConfiguration
 import Testing
 
+@testable import CommonTestSupport
 @testable import NodeContainers
 
 private struct GuardSimulation {
@@ -104,11 +105,10 @@ private struct GuardSimulation {
 }
 
 @Suite struct GuardSimulationTests {
-    private static let seedCount = ProcessInfo.processInfo.environment["TRIAD_SEEDS"].flatMap { UInt64($0) } ?? 50
     /// Each has found a fault.
     private static let rareSeeds: [UInt64] = [86, 131, 143, 188, 644, 1_468, 1_596, 2_009]
 
-    @Test(arguments: Set(1...seedCount).union(rareSeeds).sorted()) func noFailureRemovesAGuard(seed: UInt64) throws {
+    @Test(arguments: Seeds.requested ?? Array(1...50) + rareSeeds) func noFailureRemovesAGuard(seed: UInt64) throws {
         var simulation = try GuardSimulation(seed: seed)
         let required = simulation.guards
         try #require(!required.isEmpty)

@@ -61,10 +61,13 @@ import Testing
         #expect(echoes.isReachable == true, "two echoes late is good enough")
     }
 
-    private static let mayEcho = getuid() == 0
+    private static let mayEcho = {
+        let descriptor = socket(AF_INET, Int32(SOCK_RAW.rawValue | SOCK_CLOEXEC.rawValue), Int32(IPPROTO_ICMP))
+        return descriptor >= 0 && close(descriptor) == 0
+    }()
 
     @Test(
-        .enabled(if: mayEcho, "echoes need CAP_NET_RAW: run `swift test` as root for this"),
+        .enabled(if: mayEcho, "needs CAP_NET_RAW"),
         arguments: ["127.0.0.1", "::1"])
     func thisMachineAnswersItself(_ host: String) throws {
         let address = try #require(SocketAddress(address: host, port: 0))
@@ -82,7 +85,7 @@ import Testing
         #expect(probe.isReachable == true)
     }
 
-    @Test(.enabled(if: mayEcho, "echoes need CAP_NET_RAW: run `swift test` as root for this"))
+    @Test(.enabled(if: mayEcho, "needs CAP_NET_RAW"))
     func whoDoesNotAnswerIsUnreachable() throws {
         // TEST-NET-1 (RFC 5737): nobody has this address, and no route may lead there.
         let nobody = try #require(SocketAddress(address: "192.0.2.77", port: 0))

@@ -14,7 +14,7 @@ import Testing
 @testable import NodeNetlink
 @testable import NodeSupport
 
-@Suite(.serialized, .ownThread, .enabled(if: geteuid() == 0, "needs root, to make network namespaces"))
+@Suite(.serialized, .ownThread, .needsNamespaces)
 struct LinkCheckTests {
     private func host(_ text: String) throws -> SocketAddress { try #require(SocketAddress(address: text, port: 0)) }
 

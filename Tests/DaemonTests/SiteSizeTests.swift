@@ -3,6 +3,7 @@
 // Four times the site may take eight times the processor time: linear work takes four times, and comparing all with all sixteen times.
 // The least of several runs counts, and one good attempt: a busy machine only ever adds time.
 
+import Foundation
 import Gossip
 import Testing
 
@@ -12,7 +13,10 @@ import Testing
 @testable import NodeSupport
 @testable import Proxy
 
-@Suite struct SiteSizeTests {
+@Suite(
+    .enabled(
+        if: ProcessInfo.processInfo.environment["TRIAD_TEST_SLOW"] != nil, "measures time: `Tests/run slow` runs it"))
+struct SiteSizeTests {
     private static let attempts = 5
 
     /// - Parameters:

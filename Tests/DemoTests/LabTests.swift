@@ -3,9 +3,10 @@
 import Glibc
 import Testing
 
+@testable import CommonTestSupport
 @testable import NodeDemo
 
-@Suite(.serialized, .enabled(if: geteuid() == 0, "needs root, to make network namespaces"))
+@Suite(.serialized, .needsNamespaces)
 struct LabTests {
     @Test func ownershipIsRecordedFromEveryNamespaceInOrder() throws {
         let lab = try Lab()

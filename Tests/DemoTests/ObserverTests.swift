@@ -5,6 +5,7 @@ import Glibc
 import Proxy
 import Testing
 
+@testable import CommonTestSupport
 @testable import NodeDemo
 @testable import NodeFence
 
@@ -112,7 +113,7 @@ import Testing
 }
 
 extension LabTests {
-    @Test(.enabled(if: LabSystem.find("nft") != nil, "needs nft"), arguments: [false, true])
+    @Test(.needs("nft"), arguments: [false, true])
     func observerSeesWhoAnswers(_ isIPv6: Bool) throws {
         let lab = try Lab(inMemory: true, isIPv6: isIPv6)
         defer { lab.tearDown() }

@@ -95,7 +95,7 @@ import Testing
 
 }
 
-@Suite(.serialized, .ownThread, .enabled(if: geteuid() == 0, "needs root, to make network namespaces"))
+@Suite(.serialized, .ownThread, .needsNamespaces)
 struct AnnouncerWireTests {
     /// What arrives at the other end of the bench's link, with its time.
     private func announcements(_ vip: String, kind: [UInt8]) throws -> [Double] {

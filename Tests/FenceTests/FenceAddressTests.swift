@@ -10,7 +10,7 @@ import Testing
 @testable import NodeFence
 @testable import NodeNetlink
 
-@Suite(.serialized, .ownThread, .enabled(if: geteuid() == 0, "needs root, to make network namespaces"))
+@Suite(.serialized, .ownThread, .needsNamespaces)
 struct FenceAddressTests {
     /// The members' addresses are elsewhere, so that a VIP is alone on its interface; a route leads out there.
     private static let alone = """
@@ -102,7 +102,7 @@ struct FenceAddressTests {
         #expect(FilterDrops.count(in: text) == 7 && FilterDrops.count(in: "") == 0)
     }
 
-    @Test(.enabled(if: LabSystem.find("nft") != nil, "needs nft"))
+    @Test(.needs("nft"))
     func aGateOfAnotherNameIsNamedUntilItIsGone() throws {
         let table = "table netdev triad_old_n1_1234"
         let chain = "add chain netdev triad_old_n1_1234 in { type filter hook ingress device eth0 priority 0; }"

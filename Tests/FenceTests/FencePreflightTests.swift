@@ -9,7 +9,7 @@ import Testing
 @testable import FenceTestSupport
 @testable import NodeFence
 
-@Suite(.serialized, .ownThread, .enabled(if: geteuid() == 0, "needs root, to make network namespaces"))
+@Suite(.serialized, .ownThread, .needsNamespaces)
 struct FencePreflightTests {
     private func vip(_ host: String, _ interface: String) throws -> FenceAddress {
         let address = try #require(SocketAddress(address: host, port: 0))

@@ -9,7 +9,7 @@ import Testing
 @testable import FenceTestSupport
 @testable import NodeFence
 
-@Suite(.serialized, .ownThread, .enabled(if: geteuid() == 0, "needs root, to make network namespaces"))
+@Suite(.serialized, .ownThread, .needsNamespaces)
 struct FenceProcessTests {
     /// A bench whose fence has said `ready`.
     private func bench(_ vips: [String] = [FenceBench.vip], before: String = ":") throws -> FenceBench {
@@ -292,7 +292,7 @@ struct FenceProcessTests {
 }
 
 /// Everything on a node stopped at once, by SIGSTOP, and continued in any order: the address never reappears.
-@Suite(.enabled(if: geteuid() == 0, "needs root, to make network namespaces"))
+@Suite(.needsNamespaces)
 struct FenceFreezeTests {
     private func holding() throws -> FenceBench {
         let bench = try FenceBench()

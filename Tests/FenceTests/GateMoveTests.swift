@@ -35,7 +35,7 @@ extension GateBench {
 
 @Suite(
     .serialized, .ownThread,
-    .enabled(if: geteuid() == 0 && Subprocess.find("nft") != nil, "needs root, to make network namespaces, and nft"))
+    .needsNamespaces, .needs("nft"))
 struct GateMoveTests {
     /// - Parameter leaseMs: long, unless a test is about its end: this thread may stand still for longer than a real one.
     private func bench(

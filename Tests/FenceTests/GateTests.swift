@@ -30,7 +30,7 @@ private let bothVIPs = [GateBench.vip, GateBench.vip6]
 
 @Suite(
     .serialized, .ownThread,
-    .enabled(if: geteuid() == 0 && Subprocess.find("nft") != nil, "needs root, to make network namespaces, and nft"))
+    .needsNamespaces, .needs("nft"))
 struct GateTests {
     @Test func answersWhileItHoldsAndOnlyThen() throws {
         let bench = try GateBench.standing(vips: bothVIPs)

@@ -39,7 +39,7 @@ extension GateBench {
 
 @Suite(
     .serialized, .ownThread,
-    .enabled(if: geteuid() == 0 && Subprocess.find("nft") != nil, "needs root, to make network namespaces, and nft"))
+    .needsNamespaces, .needs("nft"))
 struct SplitTests {
     /// The first node owns the VIPs, and the others accept diverted connections.
     private func bench(_ count: Int = 2, membersIPv6: Bool = false) throws -> GateBench {

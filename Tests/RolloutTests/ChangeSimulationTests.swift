@@ -6,16 +6,12 @@
 import Foundation
 import Testing
 
+@testable import CommonTestSupport
 @testable import NodeRollout
 
 @Suite struct ChangeSimulationTests {
-    private static let seedCount = setting("TRIAD_SEEDS") ?? 150
     /// Several times as many as any deliberate fault needs.
     private static let searchSeeds: ClosedRange<UInt64> = 1...1_000
-
-    private static func setting(_ name: String) -> UInt64? {
-        ProcessInfo.processInfo.environment[name].flatMap { UInt64($0) }
-    }
 
     private func run(_ seed: UInt64, _ prepare: (ChangeSimulation) -> Void = { _ in }) -> ChangeSimulation {
         let simulation = ChangeSimulation(seed: seed)
@@ -27,10 +23,9 @@ import Testing
     private func trace(of seed: UInt64) -> [String] { run(seed) { $0.trace = [] }.trace ?? [] }
 
     @Test func invariantsHold() {
-        let only = Self.setting("TRIAD_SEED")
-        if let only { print(trace(of: only).joined(separator: "\n")) }
+        if let seed = Seeds.traced { print(trace(of: seed).joined(separator: "\n")) }
         var counts: [String: Int] = [:]
-        for seed in only.map({ $0...$0 }) ?? 1...max(1, Self.seedCount) {
+        for seed in Seeds.requested ?? Array(1...150) {
             let simulation = run(seed)
             counts.merge(simulation.counts, uniquingKeysWith: +)
             guard let violation = simulation.violation else { continue }
@@ -38,7 +33,7 @@ import Testing
             Issue.record("seed \(seed) \(violation)\n\(command)\n\(trace(of: seed).suffix(40).joined(separator: "\n"))")
             return
         }
-        guard only == nil, Self.seedCount >= 150 else { return }
+        guard Seeds.requested == nil else { return }
         let expected = [
             "apply applied", "apply agreed", "apply unchanged", "apply refused", "apply cancelled", "apply unknown",
             "rollback applied", "plan done", "confirm done", "cancel done", "cancel refused", "undo done",

@@ -23,7 +23,9 @@ import Testing
         let directory = Project.program.split(separator: "/").dropLast().joined(separator: "/")
         let path = ProcessInfo.processInfo.environment["PATH"] ?? "/usr/sbin:/usr/bin:/sbin:/bin"
         // What a user's own files say is not for here.
-        process.environment = ["PATH": "/\(directory):\(path)", "HOME": "/nonexistent", "LC_ALL": "C.UTF-8"]
+        let home = Scratch()
+        defer { withExtendedLifetime(home) {} }
+        process.environment = ["PATH": "/\(directory):\(path)", "HOME": home.path, "LC_ALL": "C.UTF-8"]
         let pipe = Pipe()
         (process.standardOutput, process.standardError) = (pipe, pipe)
         process.standardInput = FileHandle.nullDevice
@@ -32,11 +34,6 @@ import Testing
         process.waitUntilExit()
         let lines = text.split(separator: "\n").map(String.init)
         return Output(status: process.terminationStatus, lines: lines)
-    }
-
-    private static func isThere(_ program: String) -> Bool {
-        let folders = (ProcessInfo.processInfo.environment["PATH"] ?? "").split(separator: ":")
-        return folders.contains { access("\($0)/\(program)", X_OK) == 0 }
     }
 
     /// The words of `line`, the last of which is being written; a space at the end begins a new one.
@@ -108,7 +105,7 @@ import Testing
         #expect(try words("triad demo --fencing = w") == [registered, "wait"])
     }
 
-    @Test(.enabled(if: isThere("fish"))) func fishCompletes() throws {
+    @Test(.needs("fish")) func fishCompletes() throws {
         let script = "triad completions fish | source; complete -C "
         let commands = try Self.run("fish", script + "'triad '").lines
         #expect(commands.sorted() == Commands.listed.map { "\($0.name)\t\($0.summary)" }.sorted())
@@ -116,7 +113,7 @@ import Testing
         #expect(try Self.run("fish", script + "'triad check /etc/host'").lines.contains { $0.hasPrefix("/etc/hosts") })
     }
 
-    @Test(.enabled(if: isThere("zsh"))) func zshCompletes() throws {
+    @Test(.needs("zsh")) func zshCompletes() throws {
         // A terminal of its own, since zsh completes nowhere else; ^D lists what Tab would choose from.
         let output = try Self.run(
             "zsh",
@@ -144,7 +141,7 @@ import Testing
         }
     }
 
-    @Test(.enabled(if: isThere("man")), arguments: ["triad", "triad.json5"])
+    @Test(.needs("man"), arguments: ["triad", "triad.json5"])
     func manHasNothingToSay(page: String) throws {
         let output = try Self.run(
             "sh",
@@ -153,7 +150,7 @@ import Testing
         #expect(output.status == 0 && output.lines.isEmpty, "\(output.lines)")
     }
 
-    @Test(.enabled(if: isThere("mandoc")), arguments: ["triad", "triad.json5"])
+    @Test(.needs("mandoc"), arguments: ["triad", "triad.json5"])
     func mandocHasNothingToSay(page: String) throws {
         let output = try Self.run("sh", "triad manual \(page) | mandoc -Tlint -Wwarning")
         #expect(output.status == 0 && output.lines.isEmpty, "\(output.lines)")

@@ -3,6 +3,7 @@
 import Foundation
 import Testing
 
+@testable import CommonTestSupport
 @testable import Gossip
 @testable import NodeAdminAPI
 @testable import NodeDaemon
@@ -11,10 +12,8 @@ import Testing
 
 @Suite struct EvacuationsTests {
     @Test func invariantsHoldAtEveryStep() throws {
-        func setting(_ name: String) -> Int? { ProcessInfo.processInfo.environment[name].flatMap { Int($0) } }
         let all = EvacuationSimulation.steps * EvacuationSimulation.Companion.allCases.count
-        let seeds = setting("TRIAD_SEEDS").map { Array(0..<$0) } ?? Array(stride(from: 0, to: all, by: 23))
-        for seed in setting("TRIAD_SEED").map({ [$0] }) ?? seeds {
+        for seed in Seeds.requested?.map({ Int($0) }) ?? Array(stride(from: 0, to: all, by: 23)) {
             do { try EvacuationSimulation(seed: seed).run() } catch {
                 Issue.record("TRIAD_SEED=\(seed) Tests/run --filter EvacuationsTests/invariants\n\(error)")
             }

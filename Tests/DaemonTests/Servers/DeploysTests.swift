@@ -5,6 +5,7 @@
 import Foundation
 import Testing
 
+@testable import CommonTestSupport
 @testable import Gossip
 @testable import NodeAdminAPI
 @testable import NodeDaemon
@@ -35,7 +36,7 @@ extension SimulatedCluster {
         throws
     {
         let fault = try #require(SimulatedFault.all.first { $0.name == name })
-        for seed in 1...(ProcessInfo.processInfo.environment["TRIAD_SEEDS"].flatMap { UInt64($0) } ?? 1) {
+        for seed in Seeds.requested ?? [1] {
             let cluster = try SimulatedCluster(seed: seed)
             try cluster.settle()
             cluster.world.log("seed \(seed)")

@@ -6,6 +6,7 @@
 import Foundation
 import Testing
 
+@testable import CommonTestSupport
 @testable import NodeDaemon
 @testable import NodeStatus
 
@@ -47,19 +48,16 @@ import Testing
         },
     ]
 
-    private func setting(_ name: String) -> UInt64? { ProcessInfo.processInfo.environment[name].flatMap { UInt64($0) } }
-
     @Test func invariantsHold() throws {
-        let first = setting("TRIAD_SEED")
-        let (count, began) = (setting("TRIAD_SEEDS") ?? (first == nil ? 2 : 1), TurnMeter.processorTime())
+        let began = TurnMeter.processorTime()
         var (steps, seconds) = (0, 0.0)
-        for seed in (0..<count).map({ $0 + (first ?? 1) }) {
+        for seed in Seeds.requested ?? [1, 2] {
             let simulation = try DaemonSimulation(seed: seed)
             do { try simulation.run(steps: 12) } catch {
                 let command = "TRIAD_SEED=\(seed) Tests/run --filter DaemonSimulationTests/invariantsHold"
                 Issue.record("seed \(seed): \(simulation.history.joined(separator: ", "))\n\(command)\n\(error)")
             }
-            if count == 1 {
+            if seed == Seeds.traced {
                 print(simulation.world.trace.joined(separator: "\n"), "\nfingerprint", simulation.world.fingerprint)
             }
             (steps, seconds) = (steps + simulation.history.count, seconds + simulation.world.elapsedSeconds)
@@ -72,7 +70,7 @@ import Testing
     /// Swift seeds each hash table by its address, so two runs iterate in different orders, as two processes do.
     @Test func everyOperationAndFaultReplaysExactly() throws {
         let runs = try (0..<2).map { _ in
-            let simulation = try DaemonSimulation(seed: setting("TRIAD_SEED") ?? 0)
+            let simulation = try DaemonSimulation(seed: Seeds.traced ?? 0)
             try simulation.converge()
             for operation in SimulatedOperation.all { try simulation.perform(operation) }
             for fault in SimulatedFault.all { try simulation.endure(fault) }

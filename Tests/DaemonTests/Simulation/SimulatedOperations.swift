@@ -87,6 +87,9 @@ struct SimulatedOperation: Sendable {
             try $0.cluster.run("the restart of \(node.id)") { !node.isRunning }
         },
         Self(name: "stop") {
+            let cluster = $0.cluster
+            // As upgrade.md tells operators: a node that has just started can delay a handover.
+            if !$0.isDisturbed { try cluster.run { cluster.nodes.allSatisfy { $0.view.uptime >= .seconds(2) } } }
             let node = $0.pickNode()
             $0.connectClient()
             try $0.stop(node)

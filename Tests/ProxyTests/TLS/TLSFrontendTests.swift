@@ -3,9 +3,10 @@
 import Foundation
 import Testing
 
+@testable import CommonTestSupport
 @testable import Proxy
 
-@Suite("Clients over TLS") struct TLSFrontendTests {
+@Suite("Clients over TLS", .needs("curl")) struct TLSFrontendTests {
     private let files: ScratchFiles
 
     init() throws {

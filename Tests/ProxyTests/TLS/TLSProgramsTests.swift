@@ -4,6 +4,7 @@ import Foundation
 import Glibc
 import Testing
 
+@testable import CommonTestSupport
 @testable import Proxy
 
 @Suite struct TLSProgramsTests {
@@ -139,7 +140,7 @@ import Testing
         }
     }
 
-    @Test func curl() throws {
+    @Test(.needs("curl")) func curl() throws {
         let address = "https://shop.example:\(port)/"
         let got = try files.run(
             "curl --silent --show-error --max-time 30 --cacert ca.pem --resolve shop.example:\(port):127.0.0.1 \(address)"
@@ -147,7 +148,7 @@ import Testing
         #expect(got.output == "TLSv1.3 TLS_AES_128_GCM_SHA256 shop.example http/1.1 new")
     }
 
-    @Test func python() throws {
+    @Test(.needs("python3")) func python() throws {
         _ = try files.write(
             "client.py",
             """

@@ -3,6 +3,7 @@
 import Glibc
 import Testing
 
+@testable import CommonTestSupport
 @testable import Proxy
 
 @Suite("Servers over TLS") struct TLSServersTests {
@@ -169,7 +170,8 @@ import Testing
         ).output
     }
 
-    @Test("TLS passes through to the backend of its name, and ends here where it is told to") func names() throws {
+    @Test("TLS passes through to the backend of its name, and ends here where it is told to", .needs("curl"))
+    func names() throws {
         let certificates = try TestCertificates.shared()
         let (shop, blog) = (try TestServer.saying("shop"), try TestServer.saying("blog"))
         let back = try [shop, blog].map { server in
