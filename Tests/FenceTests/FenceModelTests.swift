@@ -329,7 +329,7 @@ private struct FenceModel {
         var held = 0
         var dropped = 0
         var gated = 0
-        for seed in 1...1500 as ClosedRange<UInt64> {
+        for seed in Seeds.requested ?? Array(1...1500) + [319_701_870] {
             var model = FenceModel(seed: seed)
             model.run(steps: 200)
             if !model.violations.isEmpty {
@@ -343,6 +343,7 @@ private struct FenceModel {
                 if report == .gate(isUsable: true, reason: "") { gated += 1 }
             }
         }
+        guard Seeds.requested == nil else { return }
         // The runs went somewhere.
         #expect(held > 700 && dropped > 700 && gated > 700, "\(held) held, \(dropped) dropped, \(gated) gated")
     }

@@ -101,6 +101,20 @@ private struct GateStage {
         #expect(stage.reports == [.gate(isUsable: true, reason: ""), .ready])
     }
 
+    @Test func aLeavingFenceThatHasGivenUpOnNftDoesNotSpin() {
+        var stage = GateStage()
+        stage.hold(untilMs: 1150)
+        stage.tell(.forward(to: FlowRoute(MemberID(1))))
+        stage.tell(.gate(.seeking))
+        stage.nftWorks = false
+        stage.tell(.closed)
+        stage.tell(.gate(.ended(reason: "killed")))
+        #expect(stage.state.gate.isGone)
+        stage.nowMs = 1200
+        stage.tell(.tick)
+        #expect(stage.state.gate.deadline == nil)
+    }
+
     @Test func aHoldOpensWithTheKernelsTimerStanding() {
         var stage = GateStage()
         stage.forget()

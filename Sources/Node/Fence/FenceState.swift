@@ -34,7 +34,7 @@ import Gossip
 import NodeSupport
 
 struct FenceState: Sendable {
-    private var gate: GateState
+    private(set) var gate: GateState
     private var wasOpen = false
     /// The addresses are kept without a hold, during a planned move.
     private var yielding = false

@@ -211,7 +211,7 @@ struct GateState: Sendable {
             if phase == .usable { consider(inFlight.at.advanced(by: lateAfter(inFlight.line))) }
         } else if !runs, needsTool {
             consider(startAt)
-        } else {
+        } else if needsTool {
             if let serveDue, goal == .serving { consider(serveDue) }
             if let seekAt, case .to = forwarding { consider(seekAt) }
             if let refresh, !refresh.parts.isEmpty, case .to = forwarding { consider(refresh.at) }
