@@ -157,7 +157,7 @@ public final class DataPlane: Sendable {
             backends: { [counters] slot in counters.reduce(0) { $0 + $1.read(.inFlight, backend: slot) } })
     }
 
-    /// Starts the workers. Until a table is published, requests get 503.
+    /// Starts the workers. Until a table is published, requests get 503 or wait (`setStarting`).
     /// - Throws: if a thread cannot be started. In that case all workers are stopped.
     public func start() throws(ProxyError) {
         shared.withLock { $0.isRunning = true }
@@ -223,6 +223,11 @@ public final class DataPlane: Sendable {
     /// While draining, every response tells its client to close the connection.
     public func setDraining(_ draining: Bool) {
         for mailbox in mailboxes { mailbox.post { $0.draining = draining } }
+    }
+
+    /// While the node is starting, a request that finds no usable server waits in its backend's queue.
+    public func setStarting(_ isStarting: Bool) {
+        for mailbox in mailboxes { mailbox.post { $0.isStarting = isStarting } }
     }
 
     /// Sets the ACME challenges that the workers answer on every HTTP frontend.

@@ -1,8 +1,13 @@
-"""`triad run` refuses a wrong configuration or an unsuitable machine with exit code 1, and names the cause."""
+"""`triad run` refuses a wrong configuration or an unsuitable machine with exit code 1, and names the cause.
+
+A node that does start fails no client while it waits for its first election and checks.
+"""
 
 import socket
 
 import pytest
+
+from harness import SERVERS, wait
 
 MEMBERS = [{"id": f"n{number}", "address": f"10.80.0.1{number}"} for number in (1, 2, 3)]
 WRONG_SECTIONS = {
@@ -51,3 +56,16 @@ def test_a_missing_capability(node):
 def test_a_port_in_use(node):
     with node.entered(), socket.create_server(("", 80)):
         refuses(node, "port 80 is in use")
+
+
+@pytest.mark.parametrize("check", [False, {"type": "http", "timeout": "5s"}], ids=["unchecked", "checked"])
+def test_the_first_request_after_a_start_is_served(cluster, check):
+    (node,) = cluster.add_nodes(1)
+    cluster.start_api()
+    wait("the server", lambda: cluster.serves(f"{SERVERS}:8080"))
+    cluster.config["backends"][0]["check"] = check
+    node.configure(vip=None)
+    for _ in ("with an empty disk", "with a stored log"):
+        node.start()
+        assert "API #1" in wait("the first response", lambda: cluster.client.get(f"http://{node.address}/"))
+        node.kill()

@@ -54,8 +54,10 @@ package struct NodeSnapshot: Sendable {
     /// - Parameter node: the node that most likely has them.
     package func content(_ hash: String, _ kind: History.Kind, from node: String) throws -> [UInt8] {
         if let own = file.history.bytes(hash, kind) { return own }
-        var problem = "no other node is reachable"
-        for peer in living.filter({ $0.id == node }) + living.filter({ $0.id != node }) {
+        var problem = "there is no other node"
+        // A node that has just started hasn't heard its peers yet, so those that seem unreachable are asked too, last.
+        let byLikelihood = peers.filter { $0.id == node } + peers.filter { $0.id != node }
+        for peer in byLikelihood.filter(\.isAlive) + byLikelihood.filter({ !$0.isAlive }) {
             switch Result(catching: { try inspectors.histories.content(hash, kind, of: peer, configuration) }) {
             case .success(let bytes) where History.hash(bytes) == hash:
                 try file.history.keep(bytes, as: kind)

@@ -46,6 +46,7 @@ struct Mail: Sendable {
     var changes: [ServerChange] = []
     var sessionLease = SessionLease()
     var draining = false
+    var isStarting = false
     /// The ACME http-01 challenges to answer.
     var challenges: [HTTPChallenge] = []
     /// The content of an address list has changed.

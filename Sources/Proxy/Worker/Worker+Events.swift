@@ -218,6 +218,7 @@ extension Worker {
         if mail.stop { isStopping = true }
         let begins = mail.draining && !isDraining
         isDraining = mail.draining
+        isStarting = mail.isStarting
         challenges = mail.challenges
         if begins { leaveSessions() }
         installFirst(mail.sessionLease)

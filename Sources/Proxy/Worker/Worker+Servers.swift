@@ -69,7 +69,7 @@ extension Worker {
             } else if backends[backend].rules.waitsForServers {
                 guard beginNextRound(slot) else { return .full }
             } else {
-                return .none
+                return isStarting && exchanges[slot].tried.isEmpty ? .full : .none
             }
         }
     }

@@ -188,6 +188,8 @@ struct Worker: ~Copyable {
     var idleScanCursor = 0
     var purgeMs: UInt64 = 0
     var isDraining = false
+    /// The node doesn't know yet which servers are up, so a request without a server waits.
+    var isStarting = false
     var isStopping = false
 
     /// - Parameters:

@@ -53,6 +53,8 @@ final class LinuxNode {
 
         former?.endFence()
         let dataPlane = machine.dataPlane
+        // `Startup` ends this.
+        dataPlane.setStarting(true)
         try dataPlane.start()
         try reporter.start { dataPlane.metrics }
         boot.record(isRunning: true)

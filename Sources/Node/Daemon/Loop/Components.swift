@@ -1,6 +1,10 @@
 // Components: the features of a node, in the order in which they get each event. A new feature is one line here.
 
 func makeComponents(_ start: NodeStart, _ drivers: Drivers, _ outputs: Outputs) -> [Component] {
+    makeFeatures(start, drivers, outputs) + makeObservers(start, drivers, outputs)
+}
+
+private func makeFeatures(_ start: NodeStart, _ drivers: Drivers, _ outputs: Outputs) -> [Component] {
     let (machine, dataPlane, scout, tasks) = (drivers.machine, drivers.dataPlane, drivers.scout, drivers.tasks)
     return [
         // Input comes first, so that the rest of the tick reacts to it.
@@ -45,6 +49,7 @@ func makeComponents(_ start: NodeStart, _ drivers: Drivers, _ outputs: Outputs) 
         Bans(dataPlane, tasks),
         // A session lease must not arrive before its server table, and the kernel's plan needs both.
         Servers(dataPlane, scout, outputs.servers),
+        Startup(dataPlane),
         Selections(dataPlane, outputs.selectionNumber),
         KernelForwarding(machine, outputs.kernel),
         ServerWatches(dataPlane, tasks, outputs.serverWatches),
@@ -57,16 +62,21 @@ func makeComponents(_ start: NodeStart, _ drivers: Drivers, _ outputs: Outputs) 
         // These two combine the outputs above.
         Workers(dataPlane, outputs.workers),
         Fitness(),
-
         Elections(),
-        Telemetry(start.gossip, machine, outputs.telemetry),
+    ]
+}
+
+/// The components that report on the others, or clean up after them.
+private func makeObservers(_ start: NodeStart, _ drivers: Drivers, _ outputs: Outputs) -> [Component] {
+    [
+        Telemetry(start.gossip, drivers.machine, outputs.telemetry),
         LastHour(start, drivers.reporter),
         PeerDiagnosis(start.gossip, formerBoot: drivers.storage.formerBoot),
-        PeerStatusPorts(scout),
-        Disposal(tasks),
+        PeerStatusPorts(drivers.scout),
+        Disposal(drivers.tasks),
         Systemd(ServiceNotifier(now: start.now)),
         // Last, so that they see all events of the tick.
-        Notifications(tasks),
+        Notifications(drivers.tasks),
         Reporting(drivers.reporter, drivers.statusPort),
     ]
 }

@@ -103,6 +103,7 @@ protocol DataPlaneDriver: AnyObject, Sendable {
     func answer(_ challenges: [HTTPChallenge])
     func refreshLists()
     func setDraining(_ draining: Bool)
+    func setStarting(_ isStarting: Bool)
     func closeIdle()
     func closeSessions(on servers: [String])
     func traffic(of servers: [String]) -> [ServerTraffic]

@@ -108,6 +108,8 @@ struct NodeView {
     var leader: MemberID? { core.knownLeader(now: now) }
     var leads: Bool { core.role == .leader }
     var hasQuorum: Bool { core.hasQuorum(now: now) }
+    /// This node has a quorum, and has applied all that it had stored before its start.
+    var hasCaughtUp: Bool { hasQuorum && !core.isBehindStoredLog }
     /// The VIP's owner.
     var owner: MemberID? { core.owner(now: now) }
     var isOwnedElsewhere: Bool { owner.map { $0 != me } ?? false }

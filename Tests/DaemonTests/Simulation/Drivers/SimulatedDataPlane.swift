@@ -30,6 +30,7 @@ final class SimulatedDataPlane: DataPlaneDriver, @unchecked Sendable {
     private(set) var lists: [AddressSet] = [] { didSet { process.world.hasChanged = true } }
     private(set) var challenges: [HTTPChallenge] = []
     private(set) var isDraining = false
+    private(set) var isStarting = true
     /// The names of the calls that leave no other state.
     private(set) var calls: [String] = []
 
@@ -66,6 +67,7 @@ final class SimulatedDataPlane: DataPlaneDriver, @unchecked Sendable {
     func refreshLists() { lists = settings.frontends.flatMap(\.connectionRules).flatMap(\.fromLists).map(\.set) }
     func answer(_ challenges: [HTTPChallenge]) { self.challenges = challenges }
     func setDraining(_ draining: Bool) { isDraining = draining }
+    func setStarting(_ isStarting: Bool) { self.isStarting = isStarting }
     func closeIdle() { calls.append("closeIdle") }
     func closeSessions(on servers: [String]) { for id in servers { serverTraffic[id]?.sessions = 0 } }
     func traffic(of servers: [String]) -> [ServerTraffic] { servers.map { serverTraffic[$0] ?? ServerTraffic() } }
