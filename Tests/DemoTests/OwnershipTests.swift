@@ -68,6 +68,23 @@ import Testing
         #expect(window(record, fresh: []).broken(.init(overlapMs: 11)) == [])
     }
 
+    @Test func aBusyMachineExcusesFailedRequestsButNeverTwoOwners() {
+        let record = record([(10, "n1", true), (200, "n2", true), (210, "n1", false)])
+        let verdict = window(record, fresh: [request(205, .refused)]).verdict(.init(), isBusy: true)
+        #expect(verdict.broken == ["n1 and n2 owned the VIP together for 10.0 ms"])
+        #expect(verdict.unmeasured == ["1 request failed, expected none"])
+    }
+
+    @Test func aMachineIsBusyAfterOneLongStallOrManyOnOneProcessor() {
+        func isBusy(_ processors: [Int], ms: UInt64) -> Bool {
+            let stalls = processors.map { HiccupMeter.Stall(processor: $0, from: 0, to: ms * 1_000_000) }
+            return HiccupMeter.isBusy(stalls, spanNs: 4_000_000_000)
+        }
+        #expect(isBusy([0], ms: 60))
+        #expect(isBusy(Array(repeating: 0, count: 64), ms: 4))
+        #expect(!isBusy(Array(0..<64), ms: 4))
+    }
+
     @Test func failuresAreAllowedOnlyWhereTheyMustBe() {
         let record = record([(10, "n1", true), (200, "n1", false), (240, "n2", true)])
         let during = window(record, fresh: [request(205, .refused), request(250, .answered)])
@@ -95,4 +112,8 @@ import Testing
         let empty = DemoWindow(from: 20_000_000, to: 30_000_000, ownership: record, fresh: [], kept: [])
         #expect(empty.broken(.init()) == ["a client sent nothing"])
     }
+}
+
+extension DemoWindow {
+    fileprivate func broken(_ allowance: Allowance) -> [String] { verdict(allowance, isBusy: false).broken }
 }

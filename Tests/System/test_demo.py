@@ -21,7 +21,7 @@ def demo(cluster, options):
 
 
 def test_a_scenario_sees_one_owner_at_a_time(cluster):
-    """On a busy machine the demo reports promised times as broken, and exits with 1."""
+    """On a busy machine the demo says that it couldn't measure the promised times, and exits with 1."""
     code, output = demo(cluster, "--scenario crash --repeat 1")
     assert "(active: gate)" in output and "moved after" in output and "never two owners" in output, output
     assert code == (0 if "every promise held" in output else 1)

@@ -38,7 +38,8 @@ package enum Demo {
         details: [
             "Starts three nodes, five of nine configured demo APIs and two clients in separate network namespaces. It then",
             "kills the leader, crashes the next one, stops and starts APIs, and hands over leadership, printing the effect on",
-            "the clients at each step. Exits with 0 if every promise (failover guarantee) held, otherwise 1.",
+            "the clients at each step. Exits with 1 if a promise (failover guarantee) was broken. If the machine is too busy",
+            "to measure a promise, the demo says so; only `--scenario` then exits with 1.",
             "Requires iproute2, and either root or user namespaces.",
         ],
         run: { given throws(UsageError) in
@@ -141,7 +142,8 @@ package enum Demo {
         var steps: DemoSteps?
         do {
             var settings = LabClusterOptions(fencing: options.fencing)
-            settings.forwardsInKernel = settings.mayBeGated && DemoConnection.isPossible(in: lab)
+            // In a user namespace, some kernels accept the probe's rules but forward nothing.
+            settings.forwardsInKernel = !isOwnUser && settings.mayBeGated && DemoConnection.isPossible(in: lab)
             let cluster = try LabCluster(lab, settings)
             let made = DemoSteps(cluster, seconds: options.seconds, isRoot: !isOwnUser)
             steps = made
@@ -158,7 +160,8 @@ package enum Demo {
                 return 130
             }
             LabSystem.say("\(steps?.cluster.logTails() ?? "")\n", to: STDERR_FILENO)
-            throw error
+            guard steps?.wasBusy == true else { throw error }
+            throw LabError("\(error)\nThis machine is too busy for the demo. Try again when a CPU core is free.")
         }
     }
 

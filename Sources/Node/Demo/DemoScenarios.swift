@@ -20,7 +20,7 @@ enum DemoScenarios {
     /// Timings for machines on one quiet network that never wait long for a CPU.
     static let lan = "heartbeat: \"15ms\", lease: \"60ms\", electionTimeout: [\"80ms\", \"120ms\"]"
 
-    /// Returns the exit code: 1 if a promise was broken.
+    /// Returns the exit code: 1 if a promise was broken or couldn't be measured.
     static func run(_ options: Options, interruption: @escaping () -> Bool) throws -> Int32 {
         if options.isOwnUser, options.scenarios.count > 1 {
             throw LabError("--scenario all requires root; use sudo, or run one scenario at a time")
@@ -45,7 +45,8 @@ enum DemoScenarios {
                 for repetition in 1...(scenario == .busy ? 1 : options.repetitions) {
                     let outcome = try scenarios.run(scenario)
                     LabSystem.say("\(scenario.rawValue) \(repetition): \(outcome.summary)\n")
-                    for sentence in outcome.broken { LabSystem.say("    BROKEN: \(sentence)\n") }
+                    for sentence in outcome.verdict.broken { LabSystem.say("    BROKEN: \(sentence)\n") }
+                    for sentence in outcome.verdict.unmeasured { LabSystem.say("    machine too busy: \(sentence)\n") }
                     rows.append(Row(outcome))
                 }
             } catch {
@@ -56,8 +57,9 @@ enum DemoScenarios {
         }
         LabSystem.say("\n" + table(rows))
         let broken = rows.reduce(0) { $0 + $1.broken }
-        LabSystem.say(broken == 0 ? "\nevery promise held\n" : "\n\(DemoWindow.counted(broken, "promise")) broken\n")
-        return broken == 0 ? 0 : 1
+        let unmeasured = rows.reduce(0) { $0 + $1.unmeasured }
+        LabSystem.say("\n\(DemoWindow.conclusion(broken: broken, unmeasured: unmeasured))\n")
+        return broken + unmeasured == 0 ? 0 : 1
     }
 
     private static func header(_ cluster: LabCluster) -> String {
@@ -79,6 +81,7 @@ enum DemoScenarios {
         var failed = 0
         var requests = 0
         var broken: Int
+        var unmeasured = 0
 
         init(_ outcome: LabOutcome) {
             scenario = outcome.scenario
@@ -89,7 +92,8 @@ enum DemoScenarios {
             overlaps = outcome.window.overlaps.count
             failed = outcome.window.causeCount
             requests = outcome.window.requests
-            broken = outcome.broken.count
+            broken = outcome.verdict.broken.count
+            unmeasured = outcome.verdict.unmeasured.count
         }
 
         init(scenario: LabScenario, error: String) {

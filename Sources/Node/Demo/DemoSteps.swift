@@ -9,10 +9,11 @@ import Proxy
 final class DemoSteps {
     let cluster: LabCluster
     /// Each step's promise and its violations.
-    private var promises: [(text: String, broken: [String])] = []
-    var isBroken: Bool { promises.contains { !$0.broken.isEmpty } }
-    /// Total scheduling stalls of this machine during steps that broke a promise.
-    private var stalledMs = 0.0
+    private var promises: [(text: String, verdict: DemoWindow.Verdict)] = []
+    var isBroken: Bool { promises.contains { !$0.verdict.broken.isEmpty } }
+    private let startedAt = System.bootNanoseconds()
+    /// The machine has been too busy for the demo's timings since the start.
+    var wasBusy: Bool { HiccupMeter.shared.wasBusy(from: startedAt, to: System.bootNanoseconds()) }
     /// The minimum duration of the whole demo.
     private let seconds: Double
     private var secondsPerStep: Double { seconds / Double(scenario.count + 1) }
@@ -94,7 +95,9 @@ final class DemoSteps {
                     : "off: nft is missing or not permitted. With the gate, a crash causes an outage of 250ms instead of"
             )
             if !cluster.isGated {
-                let command = SystemPackages.command(installing: "nftables")
+                let lacksOnlyRoot = !isRoot && LabSystem.find("nft") != nil
+                let command =
+                    lacksOnlyRoot ? "sudo \(LabSystem.triad) demo" : SystemPackages.command(installing: "nftables")
                 line("", "1.3s, and a planned failover breaks no connections. To enable it: \(command)")
             }
         }
@@ -161,7 +164,7 @@ final class DemoSteps {
     private func stopAPI() throws -> Step {
         // API 3 may be its server.
         if let connection = connection.take() {
-            promises.append((DemoConnection.promise, try connection.close(cluster)))
+            record(DemoConnection.promise, missed: try connection.close(cluster))
         }
         return Step(title: "API 3 is killed") { [cluster] in
             try cluster.signalAPI(3, SIGKILL)
@@ -225,30 +228,34 @@ final class DemoSteps {
         let overlaps: [String] =
             record.overlaps.isEmpty || cluster.options.fencing == "trust"
             ? [] : ["violated \(DemoWindow.counted(record.overlaps.count, "time"))"]
-        promises.append(("two nodes never own the VIP at the same time", overlaps))
+        promises.append(("two nodes never own the VIP at the same time", DemoWindow.Verdict(broken: overlaps)))
         let causes = Set(outside.map(\.outcome.name)).sorted().listed
         let unexplained = "\(DemoWindow.counted(outside.count, "request")) failed (\(causes))"
-        promises.append(("no request fails outside the steps", outside.isEmpty ? [] : [unexplained]))
-        for (text, broken) in promises {
-            let sign = broken.isEmpty ? coloured("held  ", 32) : coloured("BROKEN", 31)
-            LabSystem.say("  \(sign)  \(text)\n" + broken.map { "          \($0)\n" }.joined())
+        self.record("no request fails outside the steps", missed: outside.isEmpty ? [] : [unexplained])
+        for (text, verdict) in promises {
+            let details = (verdict.broken + verdict.unmeasured).map { "          \($0)\n" }.joined()
+            LabSystem.say("  \(sign(of: verdict))  \(text)\n\(details)")
         }
-        let count = promises.count { !$0.broken.isEmpty }
-        LabSystem.say(
-            "\n"
-                + (count == 0
-                    ? coloured("every promise held", 32)
-                    : coloured("\(count) of \(promises.count) promises did not hold", 31)) + "\n")
-        if count > 0, stalledMs > 100 {
-            LabSystem.say(
-                "this machine stalled for \(DemoWindow.ms(stalledMs)) during those steps; try again when it is less busy\n"
-            )
-        }
+        let broken = promises.count { !$0.verdict.broken.isEmpty }
+        let unmeasured = promises.count { !$0.verdict.unmeasured.isEmpty }
+        LabSystem.say("\n" + bold(DemoWindow.conclusion(broken: broken, unmeasured: unmeasured)) + "\n")
         if !isRoot {
             LabSystem.say(
                 "without root, other programs can distort the timings; `sudo triad demo` raises the cluster's "
                     + "priority, and `--scenario all` measures every promise\n")
         }
+    }
+
+    /// Records a promise that spans several steps.
+    private func record(_ promise: String, missed: [String]) {
+        var verdict = DemoWindow.Verdict()
+        verdict.add(missed: missed, isBusy: wasBusy)
+        promises.append((promise, verdict))
+    }
+
+    private func sign(of verdict: DemoWindow.Verdict) -> String {
+        if !verdict.broken.isEmpty { return coloured("BROKEN", 31) }
+        return verdict.unmeasured.isEmpty ? coloured("held  ", 32) : coloured("busy  ", 33)
     }
 
     // MARK: one step
@@ -270,7 +277,8 @@ final class DemoSteps {
         let stallMs = HiccupMeter.shared.stalledMs(from: from, to: movedAt)
         if let owner = window.ownerAfter, owner != window.ownerBefore { moves.append(number) }
         failures.append((number, (window.fresh + window.kept).filter { !$0.outcome.isSuccess }))
-        let broken = window.broken(step.allowance.stretched(stalledMs: stallMs))
+        let isBusy = HiccupMeter.shared.wasBusy(from: from, to: System.bootNanoseconds())
+        let verdict = window.verdict(step.allowance.stretched(stalledMs: stallMs), isBusy: isBusy)
         say(step.title)
         line("VIP", window.moves)
         let overlapMs = window.overlaps.reduce(0) { $0 + $1.milliseconds }
@@ -287,10 +295,10 @@ final class DemoSteps {
                 stallMs >= 1 ? "; this machine stalled for \(DemoWindow.ms(stallMs)) during the step" : ""
             line("typical", usually + machine)
         }
-        if !broken.isEmpty { stalledMs += stallMs }
-        for sentence in broken { line("", coloured("BROKEN: \(sentence)", 31)) }
+        for sentence in verdict.broken { line("", coloured("BROKEN: \(sentence)", 31)) }
+        if !verdict.unmeasured.isEmpty { line("", coloured("this machine was too busy to measure this step", 33)) }
         LabSystem.say("\n")
-        promises.append(("\(step.title): \(step.allowance.promise)", broken))
+        promises.append(("\(step.title): \(step.allowance.promise)", verdict))
     }
 
     private func say(_ title: String) {

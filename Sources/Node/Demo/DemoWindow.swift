@@ -146,12 +146,38 @@ struct DemoWindow {
 
     // MARK: evaluation
 
-    /// Every promise that the step broke.
-    func broken(_ allowance: Allowance) -> [String] {
+    /// What a step did to its promises.
+    struct Verdict: Equatable {
         var broken: [String] = []
-        for (nodes, milliseconds) in overlaps where milliseconds > allowance.overlapMs {
-            broken.append("\(nodes.joined(separator: " and ")) owned the VIP together for \(Self.ms(milliseconds))")
+        /// Missed limits that prove nothing, because the machine was too busy.
+        var unmeasured: [String] = []
+
+        /// Adds missed limits on times, moves or failed requests, all of which depend on the machine's speed.
+        mutating func add(missed: [String], isBusy: Bool) {
+            if isBusy { unmeasured += missed } else { broken += missed }
         }
+    }
+
+    /// A busy machine never excuses two owners.
+    func verdict(_ allowance: Allowance, isBusy: Bool) -> Verdict {
+        var verdict = Verdict()
+        verdict.broken = overlaps.filter { $0.milliseconds > allowance.overlapMs }.map {
+            "\($0.nodes.joined(separator: " and ")) owned the VIP together for \(Self.ms($0.milliseconds))"
+        }
+        verdict.add(missed: missedLimits(allowance), isBusy: isBusy)
+        return verdict
+    }
+
+    /// The last line of a run.
+    static func conclusion(broken: Int, unmeasured: Int) -> String {
+        if broken > 0 { return "\(counted(broken, "promise")) broken" }
+        if unmeasured == 0 { return "every promise held" }
+        return "this machine was too busy to measure \(counted(unmeasured, "promise")); the others held. "
+            + "Try again when a CPU core is free"
+    }
+
+    private func missedLimits(_ allowance: Allowance) -> [String] {
+        var broken: [String] = []
         if let moves = allowance.moves, moveCount != moves {
             broken.append("the VIP moved \(Self.counted(moveCount, "time")), expected \(moves)")
         }

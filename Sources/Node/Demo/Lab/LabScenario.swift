@@ -78,8 +78,12 @@ struct LabOutcome {
     var movedMs: Double?
     /// Anything else that was measured, in words.
     var notes: [String] = []
-    /// Promises that did not hold.
-    var broken: [String] = []
+    var verdict = DemoWindow.Verdict()
+
+    var wasBusy: Bool { HiccupMeter.shared.wasBusy(from: window.from, to: window.to) }
+
+    /// Records a missed limit that depends on the machine's speed.
+    mutating func miss(_ sentence: String) { verdict.add(missed: [sentence], isBusy: wasBusy) }
 
     /// `outage 241 ms, with empty cache 238 ms; moved after 244 ms; no owner for at most 240 ms; never two owners; …`
     var summary: String {
@@ -161,7 +165,7 @@ final class LabScenarios {
         let resumed = sum(after, \.resumed) - sum(before, \.resumed)
         outcome.notes.append("\(resumed) of \(handshakes) TLS sessions resumed on the new leader")
         if handshakes == 0 || resumed * 100 < handshakes * 95 {
-            outcome.broken.append("only \(resumed) of \(handshakes) TLS sessions were resumed")
+            outcome.verdict.broken.append("only \(resumed) of \(handshakes) TLS sessions were resumed")
         }
     }
 
@@ -193,7 +197,7 @@ final class LabScenarios {
         }
         if cluster.isGated, !cut.isEmpty {
             let list = cut.map { "\($0.name) \($0.count)" }.joined(separator: ", ")
-            outcome.broken.append("connections were cut: \(list)")
+            outcome.miss("connections were cut: \(list)")
         }
         return outcome
     }
@@ -234,7 +238,7 @@ final class LabScenarios {
         var outcome = try outcome(.loss, from: from, goOn: 0.2)
         let after = cluster.status(leader)
         if after?.leader != leader || after?.term != before {
-            outcome.broken.append("the leader changed: term \(before ?? 0) to \(after?.term ?? 0)")
+            outcome.miss("the leader changed: term \(before ?? 0) to \(after?.term ?? 0)")
         }
         outcome.notes.append(lapses(outcome.window))
         verify(&outcome, .outage(.infinity, moves: 0))
@@ -305,7 +309,9 @@ final class LabScenarios {
         outcome.notes.append("an idle client's connection ends with: \(told)")
         // Other clients notice only when their timeout expires. Wait, so that this doesn't count in the next run.
         let noticed = System.bootNanoseconds() + 4_000_000_000
-        if cluster.exitCode(leader) != 0 { outcome.broken.append("exit code \(cluster.exitCode(leader) ?? -1)") }
+        if cluster.exitCode(leader) != 0 {
+            outcome.verdict.broken.append("exit code \(cluster.exitCode(leader) ?? -1)")
+        }
         try bringBack(leader)
         quietUntil = max(quietUntil, noticed)
         return outcome
@@ -331,7 +337,8 @@ final class LabScenarios {
         try cluster.waitUntilSettled()
         let now = lab.nodes.map { cluster.status($0)?.term }
         if now != terms || cluster.status(leader)?.leader != leader {
-            outcome.broken.append("there was an election: terms \(terms.map { $0 ?? 0 }) to \(now.map { $0 ?? 0 })")
+            outcome.verdict.broken.append(
+                "there was an election: terms \(terms.map { $0 ?? 0 }) to \(now.map { $0 ?? 0 })")
         }
         let spent = Double(after.all - idle.all)
         let busy = 100 - 100 * Double(after.idle - idle.idle) / max(1, spent)
@@ -339,7 +346,7 @@ final class LabScenarios {
         outcome.notes += loads.compactMap { $0.summary.split(separator: "\n").first { $0.contains(" requests, ") } }
             .map(String.init)
         outcome.notes.append(lapses(window))
-        for overlap in window.overlaps { outcome.broken.append("two owners: \(overlap.nodes)") }
+        for overlap in window.overlaps { outcome.verdict.broken.append("two owners: \(overlap.nodes)") }
         return outcome
     }
 
@@ -373,8 +380,10 @@ final class LabScenarios {
         let stalledMs = HiccupMeter.shared.stalledMs(from: window.from, to: window.to)
         if stalledMs >= 1 { outcome.notes.append("this machine stalled for \(DemoWindow.ms(stalledMs))") }
         let allowed = promise.stretched(stalledMs: min(stalledMs, Self.stalledMaxMs))
-        outcome.broken += window.broken(allowed)
-        if window.cold.isEmpty { outcome.broken.append("a client sent nothing") }
+        let verdict = window.verdict(allowed, isBusy: outcome.wasBusy)
+        outcome.verdict.broken += verdict.broken
+        outcome.verdict.unmeasured += verdict.unmeasured
+        if window.cold.isEmpty { outcome.miss("a client sent nothing") }
     }
 
     /// Caps the credit for stalls, because in a long scenario most are unrelated to the measured event.

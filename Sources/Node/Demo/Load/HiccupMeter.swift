@@ -8,6 +8,12 @@ import Proxy
 import Synchronization
 
 final class HiccupMeter: Sendable {
+    struct Stall {
+        let processor: Int
+        let from: UInt64
+        let to: UInt64
+    }
+
     /// Measures from its first use until the process ends.
     static let shared = HiccupMeter()
 
@@ -15,7 +21,7 @@ final class HiccupMeter: Sendable {
     private static let stallMinNs: UInt64 = 1_000_000
     private static let stallsMax = 100_000
 
-    private let stalls = Mutex<[(from: UInt64, to: UInt64)]>([])
+    private let stalls = Mutex<[Stall]>([])
 
     private init() {
         for processor in 0..<Int(sysconf(Int32(_SC_NPROCESSORS_ONLN))) {
@@ -25,12 +31,22 @@ final class HiccupMeter: Sendable {
 
     /// The sum of all CPUs' stalls between two times, in milliseconds.
     func stalledMs(from: UInt64, to: UInt64) -> Double {
-        stalls.withLock { stalls in
-            stalls.reduce(0) { sum, stall in
-                let (start, end) = (max(stall.from, from), min(stall.to, to))
-                return end > start ? sum + Double(end - start) / 1e6 : sum
-            }
-        }
+        stalls(from: from, to: to).reduce(0) { $0 + Double($1.to - $1.from) / 1e6 }
+    }
+
+    /// Whether the machine was too busy for the default timings between two times.
+    func wasBusy(from: UInt64, to: UInt64) -> Bool { Self.isBusy(stalls(from: from, to: to), spanNs: to - from) }
+
+    /// One stall has taken a third of the default lease, or one CPU was unavailable for a twentieth of the time.
+    static func isBusy(_ stalls: [Stall], spanNs: UInt64) -> Bool {
+        let totalsNs = Dictionary(stalls.map { ($0.processor, $0.to - $0.from) }, uniquingKeysWith: +)
+        return stalls.contains { $0.to - $0.from >= 50_000_000 } || totalsNs.values.contains { $0 * 20 >= spanNs }
+    }
+
+    /// The parts of the stalls that lie between two times.
+    private func stalls(from: UInt64, to: UInt64) -> [Stall] {
+        stalls.withLock { $0 }.map { Stall(processor: $0.processor, from: max($0.from, from), to: min($0.to, to)) }
+            .filter { $0.from < $0.to }
     }
 
     private func watch(_ processor: Int) {
@@ -41,7 +57,8 @@ final class HiccupMeter: Sendable {
             usleep(1000)
             let now = System.bootNanoseconds()
             if now - last > Self.stallMinNs + 1_000_000 {
-                stalls.withLock { if $0.count < Self.stallsMax { $0.append((last + 1_000_000, now)) } }
+                let stall = Stall(processor: processor, from: last + 1_000_000, to: now)
+                stalls.withLock { if $0.count < Self.stallsMax { $0.append(stall) } }
             }
             last = now
         }
