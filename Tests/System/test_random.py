@@ -8,19 +8,18 @@ import pytest
 
 from chaos.operations import generate, parse
 from chaos.run import run
+from chaos.sequences import SEQUENCES
 from chaos.shrink import shrink
 
 pytestmark = [pytest.mark.needs("nft", "openssl", "sysctl"), pytest.mark.long, pytest.mark.usefixtures("cluster")]
-CI_SEEDS, CI_OPERATIONS = [175, 293], 14
 PARTS, PART_SECONDS, PART_OPERATIONS = 12, 600, 40
 
 
 def pytest_generate_tests(metafunc):
     if "operations" in metafunc.fixturenames:
-        options = metafunc.config.option
-        cases = [(seed, str(CI_OPERATIONS)) for seed in CI_SEEDS]
-        cases = cases if options.operations is None else [(options.seed, options.operations)]
-        metafunc.parametrize(("seed", "operations"), cases, ids=[f"seed{seed}" for seed, _ in cases])
+        given = metafunc.config.option.operations
+        cases = SEQUENCES if given is None else {"given": given}
+        metafunc.parametrize("operations", cases.values(), ids=cases)
 
 
 @pytest.fixture
@@ -34,7 +33,8 @@ def examine(binary, previous, tmp_path, pytestconfig):
         report = run(steps, binary, previous, folder, seed, lambda _: not options.keep_going)
         print(report.summary)
         if not report.violations:
-            return shutil.rmtree(folder)
+            shutil.rmtree(folder)
+            return report
         deadline = time.monotonic() + options.shrink
         lines = [f"seed {seed}, with logs in {folder}: {', '.join(steps)}"]
         for violation, count in report.violations.items():
@@ -56,8 +56,11 @@ def examine(binary, previous, tmp_path, pytestconfig):
     return examine
 
 
-def test_a_random_sequence(examine, seed, operations):
-    examine(seed, generate(seed, int(operations)) if operations.isdigit() else parse(operations))
+def test_a_random_sequence(examine, pytestconfig, operations):
+    seed = pytestconfig.option.seed
+    report = examine(seed, generate(seed, int(operations)) if operations.isdigit() else parse(operations))
+    if operations in SEQUENCES.values():
+        assert report.skipped == []
 
 
 @pytest.mark.slow

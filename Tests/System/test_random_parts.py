@@ -4,8 +4,9 @@ import pytest
 
 from chaos.history import History
 from chaos.invariants import Judge
-from chaos.model import FAILED, Request
+from chaos.model import FAILED, Request, candidates
 from chaos.operations import OPERATIONS, generate, parse
+from chaos.sequences import SEQUENCES
 from chaos.shrink import shrink
 
 STEPS = [str(number) for number in range(40)]
@@ -15,6 +16,10 @@ def test_a_seed_decides_the_operations_and_they_can_be_replayed():
     assert generate(7, 40) == generate(7, 40) != generate(8, 40)
     assert parse(", ".join(generate(7, 40))) == generate(7, 40)
     assert {step.split()[0] for seed in range(20) for step in generate(seed, 40)} == set(OPERATIONS)
+
+
+def test_ci_uses_every_operation():
+    assert {step.split()[0] for sequence in SEQUENCES.values() for step in parse(sequence)} == set(OPERATIONS)
 
 
 @pytest.mark.parametrize("text", ["explode", "ban far", "drain c", "heal now"])
@@ -73,6 +78,20 @@ def test_a_failure_needs_an_excuse_for_its_time_and_its_kind():
         assert verdict(history) == ["a client failed"]
     play(history, Request("far", "db"), FAILED)
     assert verdict(history) == ["a client failed"]
+
+
+def test_an_excuse_ends_at_its_limit_even_if_the_cluster_has_not_recovered():
+    history = History(set())
+    with history.excusing(lambda _: True, limit=0):
+        play(history, Request("far", "db"), FAILED)
+    assert verdict(history) == ["a client failed"]
+
+
+def test_a_failing_server_excuses_only_requests_that_may_use_it():
+    facts = {"docker", "named a", "drained a"}
+    sites = {site: candidates(Request("far", "http", f"{site}.test"), facts) for site in ("shop", "blog", "box", "release")}
+    assert sites == {"shop": {"b"}, "blog": {"a"}, "box": set(), "release": set()}
+    assert candidates(Request("far", "tcp", server="a"), facts) == {"a"}
 
 
 @pytest.mark.parametrize(("writes", "violations"), [("aab", []), ("aba", ["two writers"])])

@@ -29,7 +29,7 @@ TIMEOUT = 30
 # Seconds between new connections, and between the requests of a long connection.
 INTERVAL, PAUSE = 0.05, 1.0
 # A canary needs more requests, from many addresses. A client of the crowd is named by its address.
-CROWD, CROWD_INTERVAL = "10.81.0.128/25", 0.03
+CROWD, CROWD_INTERVAL = "10.81.4.0/22", 0.015
 
 PAGES = [
     *(Request("", "", "shop.test", target) for target in ("/", "/admin/users", "/app/cart", "/?debug=1")),

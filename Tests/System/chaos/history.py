@@ -12,6 +12,12 @@ from chaos.model import Knowledge, Request
 
 # Seconds after which all nodes follow a command that has returned, and clients no longer feel a fault that has ended.
 DELAY = 5.0
+# The cluster's lease, and its longest election timeout, in seconds.
+LEASE = 3
+ELECTION_TIMEOUT = 1.6 * LEASE
+# Seconds for which a fault excuses failures, however long Triad takes to recover. That allows for a split vote, a switch of
+# `single` and the clients' retransmissions.
+EXCUSE_MAX = 4 * ELECTION_TIMEOUT
 
 
 @dataclass
@@ -51,7 +57,7 @@ class Period:
         return self.start <= end and start <= self.end
 
     def close(self, delay: float = DELAY) -> None:
-        self.end = monotonic() + delay
+        self.end = min(self.end, monotonic() + delay)
 
 
 class History:
@@ -83,8 +89,10 @@ class History:
         return self.excuses[-1][0]
 
     @contextmanager
-    def excusing(self, covers: Callable[[Exchange], bool], delay: float = DELAY) -> Iterator[None]:
+    def excusing(self, covers: Callable[[Exchange], bool], delay: float = DELAY, limit: float = EXCUSE_MAX) -> Iterator[None]:
+        """Lets these exchanges fail until `delay` seconds after the block, but for at most `limit` seconds."""
         period = self.excuse(covers)
+        period.close(limit)
         yield
         period.close(delay)
 

@@ -121,6 +121,18 @@ def outcomes(request: Request, facts: Facts) -> set[str]:
     return {FAILED} if f"listed {request.client}" in facts else usable(facts)
 
 
+def candidates(request: Request, facts: Facts) -> set[str]:
+    """The servers whose machines the request may depend on, whether they are up or not."""
+    is_elsewhere = request.host == "release.test" or request.host == "box.test" and "docker" in facts
+    if is_elsewhere or request.service in ("floating", "transit"):
+        return set()
+    if request.server:
+        return {request.server}
+    if request.host == "blog.test":
+        return {server for server in SERVERS if f"named {server}" in facts}
+    return {server for server in SERVERS if f"drained {server}" not in facts}
+
+
 def is_unreliable_in_previous_version(request: Request) -> bool:
     """0.2.1039 has faults with spellings and logins, and after a handover with small MTUs and programs on the former owner."""
     is_tunneled = request.client in ("far", "abroad") and request.service not in KERNEL

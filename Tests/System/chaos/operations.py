@@ -5,6 +5,7 @@ Most operations toggle: `ban far tool` bans that client, or lifts that ban. An o
 """
 
 import json
+import math
 import random
 import signal
 import time
@@ -112,18 +113,16 @@ def apply(world: World, setting: str) -> None:
 def canary(world: World, setting: str) -> None:
     """Applies a change under enough traffic for a canary, which takes a minute."""
     unless(is_unknown(world, {setting}))
-    with world.clients.crowd(), world.history.toggling(setting):
+    # A busy machine can double a response time of a millisecond, and the canary would rightly fail.
+    with world.servers.responding_after(0.3), world.clients.crowd(), world.history.toggling(setting):
         # The owner judges by its recent traffic whether a canary is possible.
         time.sleep(20)
         world.cluster.config |= world.sections()
-        result = json.loads(world.node("standby").triad("apply", world.cluster.save(), "--yes", "--overwrite", "--json").out)
+        result = json.loads(world.command("apply", world.cluster.save(), "--yes", "--overwrite", "--json"))
         print(f"    {result['result']}, canary: {result.get('canary')}")
-        if not result["ok"]:
-            # A busy machine may really make the canary node slower.
-            if "median response time" not in result["text"]:
-                world.judge.report(Violation("a command failed", "a canary", result["text"]))
-            result = json.loads(world.command("apply", world.cluster.save(), "--yes", "--overwrite", "--json", "--no-canary"))
     world.record_revision(result["revision"], {setting})
+    # Triad skips the canary if no standby is suitable.
+    unless((result.get("canary") or {}).get("result") != "passed")
 
 
 @operation(3, SETTINGS)
@@ -266,7 +265,11 @@ def fail_server(world: World, server: str, verdict: str) -> None:
             host.run("nft", "delete table ip failure").expect()
             wait_for("up")
 
-    with world.history.toggling(fact), world.history.excusing(lambda exchange: exchange.request.service != "floating"):
+    def may_use_it(exchange: Exchange) -> bool:
+        knowledge = world.history.during(exchange.since, exchange.ended)
+        return server in knowledge.possible(lambda facts: model.candidates(exchange.request, facts))
+
+    with world.history.toggling(fact), world.history.excusing(may_use_it):
         host.run("nft", f"table ip failure {{ chain in {{ type filter hook input priority 0; {rules}; }}; }}").expect()
         wait_for("down")
         wait_for_switch(world)
@@ -278,7 +281,7 @@ def fail_server(world: World, server: str, verdict: str) -> None:
 def block_udp(world: World) -> None:
     """The servers' firewalls drop the clients' datagrams for a while. Health checks still pass."""
     rule = f"ip saddr {VIP} udp dport {PORTS['udp']} drop"
-    with world.history.excusing(lambda exchange: exchange.request.service == "udp"):
+    with world.history.excusing(lambda exchange: exchange.request.service == "udp", limit=math.inf):
         world.facts.add("udp blocked")
         for server in SERVERS:
             world.hosts[server].run(
@@ -338,9 +341,9 @@ def victim(world: World, role: str) -> Node:
 
 
 def restart_nodes(world: World, nodes: list[Node], restart: Callable[[], object]) -> None:
-    """A restart closes only the TCP sessions that the node itself serves."""
+    """A restart closes only the TCP sessions that the node itself serves, at the end of a drain of any length."""
     names = {node.name for node in nodes}
-    with world.history.excusing(lambda one: is_on_a_node(one) or bool(one.request.server) and one.via in names):
+    with world.history.excusing(lambda one: is_on_a_node(one) or bool(one.request.server) and one.via in names, limit=math.inf):
         restart()
         world.wait_until_ready()
 

@@ -20,10 +20,12 @@ PAUSE = 0.5
 class Report:
     # Each violation, with the number of operations that had begun when it was noticed.
     violations: dict[Violation, int] = field(default_factory=dict)
+    # The steps that didn't fit the state.
+    skipped: list[str] = field(default_factory=list)
     summary: str = ""
 
 
-def perform(world: World, step: str) -> None:
+def perform(world: World, step: str, report: Report) -> None:
     name, *arguments = step.split()
     line = f"{time.monotonic() - world.history.began:7.2f} s  {time.strftime('%T', time.gmtime())}  {step} ({world.owner()} owns)"
     print(line, flush=True)
@@ -31,6 +33,7 @@ def perform(world: World, step: str) -> None:
         OPERATIONS[name].action(world, *arguments)
     except SkipError:
         print("    skipped: it doesn't fit the state")
+        report.skipped.append(step)
         return
     # The kernel forgets a path's MTU after ten minutes.
     for host in [*world.nodes, *(world.hosts[name] for name in SERVERS)]:
@@ -83,7 +86,7 @@ def run(
             world.start()
             for step in [*steps, "heal", "settle"]:
                 begun += 1
-                perform(world, step)
+                perform(world, step, report)
                 judge.review()
                 if not goes_on():
                     break

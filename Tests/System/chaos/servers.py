@@ -2,8 +2,9 @@
 
 import socket
 import threading
-from collections.abc import Callable
-from contextlib import suppress
+import time
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager, suppress
 from functools import partial
 from typing import BinaryIO
 
@@ -24,6 +25,13 @@ class Servers:
     def __init__(self, history: History) -> None:
         self.history = history
         self.sockets: set[socket.socket] = set()
+        self.response_time = 0.0
+
+    @contextmanager
+    def responding_after(self, seconds: float) -> Iterator[None]:
+        self.response_time = seconds
+        yield
+        self.response_time = 0.0
 
     def listen(self, host: Host, port: int, protocol: Protocol) -> socket.socket:
         def serve(connection: socket.socket, peer: str) -> None:
@@ -74,6 +82,7 @@ class Servers:
             self.history.arrive(int(headers["x-number"]), name)
             group = f" group={headers.get('remote-groups')}" * (site == "wiki")
             extra, body = f"X-Peer: {peer}\r\n", f"{name} {site} {target}{group}".ljust(3000)
+        time.sleep(self.response_time)
         return f"HTTP/1.1 {status} -\r\nContent-Type: text/plain\r\nContent-Length: {len(body)}\r\n{extra}\r\n{body}".encode()
 
     def stop(self, listener: socket.socket) -> None:

@@ -23,7 +23,7 @@ from chaos.configuration import (
     SITES,
     sections,
 )
-from chaos.history import History
+from chaos.history import LEASE, History
 from chaos.invariants import Judge, Violation, ViolationError
 from chaos.servers import Servers
 from harness import VIP, Cluster, Config, Host, Node, Ownership, program
@@ -107,7 +107,7 @@ class World:
     def start(self) -> None:
         self.start_servers()
         self.write_list()
-        self.cluster.lengthen_lease()
+        self.cluster.lengthen_lease(LEASE)
         self.cluster.config |= self.sections() | {"workers": 2}
         self.pristine = {node: self.inspect(node) for node in self.nodes}
         for node in self.nodes:

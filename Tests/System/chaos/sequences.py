@@ -1,0 +1,16 @@
+"""The sequences that CI runs. Together they use every operation, and no step of them may be skipped."""
+
+SEQUENCES = {
+    "changes": """
+        apply header, blocklist far, handover standby, canary timeout, mistake login-path, rollback, damage-list, heal,
+        ban near tool, reload new-port, stall owner, circle
+    """,
+    "servers": """
+        name b, container b, crash-agent, drain b, drain b, evacuate-server b, fail-server a reject, deploy handover, heal,
+        block-udp, fail-check owner, downgrade-and-upgrade one
+    """,
+    "nodes": """
+        ban far operator, kill owner all, flush-firewall dead, apply backend-rules, freeze standby, partition owner, heal,
+        settle, restart owner signal, evacuate-node standby, kill-all
+    """,
+}
