@@ -2,22 +2,16 @@
 
 import os
 import random
-import re
 import shutil
-import sys
 from collections.abc import Generator, Iterator
-from functools import cache
 from pathlib import Path
 
 import pytest
 
 from harness import ROOT, VIP, Cluster, Ownership, Site
-from harness.network import run
+from harness.network import can_create_namespaces, clean_environment, run
 
-# The virtual environment's programs come first. An ordinary user's PATH may lack the system's.
-os.environ["PATH"] = f"{Path(sys.executable).parent}:{os.environ['PATH']}:/usr/sbin:/sbin"
-for variable in [name for name in os.environ if name.lower().endswith("_proxy") or re.match("TRIAD_(?!TEST_)", name)]:
-    del os.environ[variable]
+clean_environment()
 
 
 def pytest_addoption(parser: pytest.Parser) -> None:
@@ -66,11 +60,6 @@ def pytest_runtest_makereport(item: pytest.Function) -> Generator[None, pytest.T
     return report
 
 
-@cache
-def can_create_namespaces() -> bool:
-    return os.geteuid() == 0 and bool(shutil.which("ip")) and run("unshare", "--net", "--mount", "true").code == 0
-
-
 @pytest.fixture(scope="session")
 def binary(pytestconfig: pytest.Config) -> Path:
     path: Path = pytestconfig.option.binary.resolve()
@@ -95,10 +84,13 @@ def static_binary(binary: Path) -> Path | None:
 
 
 @pytest.fixture
-def cluster(binary: Path, tmp_path: Path) -> Iterator[Cluster]:
+def cluster(binary: Path, tmp_path: Path, request: pytest.FixtureRequest) -> Iterator[Cluster]:
     if not can_create_namespaces():
         pytest.skip("needs root, iproute2 and permission to create network namespaces")
     cluster = Cluster(binary, tmp_path)
+    # Slow tests run one at a time, and many measure promised times.
+    if request.node.get_closest_marker("slow"):
+        cluster.use_default_timings()
     yield cluster
     cluster.close()
 

@@ -10,6 +10,7 @@ from pathlib import Path
 import pytest
 
 from harness import VIP, program, wait
+from harness.failover import also_timed
 from harness.network import run
 
 pytestmark = pytest.mark.needs("pebble", "pebble-challtestsrv", "hey", "curl", "openssl")
@@ -113,8 +114,9 @@ def restart_all(cluster):
         node.start()
 
 
-def test_the_first_certificate(cluster, ca):
-    assert ca.seconds_until_https < 10
+@also_timed
+def test_the_first_certificate(cluster, ca, timed):
+    assert not timed or ca.seconds_until_https < 10
     assert ca.is_trusted(f"www.{SITE}")
     assert ca.orders() == 1
     assert re.search(rf"{SITE}, www.{SITE} +Pebble.* renews 2", certificates(cluster).expect())
@@ -160,13 +162,14 @@ def test_a_requested_renewal_is_not_lost_while_the_ca_advises_a_date(cluster, ca
     agreed(cluster, other_than=before)
 
 
-def test_all_nodes_restart_without_the_ca(cluster, ca):
+@also_timed
+def test_all_nodes_restart_without_the_ca(cluster, ca, timed):
     ca.proxy.kill()
     ca.pebble.kill()
     begun = time.monotonic()
     restart_all(cluster)
     wait("HTTPS", ca.is_trusted)
-    assert time.monotonic() - begun < 5
+    assert not timed or time.monotonic() - begun < 5
 
 
 def test_certificates_survive_a_rotation_of_the_gossip_key(cluster, ca):
@@ -212,7 +215,8 @@ def test_a_gossip_key_that_is_removed_too_early_loses_nothing(cluster, ca, reloa
     wait("the documents to be encrypted again", lambda: not any(node.reports("gossip key") for node in cluster.nodes))
 
 
-def test_the_status_reports_an_old_gossip_key_without_delay(cluster, ca):
+@also_timed
+def test_the_status_reports_an_old_gossip_key_without_delay(cluster, ca, timed):
     old, new, n1 = cluster.key, run(cluster.binary, "keygen").out, cluster.nodes[0]
     for node in cluster.nodes[1:]:
         node.kill()
@@ -222,7 +226,7 @@ def test_the_status_reports_an_old_gossip_key_without_delay(cluster, ca):
         n1.reload().expect()
         wait("the right status", lambda: n1.reports("encrypted with an old gossip key") == keys.startswith(new))
     # The certificates' problems are cached for ten seconds. Waiting for that four times takes at least thirty.
-    assert time.monotonic() - begun < 25
+    assert not timed or time.monotonic() - begun < 25
 
 
 def test_a_wildcard_by_dns_with_an_external_account(cluster, ca, tmp_path):

@@ -70,7 +70,6 @@ def test_flows_survive_every_move_in_both_families(cluster, net):
 
 
 def test_a_frozen_standby_catches_up_after_a_former_owners_datagrams(cluster, net):
-    cluster.lengthen_lease(1)
     net.start()
     ask(net.connect())
     net.wait_until_fit(1)

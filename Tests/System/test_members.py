@@ -15,7 +15,6 @@ FIREWALL = "add table ip firewall; add chain ip firewall in { type filter hook i
 @pytest.fixture
 def nodes(cluster):
     """Five hosts, none of them started."""
-    cluster.config["gossip"] |= {"lease": "500ms", "electionTimeout": ["700ms", "1s"]}
     cluster.start_api()
     with single_owner(cluster.client, VIP):
         yield cluster.add_nodes(5)

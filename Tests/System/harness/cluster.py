@@ -110,6 +110,7 @@ class Cluster:
             "frontends": [{"name": "http", "port": 80, "backend": "api"}],
             "backends": [{"name": "api", "servers": [{"id": "api_1", "address": f"{SERVERS}:8080"}]}],
         }
+        self.lengthen_lease(1)
 
     def close(self) -> None:
         with ExitStack() as stack:
@@ -217,6 +218,11 @@ class Cluster:
         """Call this before `start`, so that a shorter stall causes no failover. An election then takes a third longer or more."""
         timeouts = [f"{seconds * 1350}ms", f"{seconds * 1600}ms"]
         self.config["gossip"] |= {"heartbeat": "100ms", "lease": f"{seconds}s", "electionTimeout": timeouts}
+
+    def use_default_timings(self) -> None:
+        """Triad's own timings, with which any stall of a busy machine may move the VIP."""
+        for key in ("heartbeat", "lease", "electionTimeout"):
+            self.config["gossip"].pop(key, None)
 
     def start_api(self, number: int = 1, port: int = 8080, address: str = SERVERS) -> Process:
         """Starts a server whose responses contain `API #number`."""

@@ -35,6 +35,8 @@ def prepare(cluster: Cluster, fencing: str = "auto", long_lease: bool = True, ap
     cluster.nodes = cluster.nodes or cluster.add_nodes()
     if long_lease:
         cluster.lengthen_lease(LEASE)
+    else:
+        cluster.use_default_timings()
     numbers = range(1, apis + 1)
     cluster.config["vip"]["fencing"] = fencing
     cluster.config["backends"][0] |= {

@@ -7,6 +7,8 @@ a name that another program is creating or removing, so named namespaces would l
 import ctypes
 import http.client
 import os
+import re
+import shutil
 import signal
 import subprocess
 import sys
@@ -14,6 +16,7 @@ import time
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager, suppress
 from dataclasses import dataclass
+from functools import cache
 from pathlib import Path
 from typing import TypeVar
 from urllib.parse import urlsplit
@@ -75,6 +78,21 @@ def run(*command: Word, stdin: str = "", timeout: float = 3 * TIMEOUT, **environ
         command, input=stdin, capture_output=True, text=True, errors="replace", timeout=timeout, env=os.environ | environment
     )
     return Result(done.returncode, done.stdout, done.stderr)
+
+
+def clean_environment() -> None:
+    """Keeps the caller's proxy and cluster out of the tests."""
+    # The virtual environment's programs come first. An ordinary user's PATH may lack the system's.
+    os.environ["PATH"] = f"{Path(sys.executable).parent}:{os.environ['PATH']}:/usr/sbin:/sbin"
+    for variable in [name for name in os.environ if name.lower().endswith("_proxy") or re.match("TRIAD_(?!TEST_)", name)]:
+        del os.environ[variable]
+
+
+@cache
+def can_create_namespaces(*wrapper: str) -> bool:
+    """Being root isn't enough: an unprivileged container lacks CAP_SYS_ADMIN and CAP_NET_ADMIN."""
+    probe = "unshare --net --mount ip link add one type veth peer name two"
+    return bool(shutil.which("unshare")) and run(*wrapper, *probe.split()).code == 0
 
 
 class Process:
