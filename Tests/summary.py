@@ -8,8 +8,11 @@ from xml.etree import ElementTree
 
 folder, status = Path(sys.argv[1]), int(sys.argv[2])
 # A test process that crashes leaves its report unfinished.
-texts = [text for path in folder.glob("*.xml") if (text := path.read_text(errors="replace")).rstrip().endswith("</testsuites>")]
-cases = [case for text in texts for case in ElementTree.fromstring(text).iter("testcase")]
+texts = {path.stem: path.read_text(errors="replace").rstrip() for path in folder.glob("*.xml")}
+reports = {stem: ElementTree.fromstring(text) for stem, text in texts.items() if text.endswith("</testsuites>")}
+cases = [case for report in reports.values() for case in report.iter("testcase")]
+# The time of a unit test includes its wait for a thread.
+timed = [case for stem in reports.keys() & {"system", "busy", "simulations"} for case in reports[stem].iter("testcase")]
 failed = [(case, found) for case in cases for found in [*case.findall("failure"), *case.findall("error")][:1]]
 skipped = Counter(found.get("message") or found.text or "no reason given" for case in cases for found in case.findall("skipped"))
 
@@ -30,8 +33,9 @@ def seconds(case: ElementTree.Element) -> float:
 for log in folder.glob("*.log") if status else []:
     problems = r"^.*(?:recorded an issue|error: |Fatal error|unexpected signal).*\n(?:(?![✔◇]).*\n){0,25}"
     print(*map(ends, re.findall(problems, log.read_text(errors="replace"), re.MULTILINE)[:10]), sep="")
-print("== slowest")
-for case in sorted(cases, key=seconds, reverse=True)[:10]:
+if timed:
+    print("== slowest")
+for case in sorted(timed, key=seconds, reverse=True)[:10]:
     print(f"{seconds(case):6.1f} s  {name(case)}")
 if skipped:
     print("== skipped", *(f"{count:6}    {reason}" for reason, count in skipped.most_common()), sep="\n")

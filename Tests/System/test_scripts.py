@@ -39,6 +39,13 @@ def test_libfuzzer():
     run(ROOT / "Tests/Fuzz/run", "--seconds", "5", "--seed", "1", timeout=3600).expect()
 
 
+@pytest.mark.slow
+def test_the_control_threads_work_grows_linearly():
+    script = '. Tests/build.bash; build_swift_tests; "${swift_tests[@]}" --no-parallel --filter SiteSizeTests'
+    result = run("env", "-C", ROOT, "bash", "-eo", "pipefail", "-c", script, timeout=3600, TRIAD_TEST_SLOW="1")
+    result.expect("Suite SiteSizeTests passed")
+
+
 @pytest.mark.needs("nm")
 def test_the_release_build_has_no_deliberate_faults(binary):
     # The Node module may keep the names of its faults, but not the property that switches them on.
