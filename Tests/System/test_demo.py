@@ -1,6 +1,13 @@
 """`triad demo` runs to its end and sees no second owner. On a quiet machine, its scenarios keep the promised times."""
 
+import os
+import signal
+import time
+from contextlib import suppress
+
 import pytest
+
+from harness.network import run
 
 pytestmark = pytest.mark.needs("nft")
 UNPLANNED = ["kill-main", "kill-all", "crash", "freeze", "cut-off"]
@@ -25,6 +32,33 @@ def test_a_scenario_sees_one_owner_at_a_time(cluster):
     code, output = demo(cluster, "--scenario crash --repeat 1")
     assert "(active: gate)" in output and "moved after" in output and "never two owners" in output, output
     assert code == (0 if "every promise held" in output else 1)
+
+
+def family(pid):
+    """The process and all its descendants."""
+    parents = [tuple(map(int, line.split())) for line in run("ps", "-eo", "pid=,ppid=").expect().splitlines()]
+    pids = [pid]
+    for member in pids:
+        pids += [child for child, parent in parents if parent == member]
+    return pids
+
+
+@pytest.mark.needs("ps")
+def test_a_machine_that_stalls_breaks_no_promise(cluster):
+    """It runs without real root, as a first demo usually does."""
+    unprivileged = ["setpriv", "--bounding-set", "-sys_admin,-net_admin,-sys_nice"]
+    if run(*unprivileged, "unshare", "--map-root-user", "--net", "true").code != 0:
+        pytest.skip("needs user namespaces")
+    process = cluster.host("demo").spawn("demo", *unprivileged, cluster.binary, "demo", "--seconds", "14")
+    process.wait_for("3  restart of")
+    pids = family(process.popen.pid)
+    for number in (signal.SIGSTOP, signal.SIGCONT):
+        for pid in pids:
+            with suppress(ProcessLookupError):
+                os.kill(pid, number)
+        time.sleep(2)
+    process.popen.wait(300)
+    assert "too busy" in process.output and "BROKEN" not in process.output, process.output
 
 
 @pytest.mark.slow

@@ -136,6 +136,7 @@ package enum Demo {
     private static func run(_ options: Options, isOwnUser: Bool) throws -> Int32 {
         let signals = (try? SignalDescriptor.open([SIGINT, SIGTERM, SIGHUP])) ?? -1
         let isInterrupted = { LabSystem.isReadable(signals, withinMs: 0) }
+        HiccupMeter.start()
         let lab = try Lab(forGood: true)
         lab.interruption = isInterrupted
         defer { lab.tearDown() }

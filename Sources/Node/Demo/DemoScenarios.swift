@@ -25,6 +25,7 @@ enum DemoScenarios {
         if options.isOwnUser, options.scenarios.count > 1 {
             throw LabError("--scenario all requires root; use sudo, or run one scenario at a time")
         }
+        HiccupMeter.start()
         var rows: [Row] = []
         var isFirst = true
         for scenario in options.scenarios {

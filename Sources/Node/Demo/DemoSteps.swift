@@ -67,7 +67,6 @@ final class DemoSteps {
 
     private func begin() throws {
         let nodes = try lab.nodes.map { "\($0) \(try lab.network.host($0).addresses[0])" }.joined(separator: ", ")
-        _ = HiccupMeter.shared
         LabSystem.say(
             """
             \(bold("Triad demo"))  three nodes, one virtual IP, five of nine APIs, all on this machine

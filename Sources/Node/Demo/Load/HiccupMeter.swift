@@ -29,6 +29,9 @@ final class HiccupMeter: Sendable {
         }
     }
 
+    /// Call this before creating a lab: a thread that has entered the lab's PID namespace can't start other threads.
+    static func start() { _ = shared }
+
     /// The sum of all CPUs' stalls between two times, in milliseconds.
     func stalledMs(from: UInt64, to: UInt64) -> Double {
         stalls(from: from, to: to).reduce(0) { $0 + Double($1.to - $1.from) / 1e6 }
