@@ -4,6 +4,7 @@ import Testing
 
 @testable import Gossip
 @testable import NodeDaemon
+@testable import Proxy
 
 @Suite struct ServersTests {
     @Test func aServerThatFailsOnlyHereIsUnusableOnlyHere() throws {
@@ -25,5 +26,39 @@ import Testing
         node.dataPlane.applyError = nil
         #expect(try cluster.reload(site).status == 200)
         #expect(node.dataPlane.servers(of: "api")[1].address.host == "10.0.0.23")
+    }
+
+    @Test(arguments: [false, true]) func aForcedOwnerFollowsItsOwnChecksAndItsStoredLog(restarts: Bool) throws {
+        let cluster = try SimulatedCluster.settled()
+        try cluster.request(.setAdmin(ServerID(backend: "api", server: "a"), .drain))
+        try cluster.request(.add(ServerID(backend: "api", server: "c"), #require(SocketAddress("10.0.0.23:8080"))))
+        cluster.world.failingServers = ["10.0.0.22"]
+        try forceFirstNode(of: cluster, restarts: restarts)
+        #expect(cluster["n1"].usable("api").map(\.host) == ["10.0.0.23"])
+        cluster.world.failingServers = ["10.0.0.23"]
+        try cluster.run(for: .seconds(3))
+        #expect(cluster["n1"].usable("api").map(\.host) == ["10.0.0.22"])
+        cluster.heal()
+        try cluster.settle()
+        try cluster.request(.setAdmin(ServerID(backend: "api", server: "a"), .ready))
+        try cluster.run { cluster["n1"].usable("api").map(\.host) == ["10.0.0.21", "10.0.0.22"] }
+    }
+
+    @Test(arguments: [false, true]) func aForcedOwnerRevivesNoFormerPrimary(restarts: Bool) throws {
+        let cluster = try SimulatedCluster.settled(SimulatedCluster.site(backend: "balance: 'single'"))
+        cluster.world.failingServers = ["10.0.0.21", "10.0.0.22"]
+        try forceFirstNode(of: cluster, restarts: restarts)
+        cluster.world.failingServers = []
+        try cluster.run(for: .seconds(3))
+        #expect(cluster["n1"].usable("api").isEmpty)
+    }
+
+    private func forceFirstNode(of cluster: SimulatedCluster, restarts: Bool) throws {
+        try cluster.run(for: .seconds(3))
+        for node in cluster.nodes where restarts || node.id != "n1" { node.kill(withFence: true) }
+        if restarts { try cluster.start("n1") }
+        try cluster.run(for: .seconds(2))
+        try #require(try cluster.request(.forceLeader(node: "n1")).status == 200)
+        try cluster.run(for: .seconds(3))
     }
 }

@@ -66,7 +66,7 @@ final class Scouting: Component {
 }
 
 extension CheckVerdict {
-    fileprivate var health: Health {
+    var health: Health {
         switch self {
         case .unknown: .unknown
         case .up: .up

@@ -48,6 +48,8 @@ final class Servers: Component {
     /// The backends whose panic mode was logged.
     private var panicking: Set<String> = []
     private var restoreError: String?
+    /// Replaces the agreed state while this node is forced to own the VIP.
+    private var forced: ForcedTable?
 
     init(_ dataPlane: any DataPlaneDriver, _ scout: any ScoutDriver, _ output: Output<ServerState>) {
         (self.dataPlane, self.scout, _state) = (dataPlane, scout, output)
@@ -55,16 +57,21 @@ final class Servers: Component {
 
     override func step(_ event: NodeEvent, _ view: NodeView) {
         switch event {
-        case .tick where !state.isPublished: publish(view)
-        case .core(.tableChanged): (state.list, stale) = (list(of: view.configuration, view), nil)
-        case .core(.serverChanged(let id)):
-            guard let (position, isPanicNew) = state.list.update(id, view.core.table[id]) else { return }
-            if isPanicNew { stale = nil } else { stale?.insert(position) }
+        case .tick:
+            if view.core.isForced != (forced != nil) { rebuild(view) }
+            if !state.isPublished { publish(view) }
+        case .core(.tableChanged): rebuild(view)
+        case .core(.serverChanged(let id)): if forced == nil { update(id, view.core.table[id]) } else { rebuild(view) }
         case .healthChanged(let changes):
             if state.candidate != nil { stale = nil }
             stale?.formUnion(changes.compactMap { ServerID($0.id).flatMap(state.list.position) })
+            guard forced != nil else { return }
+            for result in changes.compactMap({ ServerID($0.id).flatMap(ownCheck) }) {
+                forced?.adopt(result, in: state.list)
+                update(result.server, forced?.table[result.server])
+            }
         case .namesResolved, .configurationChanged(.members):
-            (state.list, stale) = (list(of: view.configuration, view), nil)
+            rebuild(view)
             reconfigureCore(view)
         case .configurationChanged(.certificates): reconfigureCore(view)
         case .install(let prepared, let file):
@@ -96,7 +103,24 @@ final class Servers: Component {
     // MARK: The table
 
     private func list(of configuration: Configuration, _ view: NodeView) -> ServerList {
-        ServerList(configuration: configuration.located(by: view.names), table: view.core.table)
+        ServerList(configuration: configuration.located(by: view.names), table: forced?.table ?? view.core.table)
+    }
+
+    private func rebuild(_ view: NodeView) {
+        forced =
+            view.core.isForced
+            ? ForcedTable(view.core, view.configuration.located(by: view.names), ownCheck: ownCheck) : nil
+        state.list = list(of: view.configuration, view)
+        stale = nil
+    }
+
+    private func update(_ id: ServerID, _ record: ServerRecord?) {
+        guard let (position, isPanicNew) = state.list.update(id, record) else { return }
+        if isPanicNew { stale = nil } else { stale?.insert(position) }
+    }
+
+    private func ownCheck(of id: ServerID) -> Observation? {
+        scout.views[id.description].map { Observation(server: id, health: $0.verdict.health, reason: $0.reason) }
     }
 
     private func table(of list: ServerList, _ held: inout HeldServers, _ view: NodeView) -> ServerTable {
