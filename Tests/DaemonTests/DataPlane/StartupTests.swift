@@ -36,4 +36,17 @@ import Testing
         #expect(snapshot.living.isEmpty)
         #expect(try snapshot.content(History.hash(text), .text, from: coordinator) == text)
     }
+
+    @Test func clientsWaitForAServerThatWasDownInThePreviousRun() throws {
+        let cluster = try SimulatedCluster.settled(nodes: 1)
+        cluster.world.failingServers = ["10.0.0.21", "10.0.0.22"]
+        try cluster.run(for: .seconds(5))
+        cluster["n1"].kill()
+        cluster.world.failingServers = []
+        let node = try cluster.start("n1")
+        cluster.world.onChange = { [unowned world = cluster.world] in
+            if !node.dataPlane.isStarting, node.usable("api").isEmpty { world.fail("clients get 503") }
+        }
+        try cluster.run(within: .milliseconds(2_500)) { !node.dataPlane.isStarting }
+    }
 }

@@ -24,8 +24,17 @@ final class Startup: Component {
         guard view.hasCaughtUp, view.servers.isPublished else { return false }
         return zip(view.configuration.backends, view.servers.list.backends).allSatisfy { backend, servers in
             let awaitsNames = servers.count < backend.servers.count || backend.discovery != nil && servers.isEmpty
-            let awaitsChecks = servers.contains { $0.admin == .ready && $0.health == .unknown }
+            let awaitsChecks = servers.contains { $0.admin == .ready && !hasCurrentHealth($0, view) }
             return !awaitsNames && !awaitsChecks
+        }
+    }
+
+    /// A server that was down in the previous run may be up now.
+    private func hasCurrentHealth(_ server: ActiveServer, _ view: NodeView) -> Bool {
+        switch server.health {
+        case .unknown: false
+        case .up: true
+        case .down, .drain: view.core.view(of: server.id, by: view.me)?.health == server.health
         }
     }
 }
