@@ -277,7 +277,9 @@ final class DemoSteps {
         if let owner = window.ownerAfter, owner != window.ownerBefore { moves.append(number) }
         failures.append((number, (window.fresh + window.kept).filter { !$0.outcome.isSuccess }))
         let isBusy = HiccupMeter.shared.wasBusy(from: from, to: System.bootNanoseconds())
-        let verdict = window.verdict(step.allowance.stretched(stalledMs: stallMs), isBusy: isBusy)
+        // Long stalls would stretch the limits until any outage counts as held.
+        let allowance = isBusy ? step.allowance : step.allowance.stretched(stalledMs: stallMs)
+        let verdict = window.verdict(allowance, isBusy: isBusy)
         say(step.title)
         line("VIP", window.moves)
         let overlapMs = window.overlaps.reduce(0) { $0 + $1.milliseconds }
@@ -291,7 +293,7 @@ final class DemoSteps {
         line("state", state)
         if let usually = step.usually {
             let machine =
-                stallMs >= 1 ? "; this machine stalled for \(DemoWindow.ms(stallMs)) during the step" : ""
+                stallMs >= 1 ? "; this machine stalled for \(DemoWindow.ms(stallMs)) in total" : ""
             line("typical", usually + machine)
         }
         for sentence in verdict.broken { line("", coloured("BROKEN: \(sentence)", 31)) }
