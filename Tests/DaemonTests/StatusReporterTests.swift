@@ -3,6 +3,7 @@
 
 import Gossip
 import Proxy
+import Glibc
 import Testing
 
 @testable import CommonTestSupport
@@ -51,13 +52,17 @@ import Testing
         reporter.close(
             ServerSecond(now: now, node: 0, boot: 1, configuration: configuration, servers: draft.servers))
         var made = Reporter.Results()
-        let isDone = eventually {
+        // These reports take seconds of CPU time in a debug build, and all other tests run meanwhile.
+        let deadline = ContinuousClock.now + .milliseconds(10 * waitMsMax)
+        var isDone = false
+        while !isDone, ContinuousClock.now < deadline {
+            usleep(10_000)
             let results = reporter.drainResults()
             made.answers += results.answers
             made.frames.merge(results.frames) { $1 }
             made.loads = results.loads ?? made.loads
             made.bulletins += results.bulletins
-            return !reporter.isBusy && made.loads != nil
+            isDone = !reporter.isBusy && made.loads != nil
         }
         #expect(isDone)
         #expect(made.answers.map(\.view) == views && made.frames.count == 1)
