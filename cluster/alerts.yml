@@ -94,6 +94,11 @@ groups:
         for: 1m
         labels: { severity: warning }
         annotations: { summary: "{{ $labels.backend }}/{{ $labels.server }} passes its health check but fails requests" }
+      - alert: TriadServerAvoided
+        expr: max by (job, backend, server) (triad_server_avoided) == 1
+        for: 2m
+        labels: { severity: warning }
+        annotations: { summary: "{{ $labels.backend }}/{{ $labels.server }} is avoided because it fails, hangs or lags" }
       - alert: TriadQueueing
         expr: sum by (job, backend) (rate(triad_backend_queue_refused_total[5m])) > 0
         for: 2m

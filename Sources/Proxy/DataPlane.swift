@@ -23,6 +23,7 @@ public final class DataPlane: Sendable {
     private let budget: DescriptorBudget
     private let log: AccessLog
     private let concurrency: ConcurrencyTable
+    private let ratingTable = RatingTable()
     private let sample = SampleStore()
     let threads: [WorkerThread]
     private let shared = Mutex(Shared())
@@ -65,7 +66,7 @@ public final class DataPlane: Sendable {
             for _ in 0..<workers { mailboxes.append(try Mailbox()) }
             let shares = WorkerShares(
                 suspicions: suspicions, notices: notices, sources: SourceTable(), hash: SourceHash(), log: log,
-                concurrency: concurrency, passwords: Passwords(), sample: sample,
+                concurrency: concurrency, ratings: ratingTable, passwords: Passwords(), sample: sample,
                 wakes: mailboxes.map(\.descriptor))
             var counters: [Counters] = []
             var threads: [WorkerThread] = []
@@ -317,7 +318,8 @@ public final class DataPlane: Sendable {
             metrics.frontends[frontend.name] = counted
         }
         for backend in backends { metrics.backends[backend.name] = self.metrics(ofBackend: backend.slot) }
-        for (slot, id) in ids.enumerated() { metrics.servers[id] = self.metrics(ofServer: slot) }
+        let nowMs = System.bootNanoseconds() / 1_000_000
+        for (slot, id) in ids.enumerated() { metrics.servers[id] = self.metrics(ofServer: slot, nowMs: nowMs) }
         shared.withLock { $0.forwarded }.add(to: &metrics)
         return metrics
     }
@@ -351,13 +353,16 @@ public final class DataPlane: Sendable {
         return metrics
     }
 
-    private func metrics(ofServer slot: Int) -> ServerMetrics {
+    private func metrics(ofServer slot: Int, nowMs: UInt64) -> ServerMetrics {
         var metrics = ServerMetrics()
         for block in counters {
             block.add(to: &metrics.counted, slot: slot)
             block.add(to: &metrics.latency, slot: slot)
         }
         metrics.errorsInRow = concurrency.limits.failures(server: slot)
+        let restriction = ratingTable.ratings.restriction(of: slot)
+        metrics.avoidance = restriction.isReported ? restriction.cause(nowMs: nowMs) : nil
+        metrics.servesAsLastResort = ratingTable.ratings.servesAsLastResort(slot, nowMs: nowMs)
         return metrics
     }
 

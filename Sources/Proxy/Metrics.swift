@@ -133,6 +133,8 @@ public enum ServerMetric: Int, CaseIterable, Sendable {
     case outlier
     /// The server's responses by status class, excluding interim responses.
     case responses1, responses2, responses3, responses4, responses5
+    /// The part of `responses5` and of `retries` in which another attempt replaced the response.
+    case retried5
 }
 
 /// One number for each case of an enum, summed over the workers.
@@ -178,6 +180,10 @@ public struct ServerMetrics: Sendable, Equatable {
     public var counted = Tally<ServerMetric>()
     /// The current number of consecutive errors, across all workers. Counted only if `outlier` is configured.
     public var errorsInRow = 0
+    /// Why this node avoids the server now; nil if it doesn't.
+    public var avoidance: Avoidance?
+    /// The server fails its health check, but has just served a request because no other was left.
+    public var servesAsLastResort = false
     /// The histogram of response times.
     public var latency = LatencyMetrics()
 

@@ -183,6 +183,8 @@ public struct BackendRules: Sendable, Equatable, BitwiseCopyable {
     public var slowStartMs = 0
     /// Outlier detection; nil: a server is avoided only after failed connections.
     public var outlier: OutlierSettings?
+    /// Act on the outcomes of requests: see Balancing/ADAPTIVE.md.
+    public var isAdaptive = false
     public var retries = RetrySettings()
     /// The largest Content-Length for which an idempotent request's body is kept for retries, in one of the worker's
     /// large buffers if one is free. 0: only a body that fits into one buffer with the head.

@@ -64,6 +64,13 @@ public struct ServerEntry: Sendable, Equatable {
     public var cohort = Cohort.both
     /// The share of clients that belong to the new cohort. It is equal for all servers of a deploy.
     public var newPercent: UInt8 = 0
+    /// The cluster or this node finds the server down, so its unanswered requests are retried where that is safe.
+    public var failsCheck = false
+    /// Set if the server may be used although it fails its check, when no other is usable: since when it has failed, in
+    /// milliseconds since 1970.
+    public var lastResortSinceMs: Int64?
+    /// A canary is testing this new or changed server, so adaptive balancing doesn't hide its failures.
+    public var isCanary = false
 
     public init(
         id: String, address: SocketAddress, weight: Int = 1, usable: Bool = true, isBackup: Bool = false,

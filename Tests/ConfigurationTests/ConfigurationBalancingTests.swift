@@ -32,7 +32,7 @@ import Testing
         #expect(try backend("slowStart: \"30s\"").slowStartMs == 30_000)
         let list = ServerList(
             configuration: try Example.least.with(server: "backup: true").load(), table: BackendTable())
-        #expect(list.table(version: 1, isOutHere: { _ in false }).backends[0].servers[0].isBackup)
+        #expect(list.table(version: 1, ownHealth: { _ in .up }).backends[0].servers[0].isBackup)
     }
 
     @Test func nodesMustAgree() throws {

@@ -23,7 +23,7 @@ import Testing
         _ = table.apply(
             Entry(index: 1, term: 1, request: nil, command: .add(id, address: "10.0.0.30:8080")))
         func limits(_ configuration: Configuration) -> [Int] {
-            ServerList(configuration: configuration, table: table).table(version: 1) { _ in false }
+            ServerList(configuration: configuration, table: table).table(version: 1) { _ in .up }
                 .backends[0].servers.map(\.connectionsMax)
         }
         #expect(limits(configuration) == [100, 7, 100])

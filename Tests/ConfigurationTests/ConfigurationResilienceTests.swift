@@ -63,7 +63,7 @@ import Testing
 
     private func usable(_ list: ServerList, outHere: Set<String> = []) -> Set<String> {
         Set(
-            list.table(version: 1) { outHere.contains($0) }.backends[0].servers.filter(\.usable)
+            list.table(version: 1) { outHere.contains($0) ? .down : .up }.backends[0].servers.filter(\.usable)
                 .map { String($0.id.dropFirst(4)) })
     }
 

@@ -1,5 +1,6 @@
 // ServerListTests: the list changed in place, one server at a time, is the list made anew.
 
+import Proxy
 import Testing
 
 @testable import ConfigurationTestSupport
@@ -34,8 +35,8 @@ import Testing
             let place = try #require(updated)
             #expect(list == ServerList(configuration: configuration, table: table), "\(command)")
             #expect(list.backends[place.backend][place.number].id == id)
-            let route = list.table(version: 1) { _ in false }.backends[place.backend].servers[place.number]
-            #expect(list.entry(at: place) { _ in false } == route)
+            let route = list.table(version: 1) { _ in .up }.backends[place.backend].servers[place.number]
+            #expect(list.entry(at: place) { _ in .up } == route)
         }
         for stranger in [ServerID(backend: "api", server: "nobody"), ServerID(backend: "nothing", server: "late")] {
             #expect(list.position(of: stranger) == nil)
@@ -53,7 +54,7 @@ import Testing
                 _ = table.apply(Entry(index: UInt64(number + 1), term: 1, request: nil, command: command))
             }
             let list = ServerList(configuration: configuration, table: table)
-            return list.table(version: 1) { _ in isOutHere }.backends[0].servers.map(\.isDown)
+            return list.table(version: 1) { _ in isOutHere ? .down : .up }.backends[0].servers.map(\.isDown)
         }
         let (one, two) = (ServerID(backend: "api", server: "api_1"), ServerID(backend: "api", server: "api_2"))
         let verdicts: [Command] = [

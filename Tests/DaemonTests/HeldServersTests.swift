@@ -53,7 +53,7 @@ import Testing
             table: table([("api", [try route("api/api_1"), try route("api/api_2", usable: false)])]))
         func routes(_ verdicts: [String: Health]) throws -> [String] {
             let list = try servers(after, verdicts)
-            let table = list.table(version: 2) { _ in false }
+            let table = list.table(version: 2) { _ in .up }
             return held.complete(table, of: list).backends[0].servers.filter(\.usable).map(\.id)
         }
         #expect(try routes([:]) == ["api/api_1"])
@@ -70,7 +70,7 @@ import Testing
         held.begin(from: configuration, to: configuration, table: table([("api", [try route("api/old")])]))
         let list = try servers(configuration, ["api/api_1": .down, "api/api_2": .down])
         #expect(
-            held.complete(list.table(version: 2) { _ in false }, of: list).backends[0].servers.count { $0.usable } == 0
+            held.complete(list.table(version: 2) { _ in .up }, of: list).backends[0].servers.count { $0.usable } == 0
         )
         #expect(held.byBackend.isEmpty)
     }
@@ -84,7 +84,7 @@ import Testing
         held.begin(from: before, to: after, table: table([("api", [try route("api/api_1")])]))
         let list = try servers(after, [:])
         for (answers, expected) in [([:], ["api/api_1"]), (failures, [])] {
-            let completed = held.complete(list.table(version: 2) { _ in false }, of: list, answers: answers)
+            let completed = held.complete(list.table(version: 2) { _ in .up }, of: list, answers: answers)
             #expect(completed.backends[0].servers.filter(\.usable).map(\.id) == expected)
         }
     }
@@ -114,7 +114,7 @@ import Testing
         var held = HeldServers()
         held.begin(from: before, to: after, table: table([("api", [try route("api/api_1")])]))
         let list = try servers(after, ["api/api_1": .up, "api/api_2": .up])
-        let completed = held.complete(list.table(version: 2) { _ in false }, of: list)
+        let completed = held.complete(list.table(version: 2) { _ in .up }, of: list)
         #expect(completed.backends.map(\.name) == ["b", "api"])
         #expect(completed.backends[0].servers.filter(\.usable).map(\.id) == ["api/api_1"])
         #expect(Set(held.byBackend.keys) == ["b"])

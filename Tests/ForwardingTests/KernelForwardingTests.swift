@@ -55,7 +55,7 @@ import Testing
             FenceAddress(address: $0, prefix: 24, interface: "eth0")
         }
         let list = ServerList(configuration: configuration, table: BackendTable())
-        var table = list.table(version: 1) { _ in false }
+        var table = list.table(version: 1) { _ in .up }
         table.backends[0].servers[0].usable = true
         let hosts = table.backends[0].servers.map { $0.address.at(0) }
         let hops = Dictionary(uniqueKeysWithValues: hosts.map { ($0, Ruleset.Hop(interface: "eth0", neighbour: $0)) })

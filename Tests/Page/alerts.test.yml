@@ -62,6 +62,19 @@ tests:
         exp_alerts:
           - exp_labels: { job: triad, backend: api, severity: warning }
             exp_annotations: { summary: autoscaling can't decide on a server count for api }
+  - name: one server is avoided for minutes, another only briefly
+    interval: 15s
+    input_series:
+      - series: triad_server_avoided{job="triad", instance="n1", backend="api", server="a", reason="silent"}
+        values: 1x40
+      - series: triad_server_avoided{job="triad", instance="n1", backend="api", server="b", reason="slow"}
+        values: 1x2 stale
+    alert_rule_test:
+      - eval_time: 5m
+        alertname: TriadServerAvoided
+        exp_alerts:
+          - exp_labels: { job: triad, backend: api, server: a, severity: warning }
+            exp_annotations: { summary: "api/a is avoided because it fails, hangs or lags" }
   - name: one server fails clients for minutes, another did once
     interval: 15s
     input_series:

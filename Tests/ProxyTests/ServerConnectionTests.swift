@@ -116,7 +116,7 @@ import Testing
         }
     }
 
-    @Test("a server that is found down: with onDown reset its sessions end at once, and requests go elsewhere")
+    @Test("a server that is found down: its unanswered GET goes elsewhere, with or without onDown reset")
     func down() throws {
         let silent = try TestServer { wire, _, log in
             while true { log.record(try wire.readMessage()) }
@@ -132,12 +132,9 @@ import Testing
             #expect(eventually { silent.requests.count == before + 1 })
             var gone = TestServer.route(port: silent.port, usable: false)
             gone.isDown = true
+            gone.failsCheck = true
             plane.publish([gone, other.route])
-            if resets {
-                #expect(try client.readMessage().text == "other")
-            } else {
-                #expect(!client.hasArrivals(within: 200))
-            }
+            #expect(try client.readMessage().text == "other")
         }
     }
 

@@ -111,7 +111,9 @@ import Testing
     }
 
     @Test func theFirstFileIsRight() throws {
-        var file = FirstFile.example
+        var file = FirstFile(
+            nodes: (1...3).map { Newcomer(id: "n\($0)", address: "192.0.2.1\($0)") }, vip: "192.0.2.100/32",
+            interface: "eth0", servers: ["192.0.2.21:8080", "192.0.2.22:8080"])
         for servers in [file.servers, [], nil] {
             file.servers = servers
             let environment = ["TRIAD_GOSSIP_KEY": Examples.key, "TRIAD_TOKEN": "a-test-token-of-some-length"]
@@ -119,6 +121,7 @@ import Testing
             #expect(configuration.warnings.isEmpty && configuration.advice.isEmpty)
             #expect(configuration.nodes.map(\.id) == ["n1", "n2", "n3"])
             #expect(configuration.backends.first?.servers.count == servers?.count)
+            #expect(configuration.backends.allSatisfy(configuration.isAdaptive))
         }
     }
 
@@ -171,11 +174,11 @@ import Testing
         try folder.write([2], node: "n2", newcomer: nil)
         #expect(folder.newcomer == nil)
         let other = Scratch()
-        for example in [FirstFile.example.text, FirstFile.packaged] {
+        for example in [FirstFile.example, FirstFile.packaged] {
             other.write("triad.json5", example)
             try NodeFolder(other.path).requireFree()
         }
-        other.write("triad.json5", Array((FirstFile.example.text + "// mine\n").utf8))
+        other.write("triad.json5", Array((FirstFile.example + "// mine\n").utf8))
         #expect(throws: ChangeError.self) { try NodeFolder(other.path).requireFree() }
     }
 

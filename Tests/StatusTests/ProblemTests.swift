@@ -33,6 +33,16 @@ import Testing
         return fact.problems
     }
 
+    @Test func retriedErrorsAreAProblemButNoOutage() {
+        var flaky = server("a", 100, failed: 40)
+        flaky.minute.retries = 40
+        flaky.minute.retried5 = 40
+        flaky.lately = flaky.minute
+        #expect(backend([flaky, server("b", 100)]).map(\.what) == ["retries hide errors of server web/a"])
+        flaky.avoidance = .errors
+        #expect(backend([flaky, server("b", 100)]).map(\.what) == ["server web/a is avoided"])
+    }
+
     // MARK: The list
 
     @Test func aLimitOnProcessorTimeIsNamedWhenItIsReached() {

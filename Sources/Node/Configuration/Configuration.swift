@@ -31,6 +31,8 @@ package struct Configuration: Sendable, Equatable {
     package var source = ConfigurationSource()
     package var frontends: [Frontend] = []
     package var backends: [Backend] = []
+    /// The default of the backends: see `isAdaptive(_:)`.
+    var adaptive = false
     package var docker: DockerSection?
     /// The sites of containers, which are also in `backends`, `orderedSites` and the frontends' routes.
     package var discovery = Discovery()
@@ -107,6 +109,10 @@ extension Configuration {
         Key(
             "backends", \.backends, Form("[ BACKEND… ]", digested: { .objects(Backend.keyTable, $0) }),
             "The pools of servers that traffic is forwarded to. Required with `frontends`, unless `docker` is set.",
+            onChange: .canary)
+        Key(
+            "adaptive", \.adaptive, .flag,
+            "Adaptive balancing: avoids servers that fail, hang or lag although they pass their health checks, and retries GET and HEAD requests that meet one.",
             onChange: .canary)
         Key(
             "docker", optionalObject: \.docker, DockerSection.keyTable,

@@ -16,7 +16,7 @@ final class DemoSteps {
     var wasBusy: Bool { HiccupMeter.shared.wasBusy(from: startedAt, to: System.bootNanoseconds()) }
     /// The minimum duration of the whole demo.
     private let seconds: Double
-    private var secondsPerStep: Double { seconds / Double(scenario.count + 1) }
+    private var secondsPerStep: Double { seconds / Double(scenario.count + 2) }
     private let isColoured = isatty(STDOUT_FILENO) == 1
     private var number = 0
     /// Requests that failed in each step, by its number.
@@ -60,7 +60,11 @@ final class DemoSteps {
     func run() throws {
         try begin()
         for step in scenario { try perform(step()) }
-        try end()
+        guard let fresh, let kept else { return }
+        let new = try cluster.stop(fresh)
+        let ended = try cluster.stop(kept)
+        try freezeAPI()
+        try end(new: new, kept: ended)
     }
 
     // MARK: the steps
@@ -204,9 +208,36 @@ final class DemoSteps {
         }
     }
 
-    private func end() throws {
-        guard let fresh, let kept else { return }
-        let (new, ended) = (try cluster.stop(fresh), try cluster.stop(kept))
+    /// This step has a client of its own, because a hang can't be told from a slow response within 250ms.
+    private func freezeAPI() throws {
+        let title = "API 2 freezes, and its port stays open"
+        let from = System.bootNanoseconds()
+        let client = try cluster.startLoad(
+            "patient", rate: Self.freshRate, newConnections: true, more: ["--timeout", "5000"])
+        try lab.wait("the client receives its first responses") { client.results().count >= Self.freshRate / 2 }
+        try cluster.signalAPI(2, SIGSTOP)
+        let took = try cluster.waitForAgreement("API 2 down") { $0.health("api_2") == "down" }
+        // The client's log has a request that still hangs only after its timeout.
+        let end = System.bootNanoseconds() + 5_000_000_000
+        try lab.wait("the last requests have ended") { System.bootNanoseconds() >= end }
+        let results = try cluster.stop(client)
+        try cluster.signalAPI(2, SIGCONT)
+        let failed = results.count { !$0.outcome.isSuccess }
+        let times = results.map { Double($0.end - $0.start) / 1e6 }
+        say(title)
+        line("client", "\(failed) of \(results.count) requests failed, with a timeout of 5s")
+        line("delayed", "\(times.count { $0 > 250 }) took over 250ms, the slowest \(DemoWindow.ms(times.max() ?? 0))")
+        line("state", "the health checks agree that API 2 is down after \(DemoWindow.ms(took))")
+        line("typical", "adaptive balancing avoids the server after 100ms, and moves the requests that wait for it")
+        LabSystem.say("\n")
+        var verdict = DemoWindow.Verdict()
+        verdict.add(
+            missed: failed == 0 ? [] : ["\(DemoWindow.counted(failed, "request")) failed"],
+            isBusy: HiccupMeter.shared.wasBusy(from: from, to: System.bootNanoseconds()))
+        promises.append(("\(title): no request fails", verdict))
+    }
+
+    private func end(new: [LoadResult], kept ended: [LoadResult]) throws {
         let old = ended.filter { $0.outcome != .dropped }
         let failed = (new + old).filter { !$0.outcome.isSuccess }
         let record = try lab.ownership()

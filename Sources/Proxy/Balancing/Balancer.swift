@@ -76,7 +76,7 @@ struct Balancer {
     /// Backup servers are active, because no other server is usable.
     private(set) var usesBackups = false
     /// Whether the last `choose` failed because the eligible servers were at their concurrency limit.
-    private(set) var isFull = false
+    var isFull = false
     private var hasReserve = false
     /// A hash table of the candidates' indices, by server slot; -1: empty. A backend's slots may lie far apart.
     private var indices: ContiguousArray<Int32> = [-1]
@@ -234,7 +234,7 @@ struct Balancer {
         nowMs: UInt64, tried: TriedServers, key: UInt64 = 0, preferred: Int32 = -1,
         concurrency: ConcurrencyLimits? = nil, shunned: Cohort? = nil
     ) -> Int? {
-        if nowMs >= dueMs { catchUp(nowMs) }
+        advance(to: nowMs)
         isFull = false
         var closed = Closed(
             tried: tried, avoids: avoided > 0 && avoided < candidates.count, concurrency: concurrency, cohort: shunned)
@@ -259,7 +259,7 @@ struct Balancer {
         return reserve(closed).map { Int(slots[$0]) }
     }
 
-    private mutating func choose(_ key: UInt64, _ closed: Closed) -> Int? {
+    mutating func choose(_ key: UInt64, _ closed: Closed) -> Int? {
         switch balance {
         case .roundRobin, .leastConnections: return nextInTurn(closed)
         case .random: return drawTwo(closed)
@@ -274,9 +274,11 @@ struct Balancer {
         /// Exclude servers whose connection just failed.
         var avoids: Bool
         /// Exclude servers at their concurrency limit.
-        let concurrency: ConcurrencyLimits?
+        var concurrency: ConcurrencyLimits?
         /// Exclude the servers of this cohort.
         var cohort: Cohort?
+        /// Exclude the servers that adaptive balancing avoids.
+        var filter: RatingFilter?
     }
 
     /// Whether the server in this slot currently gets requests.
@@ -288,13 +290,15 @@ struct Balancer {
         if closed.avoids && candidates[index].avoidUntilMs != 0 { return false }
         if let cohort = closed.cohort, candidates[index].cohort == cohort { return false }
         if !closed.tried.isEmpty, closed.tried.contains(candidates[index].slot) { return false }
+        if let filter = closed.filter, !filter.admits(candidates[index].slot) { return false }
         guard let concurrency = closed.concurrency else { return true }
         return !concurrency.isFull(.server(Int(candidates[index].slot)))
     }
 
     /// Whether some server is excluded only because it is full. Valid only if no server is eligible.
-    private func hasFull(_ closed: Closed) -> Bool {
-        let others = Closed(tried: closed.tried, avoids: closed.avoids, concurrency: nil, cohort: closed.cohort)
+    func hasFull(_ closed: Closed) -> Bool {
+        var others = closed
+        others.concurrency = nil
         return candidates.indices.contains { isInUse($0) && isOpen($0, others) }
     }
 
@@ -305,6 +309,10 @@ struct Balancer {
     }
 
     // MARK: time
+
+    @inline(__always) mutating func advance(to nowMs: UInt64) {
+        if nowMs >= dueMs { catchUp(nowMs) }
+    }
 
     /// Ends expired avoidances, and advances slow start.
     private mutating func catchUp(_ nowMs: UInt64) {

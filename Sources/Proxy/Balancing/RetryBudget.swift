@@ -30,11 +30,34 @@ struct RetryBudget: BitwiseCopyable {
 
     /// Spends one retry; false if the budget is exhausted.
     mutating func spend(nowMs: UInt64) -> Bool {
-        let elapsed = Int(min(nowMs - min(paidUntilMs, nowMs), 60_000))
-        hundredths = min(hundredths + elapsed * perSecond / 1_000, Self.most)
-        paidUntilMs = nowMs
-        guard hundredths >= 100 else { return false }
+        guard allowsRetry(nowMs: nowMs) else { return false }
         hundredths -= 100
         return true
     }
+
+    /// - Parameter keepingReserve: leave five seconds' worth for requests that have no response at all.
+    mutating func allowsRetry(nowMs: UInt64, keepingReserve: Bool = false) -> Bool {
+        let elapsed = Int(min(nowMs - min(paidUntilMs, nowMs), 60_000))
+        hundredths = min(hundredths + elapsed * perSecond / 1_000, Self.most)
+        // Frequent calls must not round the income down to nothing.
+        if elapsed * perSecond >= 1_000 { paidUntilMs = nowMs }
+        return hundredths >= 100 + (keepingReserve ? 5 * perSecond : 0)
+    }
+}
+
+/// Whether retrying error responses helps. It doesn't if a URL fails on every server, and would only add load.
+struct RetryYield: BitwiseCopyable {
+    private static var futileMax: Int { 4 }
+    /// The time between retries while they don't help.
+    private static var pauseMs: UInt64 { 5_000 }
+
+    /// Grows with each retry that fails too, and is halved by one that succeeds.
+    private var futile = 0
+    private var triedMs: UInt64 = 0
+
+    func isWorthTrying(nowMs: UInt64) -> Bool { futile < Self.futileMax || nowMs >= triedMs + Self.pauseMs }
+
+    mutating func begin(nowMs: UInt64) { triedMs = nowMs }
+
+    mutating func end(hasHelped: Bool) { futile = hasHelped ? futile / 2 : min(futile + 1, Self.futileMax) }
 }

@@ -54,9 +54,14 @@ public struct HTTPCheck: Sendable, Equatable {
             path)
     }
 
+    private var isVault: Bool { path.hasPrefix("/v1/sys/health") }
+
+    /// A server that fails the check may work, but have another role or other content than clients must get.
+    public var selectsServers: Bool { isPatroni || isVault || sameContent }
+
     /// Whether an unexpected status means that the server works, but has another role.
     private func isStandby(_ response: ResponseReader, status: Int) -> Bool {
-        if path.hasPrefix("/v1/sys/health") { return [429, 472, 473].contains(status) }  // Vault
+        if isVault { return [429, 472, 473].contains(status) }
         // Patroni also responds with 503 when PostgreSQL is stopped. Only the body tells the two apart.
         let has = { (text: String) in response.body.holds(Array(text.utf8)) }
         return isPatroni && status == 503 && (!has("\"state\"") || has("\"running\""))

@@ -29,6 +29,9 @@ struct ResponseHead: BitwiseCopyable {
     /// 100 ... 199: another response follows.
     var isInterim: Bool { status < 200 }
 
+    /// An error that another server may not have. With 501 and 505 the request is the cause.
+    var isServerFault: Bool { status >= 500 && status < 600 && status != 501 && status != 505 }
+
     /// - Parameters:
     ///   - bytes: the whole head with its empty line.
     ///   - isHead: this is the response to a HEAD request, so it has no body.

@@ -22,7 +22,7 @@ final class ConcurrencyTable: @unchecked Sendable {
 
     init(workers: Int) {
         self.workers = workers
-        let count = ConcurrencyLimits.linesAt + ConcurrencyLimits.lines * (1 + workers)
+        let count = ConcurrencyLimits.linesAt + ConcurrencyLimits.lines * (1 + 2 * workers)
         // The kernel supplies zeroed pages lazily, so unused counters cost no memory.
         guard let memory = calloc(count, MemoryLayout<Atomic<Int>>.stride) else {
             preconditionFailure("no memory for the concurrency table")
@@ -58,7 +58,7 @@ struct ConcurrencyLimits {
     fileprivate static let lines = ProxyLimits.backendsMax + ProxyLimits.frontendsMax
 
     // Layout. Per owner: the current count and the limit. Then per server: its consecutive errors. Then per line: the
-    // number of waiting workers, and since when each has waited.
+    // number of waiting workers, since when each one's oldest waiter has waited, and the same for the newest.
     fileprivate let words: UnsafeMutablePointer<Atomic<Int>>
     fileprivate let workers: Int
 
@@ -83,7 +83,7 @@ struct ConcurrencyLimits {
             precondition(slot < ProxyLimits.frontendsMax)
             number = ProxyLimits.backendsMax + slot
         }
-        return Self.linesAt + number * (1 + workers)
+        return Self.linesAt + number * (1 + 2 * workers)
     }
 
     // MARK: limits
@@ -143,6 +143,24 @@ struct ConcurrencyLimits {
         if before == 0, sinceUs > 0 { words[offset].add(1, ordering: .sequentiallyConsistent) }
         words[offset + 1 + worker].store(Int(sinceUs), ordering: .sequentiallyConsistent)
         if before > 0, sinceUs == 0 { words[offset].subtract(1, ordering: .sequentiallyConsistent) }
+    }
+
+    /// Publishes since when a worker's newest waiter has waited; 0: nobody waits.
+    func announceNewest(_ line: Line, worker: Int, sinceUs: UInt64) {
+        words[at(line) + 1 + workers + worker].store(Int(sinceUs), ordering: .relaxed)
+    }
+
+    /// The worker with the newest waiter; nil if there are no waiters.
+    func newest(_ line: Line) -> Int? {
+        var found: Int?
+        var latestUs = 0
+        for worker in 0..<workers {
+            let sinceUs = words[at(line) + 1 + workers + worker].load(ordering: .relaxed)
+            guard sinceUs > latestUs else { continue }
+            found = worker
+            latestUs = sinceUs
+        }
+        return found
     }
 
     /// Whether any worker has a waiter in this line.

@@ -10,7 +10,7 @@
 //
 //   head ─▶ connecting ─▶ exchanging ─▶ over
 //    │          ▲  │          │  └──▶ tunnel ─▶ over
-//    │          └──┴──────────┘ retry: connect failed, or closed before a response byte
+//    │          └──┴──────────┘ retry: connect failed, closed before a response byte, or redispatched
 //    └─▶ exchanging without a server: a local response is being sent
 //   After a login service has allowed a request, its exchange returns from exchanging to head (Worker+Logins).
 //   queued precedes connecting when every server is full. A TCP connection starts in connecting.
@@ -61,6 +61,8 @@ struct Exchange: BitwiseCopyable {
     var prefersHTML = false
     var isHeadMethod = false
     var isIdempotent = false
+    /// The method is GET or HEAD.
+    var isSafe = false
     /// The request's credentials authenticate the server connection itself (NTLM, Negotiate).
     var signsIn = false
     var upgrades = false
@@ -124,6 +126,11 @@ struct Exchange: BitwiseCopyable {
     var freeRetries: UInt8 = 8
     /// The last failure was a timeout (504) rather than a broken connection (502).
     var timedOut = false
+    /// An earlier attempt may have delivered the request.
+    var hasReachedServer = false
+    /// The request has been taken away from a server: see Worker+Redispatch.
+    var isRedispatched = false
+    var wait = ResponseWait()
 
     /// The exchange's access log record.
     var logEntry = Slot<LogRecord>.missing

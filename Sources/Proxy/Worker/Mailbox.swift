@@ -18,6 +18,9 @@ struct ServerSlot: Sendable, Equatable {
     var selection = ServerSelection.unrestricted
     var cohort = Cohort.both
     var newPercent: UInt8 = 0
+    var failsCheck = false
+    var lastResortSinceMs: Int64?
+    var isCanary = false
 }
 
 /// The servers of a backend, by its slot.

@@ -56,6 +56,13 @@ struct ServerState: BitwiseCopyable {
     var isUsable = false
     /// The nodes agree that the server is down.
     var isDown = false
+    /// As in `ServerEntry`.
+    var failsCheck = false
+    var isCanary = false
+    /// The server is used although it fails its check.
+    var isLastResort = false
+    /// The outcomes of its attempts are reported to its `ServerRating`.
+    var isRated = false
     var selection = ServerSelection.unrestricted
     var cohort = Cohort.both
     /// The server has a connection limit.
@@ -69,4 +76,7 @@ struct ServerState: BitwiseCopyable {
     var firstParent = LinkSlot.missing
     /// The time at which a failure was last reported to the control thread, to rate-limit such reports.
     var suspectedMs: UInt64 = 0
+    /// The time of the last report to its rating, and the successes since then.
+    var ratedMs: UInt64 = 0
+    var unratedSuccesses: UInt32 = 0
 }

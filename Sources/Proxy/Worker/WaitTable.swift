@@ -42,6 +42,15 @@ struct WaitTable {
     /// The exchange that follows `slot` in its queue; -1 for the last.
     func next(after slot: Int) -> Int { Int(entries[slot].next) }
 
+    /// The exchange before `slot` in its queue; -1 for the first.
+    func previous(before slot: Int) -> Int { Int(entries[slot].previous) }
+
+    /// The time at which the queue's last exchange was enqueued, in microseconds; 0 if the queue is empty.
+    func newest(_ queue: WaitQueue) -> UInt64 { queue.last < 0 ? 0 : entries[Int(queue.last)].sinceUs }
+
+    /// The time at which a waiting exchange was enqueued, in microseconds.
+    func since(slot: Int) -> UInt64 { entries[slot].sinceUs }
+
     /// The time at which the queue's first exchange was enqueued, in microseconds; 0 if the queue is empty.
     func since(_ queue: WaitQueue) -> UInt64 { queue.first < 0 ? 0 : entries[Int(queue.first)].sinceUs }
 }

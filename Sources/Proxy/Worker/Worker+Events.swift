@@ -179,6 +179,7 @@ extension Worker {
             retireParent(of: exchanges[slot].link)
             connectFailed(exchanges[slot].link, isLocal: false)
         case .exchanging:
+            if exchanges[slot].wait.isTimed, reviewWait(slot) { return }
             if !exchanges[slot].waitsForClient { return serverTimedOut(slot) }
             if hasGoneOn(slot) { return }
             reportClientTimeout(slot)
@@ -230,9 +231,7 @@ extension Worker {
         if !mail.changes.isEmpty { install(mail.changes) }
         for server in mail.closedServers where server < servers.count { excludedServers.append(server) }
         install(mail.sessionLease)
-        if mail.servers != nil || mail.changes.contains(where: { $0.entry.isDown != servers[$0.entry.slot].isDown }) {
-            applyAgreedHealth()
-        }
+        if mail.servers != nil || mail.changes.contains(where: { changesHealth($0.entry) }) { applyHealth() }
         if !mail.passwords.isEmpty { applyPasswordResults(mail.passwords) }
         if mail.closeIdle { closeIdleClients() }
         if mail.wantsSample { sampleOpenConnections() }

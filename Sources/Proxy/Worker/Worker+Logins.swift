@@ -101,6 +101,7 @@ extension Worker {
         exchanges[slot].awaitsContinue = false
         exchanges[slot].upgrades = false
         exchanges[slot].isIdempotent = true
+        exchanges[slot].isSafe = true
         findServer(slot)
     }
 
@@ -156,15 +157,8 @@ extension Worker {
 
     /// Returns the exchange to the state in which its head had just arrived.
     private mutating func resumeAfterLogin(_ slot: ExchangeSlot, _ response: IncomingResponse) {
-        // A body is of no use. Its connection is kept only if all of it has arrived, so it can't delay the request.
-        var framer = response.head.framing
-        let end = buffers.bytes(exchanges[slot].response) { framer.advance($0, from: response.from.count) }
-        exchanges[slot].linkIsReusable =
-            response.head.keepsAlive && framer.isDone && end == exchanges[slot].response.count
-        recordHints(slot, response.head)
-        releaseLink(slot)
+        discardResponse(slot, response)
         buffers.release(&exchanges[slot].request)
-        buffers.release(&exchanges[slot].response)
         counters.add(.loginsAllowed, frontend: Int(exchanges[slot].frontend))
         endWaiting(slot)
         endRequest(slot)
@@ -191,5 +185,7 @@ extension Exchange {
         state = .head
         (login.headBytes, login.isPending, login.withholdsBody) = (0, false, false)
         (requestSent, interims, retries, timedOut, tried) = (0, 0, 0, false, TriedServers())
+        hasReachedServer = false
+        isRedispatched = false
     }
 }

@@ -9,7 +9,9 @@
 
 extension Worker {
     /// Records that a server refused or broke a connection, or timed out.
-    @inline(__always) mutating func recordError(_ server: Int) {
+    mutating func recordError(_ server: Int) {
+        rate(server, .broke, sentMs: nowMs)
+        if servers[server].isLastResort { ratings.noteLastResort(server, hasServed: false, nowMs: nowMs) }
         let backend = Int(servers[server].backend)
         if backend >= 0, backends[backend].rules.outlierErrors > 0 { countError(server, backend) }
     }

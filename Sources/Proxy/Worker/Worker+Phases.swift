@@ -248,6 +248,7 @@ extension Worker {
         exchanges[slot].isVersion10 = head.minorVersion == 0
         exchanges[slot].isHeadMethod = head.method == .head
         exchanges[slot].isIdempotent = head.method.isIdempotent
+        exchanges[slot].isSafe = head.method == .get || head.method == .head
         exchanges[slot].signsIn = head.signsIn
         exchanges[slot].upgrades = head.upgrades
         exchanges[slot].requestFramer = head.framing

@@ -101,7 +101,8 @@ extension Worker {
         } else {
             exchanges[slot].minimumRate.rest(nowMs: nowMs)
         }
-        timers.set(slot.timer, deadlineMs: nowMs + UInt64(span))
+        let deadlineMs = watchResponse(slot, timeoutAtMs: nowMs + UInt64(span))
+        timers.set(slot.timer, deadlineMs: deadlineMs)
     }
 
     /// Records the size of the kernel's send queue when a write to the client blocks.

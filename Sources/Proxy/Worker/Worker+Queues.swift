@@ -6,8 +6,14 @@
 // queue for the backend. A released permit goes to the worker whose first request has waited longest
 // (`ConcurrencyLimits`). Queues are served at the end of the loop's turn, never while another request is being handled.
 // Without limits, the cost is one flag test.
+//
+// Under overload, the first in the queue is the next to give up. So while requests wait in vain, an adaptive backend
+// serves the newest first.
 
 extension Worker {
+    /// A queue whose waits are shorter than this only absorbs a burst.
+    private static var backlogUs: UInt64 { 100_000 }
+
     // MARK: server permits
 
     /// Acquires one of the server's permits for the exchange. Returns false if the server is full.
@@ -67,6 +73,7 @@ extension Worker {
         counters.add(.queued, backend: backend)
         counters.add(.everQueued, backend: backend)
         if backends[backend].queue.count == 1 { announceFirst(backend) }
+        announceNewest(backend)
         timers.set(slot.timer, deadlineMs: queueDeadline(slot))
         // A permit may have been released before other workers could see that this request is waiting.
         if isFirst { serveSoon(backend) }
@@ -81,12 +88,22 @@ extension Worker {
         exchanges[slot].state = .connecting
         counters.add(.queued, backend: backend, -1)
         if wasFirst { announceFirst(backend) }
+        announceNewest(backend)
     }
 
     /// Removes an unserved exchange from its queue. A permit that was freed for it goes to the next request.
     mutating func abandonQueue(_ slot: ExchangeSlot) {
+        let backend = Int(exchanges[slot].backend)
+        let hasWaitedLong = nowUs >= waits.since(slot: slot.index) + Self.backlogUs
+        if backends[backend].isAdaptive, hasWaitedLong, !exchanges[slot].isTCP {
+            ratings.noteOverload(backend, nowMs: nowMs)
+        }
         leaveQueue(slot)
-        serveSoon(Int(exchanges[slot].backend))
+        serveSoon(backend)
+    }
+
+    private mutating func announceNewest(_ backend: Int) {
+        concurrency.announceNewest(.backend(backend), worker: index, sinceUs: waits.newest(backends[backend].queue))
     }
 
     private mutating func announceFirst(_ backend: Int) {
@@ -145,15 +162,17 @@ extension Worker {
 
     private mutating func serve(_ backend: Int, inOrder: Bool) {
         while let first = concurrency.first(.backend(backend)) {
-            if inOrder, first.worker != index { return System.signal(wakes[first.worker]) }
-            guard serveNext(backend) else { return }
+            let newestFirst = nowUs >= first.sinceUs + Self.backlogUs && ratings.isOverloaded(backend, nowMs: nowMs)
+            let next = newestFirst ? concurrency.newest(.backend(backend)) ?? first.worker : first.worker
+            if inOrder, next != index { return System.signal(wakes[next]) }
+            guard serveNext(backend, newestFirst: newestFirst) else { return }
         }
     }
 
     /// Dispatches the first queued request that can proceed. Requests that have already tried all servers with free
     /// capacity are skipped.
-    private mutating func serveNext(_ backend: Int) -> Bool {
-        var slot = ExchangeSlot(Int(backends[backend].queue.first))
+    private mutating func serveNext(_ backend: Int, newestFirst: Bool) -> Bool {
+        var slot = ExchangeSlot(Int(newestFirst ? backends[backend].queue.last : backends[backend].queue.first))
         while slot.isThere {
             switch choose(slot) {
             case .none:
@@ -166,7 +185,7 @@ extension Worker {
                 return true
             case .full:
                 if exchanges[slot].tried.isEmpty { return false }
-                slot = ExchangeSlot(waits.next(after: slot.index))
+                slot = ExchangeSlot(newestFirst ? waits.previous(before: slot.index) : waits.next(after: slot.index))
             }
         }
         return false

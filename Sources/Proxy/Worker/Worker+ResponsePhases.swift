@@ -25,8 +25,10 @@ extension Worker {
         else { return false }
         if response.head.status == 101 { return switchProtocols(slot, &response) }
         if response.head.isInterim { return forwardInterim(slot, &response) }
-        // Record the server's status and latency, for metrics and outlier detection.
-        recordResponse(slot, status: response.head.status)
+        // Record the server's status and latency, for metrics, outlier detection and its rating.
+        recordResponse(slot, response)
+        // After a server error, the request may go to another server, and the response ends here.
+        guard acceptResponse(slot, response) else { return false }
         // If a login service has allowed the request, the request starts again and the response ends here.
         guard handleLoginResponse(slot, response) else { return false }
         // Set up the body's framing, and decide which of the two connections stay open.
@@ -80,11 +82,26 @@ extension Worker {
     }
 
     /// Records the status and latency of the server's response.
-    @inline(__always) private mutating func recordResponse(_ slot: ExchangeSlot, status: Int) {
+    @inline(__always) private mutating func recordResponse(_ slot: ExchangeSlot, _ response: IncomingResponse) {
+        let status = response.head.status
         let server = Int(links[exchanges[slot].link].server)
         counters.answered(slot: server, status: status, us: nowUs &- exchanges[slot].chosenUs)
         endWait(slot, exchanges[slot].link, hasFailed: status >= 500)
         recordStatus(server, status)
+        rateResponse(slot, server, response)
+        if servers[server].isLastResort, status < 500 { ratings.noteLastResort(server, hasServed: true, nowMs: nowMs) }
+    }
+
+    /// Drops a response that the client won't get. Its connection is kept only if the whole body has arrived, so that
+    /// the body can't delay the request.
+    mutating func discardResponse(_ slot: ExchangeSlot, _ response: IncomingResponse) {
+        var framer = response.head.framing
+        let end = buffers.bytes(exchanges[slot].response) { framer.advance($0, from: response.from.count) }
+        exchanges[slot].linkIsReusable =
+            response.head.keepsAlive && framer.isDone && end == exchanges[slot].response.count
+        recordHints(slot, response.head)
+        releaseLink(slot)
+        buffers.release(&exchanges[slot].response)
     }
 
     /// Copies the properties of a final response into the exchange.
@@ -209,7 +226,7 @@ extension Worker {
 
     /// Handles 101 Switching Protocols: turns the exchange into a tunnel.
     private mutating func switchProtocols(_ slot: ExchangeSlot, _ response: inout IncomingResponse) -> Bool {
-        recordResponse(slot, status: 101)
+        recordResponse(slot, response)
         guard exchanges[slot].upgrades, response.head.opensTunnel else {
             badResponse(slot, .protocolSwitch)
             return false

@@ -37,12 +37,12 @@ extension Worker {
             let old = serverTable[index].servers[number]
             let isSameRole =
                 old.connectionsMax == entry.connectionsMax && old.selection == entry.selection
-                && old.newPercent == entry.newPercent
+                && old.newPercent == entry.newPercent && old.cohort == entry.cohort && old.isCanary == entry.isCanary
             serverTable[index].servers[number] = change.entry
             if adopt(entry, backend: change.slot) { hasNewLimit = true }
             if !entry.usable { closeIdleLinks(entry.slot) }
             let isDone =
-                isSameRole
+                isSameRole && !backends[change.slot].failsOpen
                 && backends[change.slot].balancer.reweigh(
                     standing(entry), nowMs: nowMs, wallMs: System.wallMilliseconds())
             if !isDone { unbalanced.insert(index) }
@@ -51,15 +51,24 @@ extension Worker {
         if hasNewLimit { countPresent() }
     }
 
-    /// Ends the exchanges of servers that have gone down, if their backend has `resetsWhenDown`. Runs after all updates
-    /// are installed, so that retries go to the remaining servers.
-    mutating func applyAgreedHealth() {
+    func changesHealth(_ entry: ServerSlot) -> Bool {
+        servers[entry.slot].isDown != entry.isDown || servers[entry.slot].failsCheck != entry.failsCheck
+    }
+
+    /// Retries the unanswered requests of servers that are down, and with `resetsWhenDown` ends their other exchanges.
+    /// Runs after all updates are installed, so that retries go to the remaining servers.
+    mutating func applyHealth() {
+        var hasChanged = false
         for backend in serverTable where backend.slot < backends.count {
-            for entry in backend.servers where servers[entry.slot].isDown != entry.isDown {
+            for entry in backend.servers where changesHealth(entry) {
+                let hasGoneDown = entry.isDown && !servers[entry.slot].isDown
+                hasChanged = true
+                servers[entry.slot].failsCheck = entry.failsCheck
                 servers[entry.slot].isDown = entry.isDown
-                if entry.isDown, backends[backend.slot].rules.resetsWhenDown { resetExchanges(of: entry.slot) }
+                if hasGoneDown, backends[backend.slot].rules.resetsWhenDown { resetExchanges(of: entry.slot) }
             }
         }
+        if hasChanged { leaveDownServers() }
     }
 
     /// - Returns: whether the server has just been given a connection limit.
@@ -73,6 +82,8 @@ extension Worker {
         servers[entry.slot].selection = entry.selection
         if servers[entry.slot].cohort != entry.cohort { counters.forgetClients(slot: entry.slot) }
         servers[entry.slot].cohort = entry.cohort
+        servers[entry.slot].isCanary = entry.isCanary
+        if hasMoved || servers[entry.slot].key != entry.key { ratings.reset(server: entry.slot) }
         if hasMoved || serverNames[entry.slot] != entry.names {
             servers[entry.slot].address = entry.address
             serverNames[entry.slot] = entry.names
@@ -90,7 +101,20 @@ extension Worker {
     private mutating func balance(_ backend: BackendSlots) {
         var all: ContiguousArray<Balancer.Server> = []
         all.reserveCapacity(backend.servers.count)
-        for entry in backend.servers { all.append(standing(leased(entry))) }
+        let lastResorts = backend.lastResorts
+        for listed in backend.servers {
+            var entry = leased(listed)
+            let isLastResort = lastResorts.contains(entry.slot)
+            if isLastResort {
+                entry.usable = true
+            } else if servers[entry.slot].isLastResort {
+                ratings.noteLastResort(entry.slot, hasServed: false, nowMs: nowMs)
+            }
+            servers[entry.slot].isLastResort = isLastResort
+            servers[entry.slot].isUsable = entry.usable
+            all.append(standing(entry))
+        }
+        backends[backend.slot].failsOpen = !lastResorts.isEmpty
         backends[backend.slot].balancer.update(all, nowMs: nowMs, wallMs: System.wallMilliseconds())
         updateStick(backend)
         backends[backend.slot].newPercent = backend.servers.reduce(0) { max($0, $1.newPercent) }
@@ -99,6 +123,8 @@ extension Worker {
             || backend.servers.contains { $0.selection != .unrestricted }
         backends[backend.slot].isSingle = isSingle
         backends[backend.slot].isLimited = isSingle || backend.servers.contains { $0.connectionsMax > 0 }
+        backends[backend.slot].isAdaptive = backends[backend.slot].rules.isAdaptive && !isSingle
+        updateRated(backend)
     }
 
     private func standing(_ entry: ServerSlot) -> Balancer.Server {

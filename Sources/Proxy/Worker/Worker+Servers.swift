@@ -50,12 +50,9 @@ extension Worker {
         if lacksDescriptor, !canEvict, !backends[backend].rules.speaksHTTP2, !closeIdleClient() { return .full }
         let limits = backends[backend].isLimited ? concurrency : nil
         if limits != nil, nowMs < backends[backend].reconnectAtMs { return .full }
+        if backends[backend].failsOpen, !triesLastResort(slot) { return isStarting ? .full : .none }
         while true {
-            let chosen = backends[backend].balancer.choose(
-                nowMs: nowMs, tried: exchanges[slot].tried, key: exchanges[slot].key,
-                preferred: backends[backend].stickName.hasBuffer ? exchanges[slot].stuck : -1, concurrency: limits,
-                shunned: backends[backend].newPercent == 0 ? nil : shunnedCohort(slot))
-            if let chosen {
+            if let chosen = askBalancer(slot, backend, limits: limits) {
                 // Another worker may have filled the server in the meantime.
                 if acquirePermit(slot, chosen) { return .server(chosen) }
             } else if backends[backend].balancer.isFull {
@@ -72,6 +69,17 @@ extension Worker {
                 return isStarting && exchanges[slot].tried.isEmpty ? .full : .none
             }
         }
+    }
+
+    @inline(__always)
+    private mutating func askBalancer(_ slot: ExchangeSlot, _ backend: Int, limits: ConcurrencyLimits?) -> Int? {
+        if backends[backend].isAdaptive, ratings.mayRestrict(backend, nowMs: nowMs) {
+            return chooseByRating(slot, limits: limits)
+        }
+        return backends[backend].balancer.choose(
+            nowMs: nowMs, tried: exchanges[slot].tried, key: exchanges[slot].key,
+            preferred: backends[backend].stickName.hasBuffer ? exchanges[slot].stuck : -1, concurrency: limits,
+            shunned: backends[backend].newPercent == 0 ? nil : shunnedCohort(slot))
     }
 
     /// Sends the exchange's request to a server. False when that failed at once and another one may be tried.
@@ -98,6 +106,8 @@ extension Worker {
             logCause(slot, .server, .connect)
         }
         if exchanges[slot].isTCP { return refuseStream(slot) }
+        let areAllDown = backends[Int(exchanges[slot].backend)].failsOpen && !exchanges[slot].hasReachedServer
+        if areAllDown { return self.answer(slot, .noServer, keepingAlive: true) }
         let answer: LocalAnswer =
             exchanges[slot].timedOut ? .gatewayTimeout : exchanges[slot].tried.isEmpty ? .noServer : .badGateway
         self.answer(slot, answer, keepingAlive: true)
@@ -119,13 +129,17 @@ extension Worker {
         return true
     }
 
+    mutating func retriesMax(of backend: Int) -> Int {
+        min(backends[backend].rules.retries.max ?? limits.retriesMax, ProxyLimits.attemptsMax - 1)
+    }
+
     /// Whether a retry is allowed after an attempt on `server` failed. If so, the retry is counted.
-    private mutating func spendRetry(_ slot: ExchangeSlot, _ server: Int) -> Bool {
+    mutating func spendRetry(_ slot: ExchangeSlot, _ server: Int) -> Bool {
         let made = Int(exchanges[slot].retries)
         let backend = Int(exchanges[slot].backend)
-        let most = backends[backend].rules.retries.max ?? limits.retriesMax
-        guard made < min(most, ProxyLimits.attemptsMax - 1), exchanges[slot].tried.count < ProxyLimits.attemptsMax
-        else { return false }
+        guard made < retriesMax(of: backend), exchanges[slot].tried.count < ProxyLimits.attemptsMax else {
+            return false
+        }
         guard backends[backend].budget.spend(nowMs: nowMs) else {
             counters.add(.retriesDenied)
             return false
@@ -239,6 +253,7 @@ extension Worker {
         logConnected(slot)
         if exchanges[slot].isTCP {
             endWait(slot, link, hasFailed: false)
+            rateConnection(slot, Int(links[link].server))
             return openTunnel(slot)
         }
         exchanges[slot].state = .exchanging
@@ -284,6 +299,7 @@ extension Worker {
         logCause(slot, .server, .head)
         // The server was reached, so an earlier connect timeout no longer justifies trying the same servers again.
         exchanges[slot].timedOut = false
+        exchanges[slot].hasReachedServer = true
         // Keep the exchange counted against the server's limit, in case it reconnects to the same server.
         let permitServer = exchanges[slot].permitServer
         exchanges[slot].permitServer = -1
@@ -322,6 +338,8 @@ extension Worker {
         exchanges[slot].piped = PipedBytes()
         exchanges[slot].linkIsReusable = false
         exchanges[slot].filter = .none
+        exchanges[slot].wait.stage = servers[server].isRated ? .sending : .unwatched
+        exchanges[slot].wait.sentMs = nowMs
         servers[server].inFlight += 1
         logServer(slot, server)
         backends[Int(servers[server].backend)].balancer.count(server, 1)
@@ -336,6 +354,7 @@ extension Worker {
         let server = Int(links[link].server)
         if links[link].isWaiting { counters.add(attempts: .unanswered, slot: server) }
         endWait(slot, link, hasFailed: true)
+        exchanges[slot].wait.stage = .unwatched
         exchanges[slot].link = .missing
         links[link].exchange = .missing
         servers[server].inFlight -= 1

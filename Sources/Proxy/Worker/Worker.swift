@@ -38,6 +38,9 @@
 //   Worker+Queues       connection limits, and requests that wait for a server
 //   Worker+Selection    backends that use one server at a time
 //   Worker+Outliers     outlier detection
+//   Worker+Ratings      adaptive balancing: rating servers, and avoiding the bad ones
+//   Worker+Redispatch   moving a request away from a failing, silent or down server
+//   Worker+LastResort   using servers that fail their checks when no others are left
 //   Worker+Settings     applying new settings at run time
 //   Worker+BoundLinks   server connections that are bound to one client
 //   Worker+Notices      reporting why messages are refused
@@ -95,6 +98,9 @@ struct Worker: ~Copyable {
     /// Owns the memory behind `concurrency`, which all workers share.
     let concurrencyTable: ConcurrencyTable
     let concurrency: ConcurrencyLimits
+    /// Owns the memory behind `ratings`, which all workers share.
+    let ratingTable: RatingTable
+    let ratings: Ratings
     /// This worker's index, and the eventfd that wakes each worker.
     let index: Int
     let wakes: [Int32]
@@ -214,6 +220,8 @@ struct Worker: ~Copyable {
         concurrencyTable = shared.concurrency
         passwordThread = shared.passwords
         concurrency = shared.concurrency.limits
+        ratingTable = shared.ratings
+        ratings = shared.ratings.ratings
         self.index = index
         var generator = SystemRandomNumberGenerator()
         idStart = generator.next()

@@ -23,6 +23,7 @@ struct WorkerShares: Sendable {
     let hash: SourceHash
     let log: AccessLog
     let concurrency: ConcurrencyTable
+    let ratings: RatingTable
     let passwords: Passwords
     let sample: SampleStore
     /// The eventfds of the workers' mailboxes.
@@ -143,7 +144,13 @@ struct BackendState {
     /// The backend is in `Worker.dueQueues`.
     var isDue = false
 
+    /// The settings ask for adaptive balancing, and the backend may use several servers.
+    var isAdaptive = false
+    /// The balancer's servers all fail their health check: see Worker+LastResort.
+    var failsOpen = false
+
     var budget: RetryBudget
+    var retryYield = RetryYield()
     /// The timeouts that apply to servers.
     var timeouts = ProxyTimeouts()
 

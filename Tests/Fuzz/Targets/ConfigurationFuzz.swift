@@ -88,7 +88,7 @@ enum ConfigurationFuzz {
         try require(
             servers.probeTargets(configuration: configuration).count == configuration.serverIDs.count - named,
             "not every server is checked")
-        _ = servers.table(version: 1) { _ in false }
+        _ = servers.table(version: 1) { _ in .up }
         for place in configuration.nodes.indices {
             let me = MemberID(place)
             let status = configuration.nodes[place].statusAddresses(host: configuration.status.address)

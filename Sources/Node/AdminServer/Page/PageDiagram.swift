@@ -152,7 +152,7 @@ enum PageDiagram {
         page.raw("<ul>")
         for (server, kind) in sorted.prefix(serversMax) {
             page.open("li", ["id": "way-server-\(backend.name)/\(server.id)"])
-            let isCut = !isReached || !server.canServe(isPanicking: backend.panic)
+            let isCut = !isReached || !server.canServe(isPanicking: backend.ignoresHealth)
             let work = server.work
             write(Flow(perSecond: work.requestsPerSecond, failed: work.lately.failedShare, isCut: isCut), to: &page)
             hop(
@@ -172,7 +172,7 @@ enum PageDiagram {
     private static func state(of server: StatusReport.Server) -> String {
         if server.serviceState != "ready" { return server.serviceState }
         if server.health != "up" { return server.health == "unknown" ? "not checked yet" : server.healthText }
-        if server.isAside { return "set aside" }
+        if server.isAside { return server.avoidance.map { "avoided: \($0.name)" } ?? "set aside" }
         guard let median = server.work.p50Seconds else { return "up" }
         return (server.isSlow ? "slow: " : "") + StatusText.latency(median)
     }

@@ -117,6 +117,7 @@ enum PageTables {
         let count = StatusText.count(backend.servers.count, "server")
         page.element("small", " \(count), \(backend.balance)\(cookie)\(Self.rules(backend))\(failed)")
         if backend.panic { page.mark("panic: health checks are ignored", "down") }
+        if backend.failsOpen { page.mark("all checks fail, but requests are served", "odd") }
         page.raw("</h2>")
         if let scaling = backend.autoscale {
             page.element("p", scaling.text, ["class": scaling.problem == nil ? "soft" : "odd"])
@@ -148,7 +149,7 @@ enum PageTables {
     private static func rules(_ backend: StatusReport.Backend) -> String {
         let slow = backend.slowStartMs.map { ", slow start \(StatusText.span(Double($0) / 1000))" }
         let outlier = backend.outlier.map { ", set aside after \(StatusText.count($0.errors, "error")) in a row" }
-        return (slow ?? "") + (outlier ?? "")
+        return (backend.isAdaptive ? ", adaptive" : "") + (slow ?? "") + (outlier ?? "")
     }
 
     private static func writeServer(

@@ -290,7 +290,7 @@ struct StatusTable {
     }
 
     private func lastCheck(_ server: StatusReport.Server) -> String {
-        if server.isSlow { return "slower than the others; \(server.reason)" }
+        if server.isSlow, server.avoidance == nil { return "slower than the others; \(server.reason)" }
         guard let share = server.shareText else { return server.reason }
         return server.isAside ? "\(share); \(server.reason)" : "\(server.reason); \(share)"
     }

@@ -8,7 +8,7 @@ extension Configuration {
     /// A pool of servers. The members of `BackendSettings` can be read directly on it.
     @dynamicMemberLookup
     package struct Backend: Sendable, Equatable {
-        /// Complete after parsing, except for the values that `proxySettings(_:stickKeys:)` adds.
+        /// Complete after parsing, except for the values that `proxySettings` adds.
         var settings = BackendSettings(name: "")
         var check = ProbeSettings()
         package var servers: [Server] = []
@@ -20,6 +20,8 @@ extension Configuration {
         package var maxConnections: Int?
         /// Health checks are ignored while fewer than this percentage of servers are up; nil disables panic mode.
         var panicThreshold: Int?
+        /// nil: the top-level key decides.
+        var adaptive: Bool?
         package var minServers = 1
         /// nil without autoscaling.
         package var autoscale: ScalingRules?
@@ -128,6 +130,10 @@ extension Configuration {
                 "Request bodies up to this size (at most 192KiB) are buffered, so that they can be retried on another server.",
                 onChange: .canary
             )
+            Key(
+                "adaptive", optional: \.adaptive, .flag,
+                "Overrides the top-level `adaptive` for this backend. It has no effect with `balance: \"single\"` or kernel forwarding.",
+                onChange: .canary)
             Key(
                 "outlier", optionalObject: \.settings.outlier, OutlierSettings.keyTable,
                 "Outlier detection (passive health checks): ejects servers that pass their checks but fail requests. Off by default.",
@@ -436,8 +442,9 @@ extension ConfigurationReader {
 extension Configuration.Backend {
     /// The settings for the data plane.
     /// - Parameter standard: the top-level timeouts.
-    func proxySettings(_ standard: Configuration.Timeouts, stickKeys: [StickKey]) -> BackendSettings {
+    func proxySettings(_ standard: Configuration.Timeouts, stickKeys: [StickKey], isAdaptive: Bool) -> BackendSettings {
         var settings = self.settings
+        settings.rules.isAdaptive = isAdaptive
         settings.timeouts = standard.settings(with: timeouts)
         // A validated configuration with a sticky cookie always has keys.
         if let stickCookie, !stickKeys.isEmpty {

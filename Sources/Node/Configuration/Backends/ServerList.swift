@@ -85,6 +85,8 @@ package struct ServerList: Sendable, Equatable {
     private(set) var withHostName: Set<ServerID> = []
     /// The `panicThreshold` of each backend.
     let thresholds: [Int?]
+    /// By backend: its last servers still get requests when they fail their checks.
+    private let failsOpen: [Bool]
     private var positions: [ServerID: Position] = [:]
     package private(set) var machines = MachineMap([])
     /// The evacuated machine of each address. Both tables have addresses with port 0.
@@ -96,6 +98,7 @@ package struct ServerList: Sendable, Equatable {
         isSingle = configuration.backends.map { $0.balance == .single }
         discovers = configuration.backends.map { $0.discovery != nil }
         thresholds = configuration.backends.map(\.panicThreshold)
+        failsOpen = configuration.backends.map { configuration.isAdaptive($0) && $0.mayFailOpen }
         let added = Dictionary(grouping: table.added, by: \.id.backend)
         var withHostName: Set<ServerID> = []
         var machines = MachineMap(configuration.nodes)
@@ -186,31 +189,39 @@ package struct ServerList: Sendable, Equatable {
 
     /// The server table for the data plane. A server is usable if it is ready, its agreed health is up, and this node's
     /// own check agrees. In panic mode, all servers that are `servesInPanic` are usable.
-    /// - Parameter isOutHere: whether this node's own check finds the named server down or draining.
-    package func table(version: UInt64, isOutHere: (String) -> Bool) -> ServerTable {
+    /// - Parameter ownHealth: the result of this node's own check of the named server.
+    package func table(version: UInt64, ownHealth: (String) -> CheckVerdict) -> ServerTable {
         ServerTable(
             version: version,
             backends: names.indices.map { index in
                 BackendServers(
                     name: names[index],
-                    servers: backends[index].map { entry($0, isPanicking: panics[index] != nil, isOutHere) })
+                    servers: backends[index].map { entry($0, of: index, ownHealth: ownHealth($0.name)) })
             })
     }
 
-    /// The entry of one server in `table(version:isOutHere:)`.
-    package func entry(at position: Position, isOutHere: (String) -> Bool) -> ServerEntry {
-        entry(backends[position.backend][position.number], isPanicking: panics[position.backend] != nil, isOutHere)
+    /// The entry of one server in `table(version:ownHealth:)`.
+    package func entry(at position: Position, ownHealth: (String) -> CheckVerdict) -> ServerEntry {
+        let server = backends[position.backend][position.number]
+        return entry(server, of: position.backend, ownHealth: ownHealth(server.name))
     }
 
-    private func entry(_ server: ActiveServer, isPanicking: Bool, _ isOutHere: (String) -> Bool) -> ServerEntry {
+    private func entry(_ server: ActiveServer, of backend: Int, ownHealth: CheckVerdict) -> ServerEntry {
+        let isPanicking = panics[backend] != nil
+        let isOutHere = ownHealth == .down || ownHealth == .drain
         var entry = ServerEntry(
             id: server.name, address: server.address, weight: server.weight,
             usable: isPanicking
-                ? server.servesInPanic : server.health == .up && server.admin == .ready && !isOutHere(server.name),
+                ? server.servesInPanic : server.health == .up && server.admin == .ready && !isOutHere,
             isBackup: server.isBackup, upSinceMs: server.health == .up ? server.sinceMs : 0,
             connectionsMax: server.connectionsMax, isDown: !isPanicking && server.health == .down,
             names: server.names)
         (entry.cohort, entry.newPercent) = (server.deploy.cohort, server.deploy.newPercent)
+        entry.failsCheck = !isPanicking && (server.health == .down || ownHealth == .down)
+        if failsOpen[backend], entry.failsCheck, server.servesInPanic, ownHealth != .drain {
+            // A failure that the cluster hasn't agreed on yet is the latest.
+            entry.lastResortSinceMs = server.health == .down ? server.sinceMs : .max
+        }
         return entry
     }
 
@@ -265,7 +276,8 @@ extension Configuration {
             workers: workers,
             frontends: frontends.compactMap { $0.proxySettings(timeouts, agreed: agreedCertificates) },
             backends: backends.isEmpty && !frontends.isEmpty
-                ? [.placeholder] : backends.map { $0.proxySettings(timeouts, stickKeys: keys) },
+                ? [.placeholder]
+                : backends.map { $0.proxySettings(timeouts, stickKeys: keys, isAdaptive: isAdaptive($0)) },
             timeouts: timeouts.proxy, limits: limits, accessLog: access)
     }
 

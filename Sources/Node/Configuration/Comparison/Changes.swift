@@ -12,6 +12,7 @@ extension Configuration {
         for (index, section) in Section.allCases.enumerated() where !told.contains(section) {
             if sectionDigests[index] != after.sectionDigests[index] { parts.append("changed \(section.rawValue)") }
         }
+        if adaptive != after.adaptive { parts.append("changed adaptive to \(after.adaptive)") }
         if resolvers != after.resolvers { parts.append("changed resolvers") }
         if gossip.keys != after.gossip.keys { parts.append("changed the gossip keys") }
         if let old = acme.dns, let new = after.acme.dns, old.credentials != new.credentials {

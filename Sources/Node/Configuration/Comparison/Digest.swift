@@ -160,6 +160,7 @@ extension Configuration {
         sectionDigests = Section.allCases.map { section in
             var writer = ByteWriter()
             for key in Self.keyTable.keys where key.name == section.rawValue { writer.digest(key.digested(self)) }
+            if section == .backends, adaptive { writer.added("adaptive", "true") }
             if section == .acme {
                 for site in orderedSites { writer.added(site.digestedOptions, site.names.joined(separator: ",")) }
             }

@@ -11,6 +11,8 @@ struct TelemetryState {
     var peerEvents = PeerEvents(nodeCount: Limits.memberSlotsMax)
     /// Why no server of a backend serves clients, by the last second's metrics.
     var unserved: String?
+    /// The backends whose servers all fail their health checks, but serve requests.
+    var failingOpen: Set<String> = []
     /// The parts of each other node's list of problems, with the time when the last part was received.
     fileprivate var problems: [MemberID: (parts: [Int: [Problem]], at: Instant)] = [:]
 }
@@ -53,6 +55,7 @@ final class Telemetry: Component {
             emit(.send(payload, to: view.otherMembers))
         case .problemsFound(let findings):
             (state.unserved, shutOut) = (findings.unserved, findings.shutOut)
+            state.failingOpen = findings.failingOpen
             // A standby has no clients, so what would be an outage there is a warning for the cluster.
             share(
                 findings.shared.map { $0.level == .outage && !view.servesClients ? Problem(.warning, $0.text) : $0 },

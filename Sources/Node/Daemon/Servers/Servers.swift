@@ -125,14 +125,11 @@ final class Servers: Component {
 
     private func table(of list: ServerList, _ held: inout HeldServers, _ view: NodeView) -> ServerTable {
         version += 1
-        let table = held.complete(list.table(version: version, isOutHere: isOutHere), of: list, answers: view.names)
+        let table = held.complete(list.table(version: version, ownHealth: ownHealth), of: list, answers: view.names)
         return list.restrict(table, to: view.core.table.selections)
     }
 
-    private func isOutHere(_ name: String) -> Bool {
-        let verdict = scout.views[name]?.verdict
-        return verdict == .down || verdict == .drain
-    }
+    private func ownHealth(_ name: String) -> CheckVerdict { scout.views[name]?.verdict ?? .unknown }
 
     private func publish(_ view: NodeView) {
         let list = state.list
@@ -143,7 +140,7 @@ final class Servers: Component {
             state.table.version = version
             for position in stale {
                 state.table.backends[position.backend].servers[position.number] = list.entry(
-                    at: position, isOutHere: isOutHere)
+                    at: position, ownHealth: ownHealth)
             }
             for index in Set(stale.map(\.backend)) {
                 let backend = state.table.backends[index]
@@ -256,6 +253,6 @@ final class Servers: Component {
 
     private func table(of preview: ServerPreview, _ view: NodeView) -> ServerTable {
         version += 1
-        return preview.table(version: version, selections: view.core.table.selections, isOutHere: isOutHere)
+        return preview.table(version: version, selections: view.core.table.selections, ownHealth: ownHealth)
     }
 }

@@ -136,6 +136,7 @@ final class LabCluster {
               gossip: { keyFile: "gossip.key", \(options.gossip) },
               status: { tokenFile: "admin.token" },
               data: "data",
+              adaptive: true,
               \(options.extra)
               frontends: [ { name: "http", \(front), mode: "http", backend: "api" }\(options.forwardsInKernel ? kernel : "") ],
               backends: [ {

@@ -96,12 +96,16 @@ package struct ServerPreview: Sendable {
 
     /// The servers for the data plane of a canary node. New and changed ones are usable if this node's own check
     /// passes.
-    package func table(version: UInt64, selections: SelectionTable, isOutHere: (String) -> Bool) -> ServerTable {
-        var table = after.table(version: version, isOutHere: isOutHere)
+    package func table(version: UInt64, selections: SelectionTable, ownHealth: (String) -> CheckVerdict) -> ServerTable
+    {
+        var table = after.table(version: version, ownHealth: ownHealth)
         for (backend, servers) in after.backends.enumerated() {
             for (number, server) in servers.enumerated() {
                 guard let view = view(of: server) else { continue }
                 table.backends[backend].servers[number].usable = view.verdict == .up && server.admin == .ready
+                table.backends[backend].servers[number].failsCheck = view.verdict == .down
+                table.backends[backend].servers[number].lastResortSinceMs = nil
+                table.backends[backend].servers[number].isCanary = true
             }
         }
         return after.restrict(table, to: selections, isProposed: true)

@@ -51,13 +51,22 @@ package struct FirstFile {
 
         """
 
-    /// The placeholder that some earlier packages installed. Its `text` must never change: `NodeFolder` recognizes it
-    /// by its bytes.
+    /// The placeholder that some earlier packages installed. It must never change: `NodeFolder` recognizes it by its
+    /// bytes.
     static let example = FirstFile(
         nodes: (1...3).map { Newcomer(id: "n\($0)", address: "192.0.2.1\($0)") }, vip: "192.0.2.100/32",
-        interface: "eth0", servers: ["192.0.2.21:8080", "192.0.2.22:8080"])
+        interface: "eth0", servers: ["192.0.2.21:8080", "192.0.2.22:8080"]
+    ).text(adding: "")
 
-    package var text: String {
+    package var text: String { text(adding: servers == nil && docker == nil ? "" : Self.adaptive) }
+
+    private static let adaptive = """
+          // Avoids servers that fail, hang or lag, and retries GET and HEAD requests that meet one.
+          adaptive: true,
+
+        """
+
+    private func text(adding keys: String) -> String {
         let nodes = nodes.map { "    \($0.entry),\n" }.joined()
         let vip = vip.map { "  vip: { address: \"\($0)\", interface: \"\(interface)\" },\n" } ?? ""
         return """
@@ -70,7 +79,7 @@ package struct FirstFile {
             \(nodes)  ],
             \(vip)  gossip: { keyFile: "gossip.key" },
               status: { tokenFile: "admin.token" },
-            \(docker.map(Self.containers) ?? servers.map(Self.balancing) ?? Self.checks)
+            \(keys)\(docker.map(Self.containers) ?? servers.map(Self.balancing) ?? Self.checks)
             }
 
             """

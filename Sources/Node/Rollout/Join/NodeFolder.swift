@@ -44,7 +44,7 @@ package struct NodeFolder: Sendable {
     }
 
     /// The packages' placeholder files, which may be overwritten. The archive's copy names paths in /usr/local.
-    private static let examples = [FirstFile.packaged, FirstFile.example.text]
+    private static let examples = [FirstFile.packaged, FirstFile.example]
         .flatMap { [$0, $0.replacing("/usr/", with: "/usr/local/")] }.map { Array($0.utf8) }
     private var ownText: [UInt8]? { try? disk.read(file, limit: JSON5.Limit.bytes) }
 

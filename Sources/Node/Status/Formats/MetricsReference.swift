@@ -57,6 +57,8 @@ package enum MetricsReference {
         report.nodes[0].checks = [CheckReport(name: "dns", state: .passing, output: "")]
         report.vips = [.init(address: "10.0.0.100/32", interface: "eth0", heldHere: true)]
         report.backends = [.init(name: "api", servers: [server])]
+        report.backends[0].isAdaptive = true
+        report.backends[0].servers[0].avoidance = .errors
         report.traffic.frontends = [.init(name: "http", address: "")]
         report.problems = [Problem(.warning, "example")]
         report.gossip.drops = [.init(reason: "badMAC", count: 0)]

@@ -125,6 +125,8 @@ extension StatusReport.Backend {
             writer.array("servers") { writer in for server in servers { server.write(to: &writer) } }
             writer.fields(MetricTables.backend, of: self)
             if let slowStartMs { writer.field("slowStartMs", slowStartMs) }
+            writer.field("adaptive", isAdaptive)
+            writer.field("failsOpen", failsOpen)
             outlier?.write(to: &writer)
             autoscale?.write(to: &writer)
             selected?.write(to: &writer)
@@ -156,6 +158,7 @@ extension StatusReport.Server {
             writer.field("slow", isSlow)
             writer.field("idle", idle?.rawValue)
             writer.field("evacuated", isEvacuated)
+            writer.field("avoided", avoidance?.name)
         }
     }
 }

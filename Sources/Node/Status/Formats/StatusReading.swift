@@ -39,6 +39,8 @@ extension StatusReport {
             backend.unservedLately = $0["unserved"]["recent"].count
             backend.unservedInMinute = $0["unserved"]["lastMinute"].count
             backend.panic = $0["panic"].flag
+            backend.isAdaptive = $0["adaptive"].flag
+            backend.failsOpen = $0["failsOpen"].flag
             backend.slowStartMs = $0["slowStartMs"].isMissing ? nil : Int(clamping: $0["slowStartMs"].count)
             backend.autoscale = Autoscale($0["autoscale"])
             backend.selected = Selection($0["selected"])
@@ -129,6 +131,7 @@ extension StatusReport.Server {
             setAsideBy: json["setAsideBy"].isMissing ? nil : json["setAsideBy"].elements.compactMap(\.text), work: work,
             isSlow: json["slow"].flag, idle: json["idle"].text.flatMap(StatusReport.Idleness.init))
         isEvacuated = json["evacuated"].flag
+        avoidance = Avoidance.allCases.first { $0.name == json["avoided"].text }
     }
 }
 

@@ -58,7 +58,7 @@ package struct HourRecorder: Sendable {
             remainders.append(
                 Remainder(
                     backend: backend, requests: Float(outcomes.requests) - Float(outcomes.retries),
-                    failures: Float(outcomes.asSeenByClients.errors +| outcomes.responses5), from: now,
+                    failures: Float(outcomes.asSeenByClients.errors +| outcomes.asSeenByClients.responses5), from: now,
                     until: now.advanced(by: increase.since.duration(to: now))))
             latencies[backend, default: LatencyMetrics()].addCounts(of: outcomes.latency)
             clusterLatency.addCounts(of: outcomes.latency)

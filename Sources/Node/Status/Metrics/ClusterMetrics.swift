@@ -133,6 +133,11 @@ package struct ClusterMetrics: Sendable {
 
     func metrics(of server: String, at node: Int) -> PeerRow<ServerField>? { nodes[node].servers[server] }
 
+    /// The rows that the nodes have just sent about a server.
+    func freshRows(of server: String, now: Instant) -> [ServerRow] {
+        nodes.compactMap { $0.servers[server] }.filter { $0.isFresh(now: now) }.map(\.metrics)
+    }
+
     /// All nodes' metrics of a server, added up.
     func metrics(of server: String, now: Instant) -> ServerTotal {
         var total = ServerTotal()

@@ -78,8 +78,12 @@ package enum ServerField: Int, RowField {
     case errorsInRow = 23
     /// Responses with status 500 and above.
     case responses5
+    /// Those among them that a retry replaced.
+    case retried5
+    /// The raw value of the node's `Avoidance`, or 0; and 1 for `ServerMetrics.servesAsLastResort`.
+    case avoidance, servesAsLastResort
 
-    package static let count = responses5.rawValue + 1
+    package static let count = servesAsLastResort.rawValue + 1
 
     package static func limit(_ rowIndex: Int) -> UInt64 { MetricLimit.count }
 }
@@ -165,7 +169,11 @@ extension ServerRow {
         self[.latencySumUs] = metrics.latency.sumUs
         values.replaceSubrange(Self.buckets, with: metrics.latency.counts)
         self[.errorsInRow] = UInt64(clamping: metrics.errorsInRow)
+        self[.avoidance] = UInt64(clamping: metrics.avoidance?.rawValue ?? 0)
+        self[.servesAsLastResort] = metrics.servesAsLastResort ? 1 : 0
     }
+
+    var avoidance: Avoidance? { Avoidance(rawValue: UInt8(clamping: self[.avoidance])) }
 
     var latency: LatencyMetrics {
         var latency = LatencyMetrics()

@@ -267,6 +267,11 @@ enum MetricTables {
         .counter("responses.4xx") { $0[.responses4] }.labelled("class", "4xx").column("hrsp_4xx"),
         .counter("responses.5xx") { $0[.responses5] }
             .labelled("class", "5xx").shared(.responses5).summed().column("hrsp_5xx"),
+        .counter(
+            "retried5xx", "server_retried_responses_total", "5xx responses that a retry on another server replaced."
+        ) {
+            $0[.retried5]
+        }.shared(.retried5).summed(),
     ]
 
     static let elections: [Metric<StatusReport.Elections>] = [

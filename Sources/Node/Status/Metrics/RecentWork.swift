@@ -42,6 +42,8 @@ package struct ServerOutcomes: Sendable, Equatable {
     package var errors: UInt64 = 0
     /// Responses with status 500 and above.
     package var responses5: UInt64 = 0
+    /// Those among them that were retried. They count in `retries` too.
+    package var retried5: UInt64 = 0
     package var latency = LatencyMetrics()
 
     /// The outcomes of a server without requests. Sharing them saves a large idle site an allocation per server.
@@ -69,6 +71,7 @@ package struct ServerOutcomes: Sendable, Equatable {
         func grown(_ field: ServerField) -> UInt64 { ClusterMetrics.grown(now[field], last[field]) }
         (requests, retries, errors) = (grown(.requests), grown(.retries), grown(.errors))
         responses5 = grown(.responses5)
+        retried5 = grown(.retried5)
         for (index, (new, old)) in zip(now.latency.counts, last.latency.counts).enumerated() {
             latency.counts[index] = ClusterMetrics.grown(new, old)
         }
@@ -77,6 +80,7 @@ package struct ServerOutcomes: Sendable, Equatable {
     mutating func add(_ other: ServerOutcomes) {
         (requests, retries) = (requests +| other.requests, retries +| other.retries)
         (errors, responses5) = (errors +| other.errors, responses5 +| other.responses5)
+        retried5 = retried5 +| other.retried5
         latency.addCounts(of: other.latency)
     }
 
@@ -94,8 +98,10 @@ package struct ServerOutcomes: Sendable, Equatable {
     var asSeenByClients: ServerOutcomes {
         var seen = self
         seen.requests = requests -| min(requests, retries)
-        seen.errors = errors -| min(errors, retries)
+        seen.errors = errors -| min(errors, retries -| retried5)
+        seen.responses5 = responses5 -| retried5
         seen.retries = 0
+        seen.retried5 = 0
         return seen
     }
 }

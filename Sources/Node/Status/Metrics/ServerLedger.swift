@@ -112,6 +112,7 @@ package struct ServerLedger: Sendable {
         if certificates.isOld(configuration, agreed, now: now) {
             certificates = CachedCertificateFact(configuration, agreed, late: late, wallMs: wallMs, now: now)
             lastMinute.lostNames = configuration.lostNames
+            lastMinute.lackingAdaptive = Set(configuration.backends.filter(configuration.lacksAdaptive).map(\.name))
         }
         return certificates.fact
     }

@@ -18,6 +18,8 @@ package struct BackendFact: Fact {
         /// Outcomes on all nodes together: in the last minute, and in the last ten to twenty seconds.
         package var minute = ServerOutcomes()
         package var lately = ServerOutcomes()
+        /// Why adaptive balancing avoids the server; nil if it doesn't.
+        var avoidance: Avoidance?
     }
 
     /// The error rates at which a problem is an outage or a warning. The outage threshold is below 50% because the
@@ -43,11 +45,16 @@ package struct BackendFact: Fact {
     var scalingProblem: String?
     /// Servers from before a reload that still receive the backend's requests.
     var held: [String] = []
+    /// All servers fail their health checks, but serve requests.
+    var failsOpen = false
+    var hasStickyClients = false
+    /// The file doesn't have `adaptive`, and the backend could use it.
+    var lacksAdaptive = false
 
     package var problems: [Problem] { findings.map(\.ofBackend) }
 
     private var findings: [Problem] {
-        var problems = errors
+        var problems = errors + hiddenFaults
         if let panic {
             problems.append(Problem(.warning, Self.text(of: panic, backend: name), hasEvent: true))
         }
@@ -64,7 +71,7 @@ package struct BackendFact: Fact {
                     .notice, "autoscaling of backend \(name) is paused: \(scalingProblem)"))
         }
         let down = servers.filter { $0.isDown && !$0.isIdle }
-        if isUsed, outage == nil, panic == nil, let first = down.first {
+        if isUsed, outage == nil, panic == nil, !failsOpen, let first = down.first {
             let why = down.count == 1 && !first.reason.isEmpty ? " (\(first.reason))" : ""
             let are = down.count == 1 ? "is" : "are"
             let left = servers.count { !$0.isDown }
@@ -74,12 +81,14 @@ package struct BackendFact: Fact {
                     "backend \(name) is degraded: \(down.map(\.id).listed(atMost: Self.namedMax)) \(are) down\(why); "
                         + "\(left) of \(left + down.count) \(left == 1 ? "is" : "are") left", hasEvent: true))
         }
+        let avoided = Set(servers.lazy.filter { $0.avoidance != nil }.map(\.id))
         return problems
-            + slow.map { server in
+            + slow.filter { !avoided.contains($0.id) }.map { server in
                 Problem(
                     .warning,
                     "server \(name)/\(server.id) is slow: its median response time is \(server.median), against \(server.others) "
-                        + "for the other servers; `triad drain \(name)/\(server.id)` takes it out of service")
+                        + "for the other servers; `triad drain \(name)/\(server.id)` takes it out of service\(adaptiveAdvice)"
+                )
             }
     }
 
@@ -96,7 +105,7 @@ package struct BackendFact: Fact {
             let level: Problem.Level = share >= Self.failedMin.outage ? .outage : .warning
             return [Problem(level, Self.outage(of: name, "\(failed), \(cause)"))]
         }
-        return failing.isEmpty
+        return failing.allSatisfy { $0.avoidance != nil }
             ? []
             : [
                 Problem(
@@ -107,7 +116,7 @@ package struct BackendFact: Fact {
     }
 
     /// The current outcomes of all servers together.
-    private var present: ServerOutcomes { ServerOutcomes(sum: servers.map(\.lately)) }
+    var present: ServerOutcomes { ServerOutcomes(sum: servers.map(\.lately)) }
 
     /// Why no server responds at all; nil if one responds, with any status.
     var unserved: String? {
@@ -137,7 +146,8 @@ package struct BackendFact: Fact {
         guard let first = bad.first, servers.count(where: { !$0.isDown }) > bad.count else {
             return "\(how); \(bad.isEmpty ? "" : "the health checks pass, so ")check the servers' logs"
         }
-        return "\(how); `triad drain \(name)/\(first.id)` takes \(bad.count == 1 ? "it" : "the first") out of service"
+        return
+            "\(how); `triad drain \(name)/\(first.id)` takes \(bad.count == 1 ? "it" : "the first") out of service\(adaptiveAdvice)"
     }
 
     // MARK: response times
@@ -200,6 +210,7 @@ extension BackendFact {
                 let errors = totals.reduce(0) { $0 + $1.errorsPerSecond }
                 fact.failsEverything = errors >= 1 && errors >= totals.reduce(0) { $0 + $1.requestsPerSecond } * 0.99
             }
+            fact.addAdaptive(backend, of: configuration, servers.backends[index], metrics, now: now)
             fact.panic = servers.panics[index]
             fact.scalingProblem = situation.scaling[backend.name]
             return fact

@@ -25,6 +25,8 @@ package struct LastMinute: Sendable {
     private var samples: [Sample] = []
     /// Host names that clients requested, and that no certificate covers any more.
     var lostNames: [String] = []
+    /// The backends for which the status recommends `adaptive`.
+    var lackingAdaptive: Set<String> = []
 
     mutating func record(
         _ frontends: [String: Tally<FrontendMetric>], _ backends: [String: BackendMetrics],
@@ -85,7 +87,11 @@ package struct LastMinute: Sendable {
         let near = samples.last { $0.at.duration(to: last.at) >= Self.nearSpan } ?? first
         func refused(_ backend: BackendMetrics?) -> Int { backend.map { $0[.queueFull] + $0[.queueTimeouts] } ?? 0 }
         return last.backends.filter { refused($0.value) > refused(near.backends[$0.key]) }.sorted { $0.key < $1.key }
-            .map { QueueFact(backend: $0, refused: max(0, refused($1) - refused(first.backends[$0]))) }
+            .map {
+                QueueFact(
+                    backend: $0, refused: max(0, refused($1) - refused(first.backends[$0])),
+                    lacksAdaptive: lackingAdaptive.contains($0))
+            }
     }
 
     private var refusals: [FrontendFact] {
@@ -145,6 +151,7 @@ struct QueueFact: Fact {
     var backend: String
     /// The number rejected by this node in the last minute.
     var refused: Int
+    var lacksAdaptive = false
 
     let isOwn = true
 
@@ -155,6 +162,7 @@ struct QueueFact: Fact {
                 .outage,
                 "clients of backend \(backend) get 503: \(refused) requests were rejected in the last minute because all servers "
                     + "were at maxConnections; add servers, or raise the limit if they have spare capacity"
+                    + (lacksAdaptive ? "; with `adaptive: true`, more requests get a timely response" : "")
             ).ofBackend
         ]
     }

@@ -70,6 +70,8 @@ package struct Findings: Sendable, Equatable {
     package var problems: [Problem]
     /// Why no server of some backend responds; nil if every backend in use has a server that does.
     package var unserved: String?
+    /// The backends whose servers all fail their health checks, but serve requests.
+    package var failingOpen: Set<String>
     /// The problems that only this node can see, to be sent to the other nodes.
     package var shared: [Problem] = []
     /// The frontends that accepted clients in the last second, or are at a connection limit.
@@ -79,6 +81,7 @@ package struct Findings: Sendable, Equatable {
 
     init(_ problems: [Problem], _ backends: [BackendFact]) {
         self.problems = problems
+        failingOpen = Set(backends.lazy.filter(\.failsOpen).map(\.name))
         unserved = backends.lazy.filter { $0.isUsed && !$0.isDiscovered }.compactMap(\.unserved).first
     }
 }

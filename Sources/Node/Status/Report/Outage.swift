@@ -47,11 +47,14 @@ extension StatusReport.Server {
 
 extension StatusReport.Backend {
     /// How many servers get requests.
-    package var serving: Int { servers.count { $0.canServe(isPanicking: panic) } }
+    package var serving: Int { servers.count { $0.canServe(isPanicking: ignoresHealth) } }
+
+    /// Servers that are down get requests too.
+    package var ignoresHealth: Bool { panic || failsOpen }
 
     /// This server gets requests, and no other one does.
     package func isLast(_ id: String) -> Bool {
-        serving == 1 && servers.contains { $0.id == id && $0.canServe(isPanicking: panic) }
+        serving == 1 && servers.contains { $0.id == id && $0.canServe(isPanicking: ignoresHealth) }
     }
 }
 
@@ -59,7 +62,7 @@ extension ServerList {
     /// The outage message of the first backend without a usable server; nil if there is none.
     /// - Parameters:
     ///   - used: the indices of the backends that frontends send requests to.
-    ///   - held: the names of the backends whose servers from before a reload still get the requests.
+    ///   - held: the names of the backends that are served anyway: by servers from before a reload, or by failing open.
     package func outage(used: Set<Int>, held: Set<String>) -> String? {
         for index in names.indices where used.contains(index) && !held.contains(names[index]) {
             if let why = whyNobodyServes(index) { return BackendFact.outage(of: names[index], why) }

@@ -78,7 +78,14 @@ package struct ReportDraft: Sendable {
         }
         whole.orders = configuration.orderedSites.map { SitePlan($0, directory: configuration.acme.url, agreed) }
         let facts = situation.backends(configuration, servers, work, now: now)
-        for (index, fact) in facts.enumerated() { whole.backends[index].record(slow: fact.slow.map(\.id)) }
+        for (index, fact) in facts.enumerated() {
+            whole.backends[index].record(slow: fact.slow.map(\.id))
+            whole.backends[index].isAdaptive = configuration.isAdaptive(configuration.backends[index])
+            whole.backends[index].failsOpen = fact.failsOpen
+            for (number, server) in fact.servers.enumerated() {
+                whole.backends[index].servers[number].avoidance = server.avoidance
+            }
+        }
         let findings = Findings(situation.problems(facts, certificates), facts)
         (whole.problems, whole.unserved) = (findings.problems, whole.unserved ?? findings.unserved)
         return whole

@@ -128,12 +128,14 @@ extension ServerOutcomes {
             writer.field("retries", retries)
             writer.field("errors", errors)
             writer.field("responses5xx", responses5)
+            writer.field("retried5xx", retried5)
         }
     }
 
     init(_ json: JSONValue) {
         (requests, retries) = (json["requests"].count, json["retries"].count)
         (errors, responses5) = (json["errors"].count, json["responses5xx"].count)
+        retried5 = json["retried5xx"].count
     }
 }
 

@@ -213,6 +213,9 @@ package struct StatusReport: Sendable, Equatable {
         package var slowStartMs: Int?
         /// nil: outlier detection is off.
         package var outlier: Outlier?
+        package var isAdaptive = false
+        /// All servers fail their health checks, but serve requests.
+        package var failsOpen = false
         /// nil: autoscaling is off.
         package var autoscale: Autoscale?
         /// The host names whose requests go here.
@@ -263,6 +266,8 @@ package struct StatusReport: Sendable, Equatable {
         package var idle: Idleness?
         /// The server's machine is evacuated, so it gets no requests whatever `admin` says.
         package var isEvacuated = false
+        /// Why adaptive balancing avoids the server; nil if no node does.
+        package var avoidance: Avoidance?
     }
 
     package struct View: Sendable, Equatable {

@@ -1,8 +1,8 @@
 // StatusShares: reports servers that temporarily get less than their share of the requests, because they have just come
-// up (`slowStart`) or are failing (`outlier`).
+// up (`slowStart`) or are failing (`outlier`, `adaptive`).
 
 import NodeSupport
-import Proxy
+package import Proxy
 
 extension StatusReport {
     /// A server's slow start, while it lasts.
@@ -62,13 +62,35 @@ extension StatusReport {
     }
 }
 
+extension Avoidance {
+    /// The value in `/status` and in the metrics.
+    package var name: String {
+        switch self {
+        case .errors: "errors"
+        case .slow: "slow"
+        case .silent: "silent"
+        }
+    }
+
+    var explanation: String {
+        switch self {
+        case .errors: "it fails more requests than the other servers"
+        case .slow: "it responds much more slowly than the other servers"
+        case .silent: "it accepts requests but doesn't respond"
+        }
+    }
+}
+
 extension StatusReport.Server {
-    /// The server is up and ready, but some nodes have set it aside for its errors.
-    package var isAside: Bool { health == "up" && admin == "ready" && !(setAsideBy ?? []).isEmpty }
+    /// The server is up and ready, but some nodes avoid it, or have set it aside for its errors.
+    package var isAside: Bool {
+        health == "up" && admin == "ready" && (avoidance != nil || setAsideBy?.isEmpty == false)
+    }
 
     /// For display: why the server gets less than its share; nil if it gets its full share or no requests.
     package var shareText: String? {
         guard health == "up", admin == "ready" else { return nil }
+        if let avoidance { return "avoided: \(avoidance.name)" }
         if isAside, let setAsideBy { return "set aside by \(setAsideBy.joined(separator: ", "))" }
         return slowStart.map { "slow start: \($0.text)" }
     }
@@ -90,6 +112,24 @@ extension StatusMetrics {
                 let isAside = server.setAsideBy?.contains(report.node) ?? false
                 writer.sample(isAside, ["backend": backend.name, "server": server.id])
             }
+        }
+        writeAvoided(report, to: &writer)
+    }
+
+    /// Only avoided servers have a sample, because three series for each server would be too many for a large site.
+    private static func writeAvoided(_ report: StatusReport, to writer: inout MetricsWriter) {
+        writer.family(
+            "server_avoided", .gauge, "With adaptive: 1 for each avoided server. The reason is errors, slow or silent.")
+        for backend in report.backends {
+            for server in backend.servers {
+                guard let reason = server.avoidance?.name else { continue }
+                writer.sample(true, ["backend": backend.name, "server": server.id, "reason": reason])
+            }
+        }
+        writer.family(
+            "backend_fails_open", .gauge, "With adaptive: 1 while all servers fail their checks but serve requests.")
+        for backend in report.backends where backend.isAdaptive {
+            writer.sample(backend.failsOpen, ["backend": backend.name])
         }
     }
 }

@@ -1,0 +1,35 @@
+// Adaptive: the backends that `adaptive` applies to, and those among them that may fail open.
+
+import Proxy
+
+extension Configuration {
+    package func isAdaptive(_ backend: Backend) -> Bool {
+        (backend.adaptive ?? adaptive) && backend.settings.rules.balance != .single
+    }
+
+    /// Whether the status should recommend the key when one of the backend's servers is worse than the others.
+    package func lacksAdaptive(_ backend: Backend) -> Bool {
+        !adaptive && backend.adaptive == nil && !backend.pinsRequests
+    }
+}
+
+extension Configuration.Backend {
+    /// The balancing method ties requests to one server, which they leave only if it is down or silent.
+    package var pinsRequests: Bool { [.hash, .first, .single].contains(settings.rules.balance) }
+
+    /// Whether a server that fails the check can only be broken or busy. It may instead be a replica, or a discovered
+    /// address may belong to another application by now.
+    var mayFailOpen: Bool {
+        if isDiscovered || discovery != nil { return false }
+        switch check.kind {
+        case .http(let http): return !http.selectsServers
+        case .service(let service): return [.grpc, .tls].contains(service.service)
+        case .tcp, .icmp, .disabled: return true
+        }
+    }
+
+    /// Whether the check can fail on a server that still serves requests, and failing open would be allowed.
+    package var gainsFromFailingOpen: Bool {
+        if case .http = check.kind { mayFailOpen } else { false }
+    }
+}

@@ -1,0 +1,51 @@
+// Balancer+Ratings: chooses among the servers that adaptive balancing doesn't avoid, by the backend's usual method.
+
+extension Balancer {
+    /// Tells which servers admit one request.
+    struct RatingFilter {
+        let ratings: Ratings
+        let nowMs: UInt64
+        var demand: Restriction.Demand
+
+        @inline(never) func admits(_ slot: Int32) -> Bool {
+            ratings.restriction(of: Int(slot)).admits(demand, nowMs: nowMs)
+        }
+    }
+
+    /// Whether the method ties a request with this key to one server.
+    func pins(key: UInt64) -> Bool { balance == .first || balance == .hash && key != 0 }
+
+    /// Like `choose`, but uses a server that the filter rejects only if no other is left.
+    mutating func choose(
+        by filter: RatingFilter, tried: TriedServers, key: UInt64 = 0, preferred: Int32 = -1,
+        concurrency: ConcurrencyLimits? = nil, shunned: Cohort? = nil
+    ) -> Int? {
+        advance(to: filter.nowMs)
+        isFull = false
+        var closed = Closed(tried: tried, avoids: true, concurrency: concurrency, cohort: shunned, filter: filter)
+        closed.filter?.demand.isPinned = true
+        if preferred >= 0, let index = index(of: Int(preferred)), isInUse(index), isOpen(index, closed) {
+            return Int(preferred)
+        }
+        closed.filter?.demand.isPinned = pins(key: key)
+        if let found = choose(key, closed) { return Int(candidates[found].slot) }
+        // A slow server is better than the queue, and the queue is better than a failing server.
+        closed.filter?.demand.acceptsSlow = true
+        if let found = choose(key, closed) { return Int(candidates[found].slot) }
+        isFull = concurrency != nil && hasFull(closed)
+        if isFull { return nil }
+        closed.avoids = false
+        closed.cohort = nil
+        if let found = choose(key, closed) { return Int(candidates[found].slot) }
+        return choose(
+            nowMs: filter.nowMs, tried: tried, key: key, preferred: preferred, concurrency: concurrency,
+            shunned: shunned)
+    }
+
+    /// Whether an active server is eligible. No turn is used up.
+    mutating func hasServer(outside closed: Closed, nowMs: UInt64) -> Bool {
+        advance(to: nowMs)
+        for index in candidates.indices where isInUse(index) && isOpen(index, closed) { return true }
+        return false
+    }
+}

@@ -1,0 +1,167 @@
+// RatingTable: the state of adaptive balancing that all workers of a node share.
+//
+// One worker at a time updates the ratings, and publishes the results as atomic words that any thread reads. A worker
+// never blocks: if another one was preempted during an update, outcomes are dropped until it continues. A reader may
+// see words of two consecutive results, which misdirects at most one request.
+// Unsafe code is allowed in this file (see TidyTests).
+
+import Glibc
+import Synchronization
+
+/// All bytes zero is a valid value of both kinds of cell.
+private struct ServerCell: ~Copyable {
+    let untilMs: Atomic<UInt64>
+    let probeAtMs: Atomic<UInt64>
+    let silentSinceMs: Atomic<UInt64>
+    let lastResortUntilMs: Atomic<UInt64>
+    let cause: Atomic<UInt8>
+    let ignoresLaterRequests: Atomic<Bool>
+    let isReported: Atomic<Bool>
+    /// False: `rating` has to be initialized before its next use.
+    let isCurrent: Atomic<Bool>
+    var rating: ServerRating
+}
+
+private struct BackendCell: ~Copyable {
+    let medianMs: Atomic<UInt64>
+    let restrictedUntilMs: Atomic<UInt64>
+    let repeatableUntilMs: Atomic<UInt64>
+    let overloadedUntilMs: Atomic<UInt64>
+    var baseline: BackendBaseline
+}
+
+final class RatingTable: @unchecked Sendable {
+    /// The handle that threads use; valid while the table lives.
+    let ratings = Ratings(
+        servers: zeroed(ProxyLimits.serversMax), backends: zeroed(ProxyLimits.backendsMax), isUpdating: zeroed(1))
+
+    deinit {
+        free(ratings.servers)
+        free(ratings.backends)
+        free(ratings.isUpdating)
+    }
+
+    /// The kernel supplies zeroed pages lazily, so unused cells cost no memory.
+    private static func zeroed<Cell: ~Copyable>(_ count: Int) -> UnsafeMutablePointer<Cell> {
+        guard let memory = calloc(count, MemoryLayout<Cell>.stride) else {
+            preconditionFailure("no memory for the rating table")
+        }
+        return memory.bindMemory(to: Cell.self, capacity: count)
+    }
+}
+
+/// A handle to a `RatingTable`, without reference counting. Servers and backends are named by slot. Thread-safe.
+struct Ratings {
+    fileprivate let servers: UnsafeMutablePointer<ServerCell>
+    fileprivate let backends: UnsafeMutablePointer<BackendCell>
+    fileprivate let isUpdating: UnsafeMutablePointer<Atomic<Bool>>
+
+    @inline(__always) private func cell(server: Int) -> UnsafeMutablePointer<ServerCell> {
+        precondition(0..<ProxyLimits.serversMax ~= server)
+        return servers + server
+    }
+
+    @inline(__always) private func cell(backend: Int) -> UnsafeMutablePointer<BackendCell> {
+        precondition(0..<ProxyLimits.backendsMax ~= backend)
+        return backends + backend
+    }
+
+    // MARK: servers
+
+    @inline(__always)
+    func update(server: Int, backend: Int, _ change: (inout ServerRating, inout BackendBaseline) -> Void) {
+        guard beginUpdate() else { return }
+        let own = cell(server: server)
+        let shared = cell(backend: backend)
+        let isCurrent = own.pointee.isCurrent.load(ordering: .relaxed)
+        if !isCurrent {
+            own.pointee.isCurrent.store(true, ordering: .relaxed)
+            own.pointee.rating = ServerRating()
+        }
+        let before = own.pointee.rating.restriction
+        change(&own.pointee.rating, &shared.pointee.baseline)
+        let after = own.pointee.rating.restriction
+        if after != before || !isCurrent { publish(after, own, shared) }
+        shared.pointee.medianMs.store(shared.pointee.baseline.medianMs, ordering: .relaxed)
+        isUpdating.pointee.store(false, ordering: .releasing)
+    }
+
+    /// Tries for about as long as an update takes.
+    private func beginUpdate() -> Bool {
+        for _ in 0..<64 where !isUpdating.pointee.exchange(true, ordering: .acquiring) { return true }
+        return false
+    }
+
+    private func publish(
+        _ restriction: Restriction, _ own: UnsafeMutablePointer<ServerCell>, _ shared: UnsafeMutablePointer<BackendCell>
+    ) {
+        own.pointee.probeAtMs.store(restriction.probeAtMs, ordering: .relaxed)
+        own.pointee.silentSinceMs.store(restriction.silentSinceMs, ordering: .relaxed)
+        own.pointee.ignoresLaterRequests.store(restriction.ignoresLaterRequests, ordering: .relaxed)
+        own.pointee.isReported.store(restriction.isReported, ordering: .relaxed)
+        own.pointee.untilMs.store(restriction.untilMs, ordering: .relaxed)
+        own.pointee.cause.store(restriction.cause?.rawValue ?? 0, ordering: .releasing)
+        shared.pointee.restrictedUntilMs.max(restriction.untilMs, ordering: .relaxed)
+    }
+
+    func restriction(of server: Int) -> Restriction {
+        let own = cell(server: server)
+        guard let cause = Avoidance(rawValue: own.pointee.cause.load(ordering: .acquiring)) else {
+            return Restriction()
+        }
+        return Restriction(
+            cause: cause, untilMs: own.pointee.untilMs.load(ordering: .relaxed),
+            probeAtMs: own.pointee.probeAtMs.load(ordering: .relaxed),
+            silentSinceMs: own.pointee.silentSinceMs.load(ordering: .relaxed),
+            ignoresLaterRequests: own.pointee.ignoresLaterRequests.load(ordering: .relaxed),
+            isReported: own.pointee.isReported.load(ordering: .relaxed))
+    }
+
+    /// Forgets the server's outcomes.
+    func reset(server: Int) {
+        let own = cell(server: server)
+        guard own.pointee.isCurrent.load(ordering: .relaxed) else { return }
+        own.pointee.isCurrent.store(false, ordering: .relaxed)
+        own.pointee.cause.store(0, ordering: .relaxed)
+    }
+
+    /// Records whether a server that fails its health check has served a request.
+    func noteLastResort(_ server: Int, hasServed: Bool, nowMs: UInt64) {
+        let untilMs = hasServed ? nowMs + ServerRating.memoryMs : 0
+        cell(server: server).pointee.lastResortUntilMs.store(untilMs, ordering: .relaxed)
+    }
+
+    func servesAsLastResort(_ server: Int, nowMs: UInt64) -> Bool {
+        nowMs < cell(server: server).pointee.lastResortUntilMs.load(ordering: .relaxed)
+    }
+
+    // MARK: backends
+
+    @inline(__always) func medianMs(of backend: Int) -> UInt64 {
+        cell(backend: backend).pointee.medianMs.load(ordering: .relaxed)
+    }
+
+    /// False if no server of the backend is avoided.
+    @inline(__always) func mayRestrict(_ backend: Int, nowMs: UInt64) -> Bool {
+        nowMs < cell(backend: backend).pointee.restrictedUntilMs.load(ordering: .relaxed)
+    }
+
+    /// Records that the backend gets requests that can be repeated, so that no others have to serve as probes.
+    func noteRepeatable(_ backend: Int, nowMs: UInt64) {
+        guard !getsRepeatable(backend, nowMs: nowMs + 4_000) else { return }
+        cell(backend: backend).pointee.repeatableUntilMs.store(nowMs + 5_000, ordering: .relaxed)
+    }
+
+    func getsRepeatable(_ backend: Int, nowMs: UInt64) -> Bool {
+        nowMs < cell(backend: backend).pointee.repeatableUntilMs.load(ordering: .relaxed)
+    }
+
+    /// Records that a request has waited in the backend's queue in vain.
+    func noteOverload(_ backend: Int, nowMs: UInt64) {
+        cell(backend: backend).pointee.overloadedUntilMs.store(nowMs + 2_000, ordering: .relaxed)
+    }
+
+    func isOverloaded(_ backend: Int, nowMs: UInt64) -> Bool {
+        nowMs < cell(backend: backend).pointee.overloadedUntilMs.load(ordering: .relaxed)
+    }
+}

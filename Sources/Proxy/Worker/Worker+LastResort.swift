@@ -1,0 +1,29 @@
+// Worker+LastResort: fails open. When health checks have taken away all servers of an adaptive backend, HTTP requests
+// still go to those that failed last, because the check may be broken or the servers only busy.
+//
+// If these servers refuse connections, clients get 503 as if there were none.
+
+extension BackendSlots {
+    /// A server that failed this much earlier than the last one has a fault of its own.
+    private static var sameIncidentMs: Int64 { 60_000 }
+
+    /// The slots of the servers that get requests although they fail their check; empty while any server is usable.
+    var lastResorts: Set<Int> {
+        guard !servers.contains(where: { $0.usable && $0.weight > 0 }) else { return [] }
+        let eligible = servers.filter { $0.weight > 0 && $0.selection == .unrestricted }
+        guard let latestMs = eligible.compactMap(\.lastResortSinceMs).max() else { return [] }
+        let recent = eligible.filter { server in
+            server.lastResortSinceMs.map { $0 >= latestMs -| Self.sameIncidentMs } ?? false
+        }
+        return Set(recent.map(\.slot))
+    }
+}
+
+extension Worker {
+    /// Whether a request to a backend that fails open should try a server.
+    @inline(never) mutating func triesLastResort(_ slot: ExchangeSlot) -> Bool {
+        if exchanges[slot].isTCP || isStarting { return false }
+        let closed = Balancer.Closed(tried: exchanges[slot].tried, avoids: true)
+        return backends[Int(exchanges[slot].backend)].balancer.hasServer(outside: closed, nowMs: nowMs)
+    }
+}

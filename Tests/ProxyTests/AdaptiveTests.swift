@@ -1,0 +1,159 @@
+// AdaptiveTests: what clients get from real workers when a server fails, hangs or is found down.
+
+import Testing
+
+@testable import Proxy
+
+@Suite struct AdaptiveTests {
+    private static func failing(_ fields: String = "") throws -> TestServer {
+        try TestServer.answering { _ in "HTTP/1.1 503 Sick\r\n\(fields)Content-Length: 4\r\n\r\nsick" }
+    }
+
+    private static func holding(_ gate: Gate) throws -> TestServer {
+        try TestServer.answering { _ in
+            gate.pass()
+            return "HTTP/1.1 200 OK\r\nContent-Length: 4\r\n\r\nheld"
+        }
+    }
+
+    private func adaptive(_ routes: [ServerEntry], balance: Balance = .roundRobin, workers: Int = 1) throws -> TestPlane
+    {
+        try TestPlane(routes, balance: balance, workers: workers) { $0.backends[0].isAdaptive = true }
+    }
+
+    private func send(_ method: String, _ path: String = "/", to plane: TestPlane) throws -> Wire {
+        let wire = try plane.connect()
+        try wire.send("\(method) \(path) HTTP/1.1\r\nHost: a\r\nContent-Length: 0\r\n\r\n")
+        return wire
+    }
+
+    /// The bodies of one turn of two servers.
+    private func turn(_ method: String, _ plane: TestPlane) throws -> [String] {
+        try (0..<2).map { _ in try send(method, to: plane).readMessage().text }.sorted()
+    }
+
+    private func down(_ route: ServerEntry, lastResortSinceMs: Int64? = nil) -> ServerEntry {
+        var route = route
+        route.usable = false
+        route.failsCheck = true
+        route.lastResortSinceMs = lastResortSinceMs
+        return route
+    }
+
+    @Test(arguments: ["GET", "POST", "PUT", "DELETE"]) func onlyAGETIsRetriedAfterAnError(method: String) throws {
+        let bad = try Self.failing()
+        let good = try TestServer.saying("good")
+        let plane = try adaptive([bad.route, good.route])
+        #expect(try turn(method, plane) == ["good", method == "GET" ? "good" : "sick"])
+        #expect(good.requests.count == (method == "GET" ? 2 : 1))
+        // Deploys read these counters.
+        #expect(plane.plane.traffic(of: [bad.route.id])[0].failures == bad.requests.count && !bad.requests.isEmpty)
+    }
+
+    @Test(arguments: [1, 3]) func theClientGetsTheServersOwnErrorAfterAtMostOneRetry(count: Int) throws {
+        let servers = try (0..<count).map { _ in try Self.failing() }
+        #expect(try adaptive(servers.map(\.route)).get().text == "sick")
+        #expect(servers.flatMap(\.requests).count == min(count, 2))
+    }
+
+    @Test func someErrorsAreNotRetried() throws {
+        let bad = try Self.failing()
+        let shedding = try Self.failing("Retry-After: 1\r\n")
+        let good = try TestServer.saying("good")
+        var canary = bad.route
+        canary.isCanary = true
+        var backup = good.route
+        backup.isBackup = true
+        let withoutRetries = try TestPlane([bad.route, good.route]) {
+            $0.backends[0].isAdaptive = true
+            $0.backends[0].retries.max = 0
+        }
+        #expect(try turn("GET", withoutRetries) == ["good", "sick"])
+        #expect(try turn("GET", adaptive([shedding.route, good.route])) == ["good", "sick"])
+        #expect(try turn("GET", adaptive([canary, good.route])) == ["good", "sick"])
+        #expect(try turn("GET", adaptive([bad.route, backup])) == ["sick", "sick"])
+        #expect(try turn("GET", adaptive([bad.route, good.route], balance: .first)) == ["sick", "sick"])
+        withExtendedLifetime((bad, shedding, good)) {}
+    }
+
+    @Test func theNewServersOfADeployAreNeverAvoided() throws {
+        let bad = try Self.failing()
+        let old = try (0..<2).map { _ in try TestServer.saying("good") }
+        var routes = ([bad] + old).map(\.route)
+        for index in routes.indices {
+            routes[index].cohort = index == 0 ? .new : .old
+            routes[index].newPercent = 100
+        }
+        let plane = try adaptive(routes)
+        for _ in 0..<10 { #expect(try plane.get().text == "good") }
+        #expect(bad.requests.count == 10 && old.flatMap(\.requests).count == 10)
+    }
+
+    @Test func aRequestLeavesADownServerOnceAndAPOSTStays() throws {
+        let gate = Gate()
+        let first = try Self.holding(gate)
+        let second = try Self.holding(gate)
+        let third = try TestServer.saying("third")
+        let plane = try TestPlane([first.route])
+        let clients = try ["GET", "POST"].map { try send($0, to: plane) }
+        #expect(eventually { first.requests.count == 2 })
+        plane.publish([down(first.route), second.route])
+        #expect(eventually { second.requests.count == 1 })
+        plane.publish([down(first.route), down(second.route), third.route])
+        #expect(try plane.get().text == "third")
+        gate.open(3)
+        #expect(try clients.map { try $0.readMessage().text } == ["held", "held"])
+        #expect(second.requests.map(\.startLine) == ["GET / HTTP/1.1"] && third.requests.count == 1)
+    }
+
+    @Test func aRequestStaysOnTheLastServer() throws {
+        let gate = Gate()
+        let server = try Self.holding(gate)
+        let plane = try TestPlane([server.route])
+        let client = try send("GET", to: plane)
+        #expect(eventually { server.requests.count == 1 })
+        plane.publish([down(server.route)])
+        #expect(try plane.get().status == 503)
+        gate.open()
+        #expect(try client.readMessage().text == "held" && server.requests.count == 1)
+    }
+
+    @Test func theServersThatFailedLastServeUntilAnotherIsUsable() throws {
+        let early = try TestServer.saying("early")
+        let last = try TestServer.saying("last")
+        let failed = [down(early.route, lastResortSinceMs: 1), down(last.route, lastResortSinceMs: 900_000)]
+        let plane = try adaptive(failed)
+        #expect(try turn("POST", plane) == ["last", "last"])
+        #expect(plane.plane.metrics.servers[last.route.id]?.servesAsLastResort == true)
+        plane.publish([early.route, failed[1]])
+        #expect(try turn("POST", plane) == ["early", "early"])
+        plane.publish(failed)
+        last.stop()
+        #expect(try plane.get().status == 503 && early.requests.count == 2)
+    }
+
+    @Test func aTCPFrontendNeverFailsOpen() throws {
+        let server = try TestServer.saying("replica")
+        let plane = try TestPlane([down(server.route, lastResortSinceMs: 1)]) { $0.frontends[0].mode = .tcp }
+        #expect(throws: WireFailure.self) { try plane.get() }
+        #expect(server.connections == 0)
+    }
+
+    @Test func aQueueStaysInOrderWhileNoClientGivesUp() throws {
+        let gate = Gate()
+        let server = try Self.holding(gate)
+        var route = server.route
+        route.connectionsMax = 1
+        let plane = try adaptive([route])
+        var clients: [Wire] = []
+        for number in 0..<4 {
+            clients.append(try send("GET", "/\(number)", to: plane))
+            #expect(
+                eventually { server.requests.count == 1 && plane.plane.metrics.backends["api"]?[.queued] == number })
+        }
+        #expect(eventually { plane.plane.metrics.backends["api"]?.longestWaitMs ?? 0 > 200 })
+        gate.open(4)
+        for client in clients { _ = try client.readMessage() }
+        #expect(server.requests.map(\.startLine) == (0..<4).map { "GET /\($0) HTTP/1.1" })
+    }
+}
