@@ -4,6 +4,8 @@ Three nodes, five APIs, clients and an observer are namespaces on one switch in 
 VIP by ARP a thousand times a second: two nodes that answer are two owners. Meanwhile there are 200 requests a second on
 new connections and 200 on 50 kept ones; one that takes longer than 250 ms has failed. After each fault the node is
 started anew. Everyone is measured in every round. Needs root.
+
+`cluster/compare --sick --help` describes the comparison for servers that fail, hang or lag.
 """
 
 import argparse

@@ -19,9 +19,9 @@ RELEASES = {"blue": 8086, "green": 8087}
 DOCKER_HOST, CONTAINER_PORTS = "10.80.0.23", {"a": 8086, "b": 8087}
 LEADERSHIP_PORT = 7200
 # `apply` and `reload` turn these on and off.
-SETTINGS = ["compress", "guard", "header", "new-port", "backend-rules", "timeout", "docker"]
+SETTINGS = ["compress", "guard", "header", "new-port", "backend-rules", "timeout", "docker", "adaptive"]
 # Version 0.2.1039 doesn't know these.
-NEW_SETTINGS = {"backend-rules", "docker"}
+NEW_SETTINGS = {"backend-rules", "docker", "adaptive"}
 
 # The kernel answers a `tcp` check, so a server that stalls stays up.
 CHECK = {"type": "tcp", "interval": "1s", "timeout": "3s", "rise": 1, "fall": 3}
@@ -52,6 +52,7 @@ def sections(facts: Container[str], certificate: Config, blocklist: str) -> Conf
     streams = {"tcp": {"mode": "tcp"}, "kernel": kernel, "db": {"mode": "tcp"}, "kerneldb": kernel, "udp": {"mode": "udp"}}
     reject = [{"fromFile": blocklist, "reject": True}]
     return {
+        "adaptive": True if "adaptive" in facts else None,
         "certificates": [certificate],
         "docker": {"names": ["box.test"], "publishedPorts": True} if "docker" in facts else None,
         "resolvers": {"servers": [ROUTER]},

@@ -277,6 +277,25 @@ def fail_server(world: World, server: str, verdict: str) -> None:
     world.expect_status()
 
 
+@operation(3, list(SERVERS), ["fails", "hangs", "lags"], ["alone", "handover", "apply"])
+def sicken(world: World, server: str, sickness: str, meanwhile: str) -> None:
+    """The shop on one server is sick but passes its check. That excuses nothing, and every node must report it."""
+    unless("adaptive" not in world.facts or model.usable(world.facts) != set(SERVERS) or world.has("failing"))
+    calm(world)
+
+    def is_avoided() -> list[bool]:
+        return [any(f"shop/{server} is avoided" in text for text in texts) for texts in world.problems().values()]
+
+    world.expect("servers in use", lambda: not any(one["avoided"] for one in world.owner().servers("shop")))
+    world.servers.sickness[server] = sickness
+    world.expect("an avoided server", lambda: all(is_avoided()))
+    if arguments := {"handover": ["standby"], "apply": ["header"]}.get(meanwhile):
+        OPERATIONS[meanwhile].action(world, *arguments)
+    time.sleep(DELAY)
+    del world.servers.sickness[server]
+    world.expect("a recovered server", lambda: not any(is_avoided()))
+
+
 @operation(1)
 def block_udp(world: World) -> None:
     """The servers' firewalls drop the clients' datagrams for a while. Health checks still pass."""

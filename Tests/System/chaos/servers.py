@@ -26,6 +26,8 @@ class Servers:
         self.history = history
         self.sockets: set[socket.socket] = set()
         self.response_time = 0.0
+        # By server: its shop "fails", "hangs" or "lags".
+        self.sickness: dict[str, str] = {}
 
     @contextmanager
     def responding_after(self, seconds: float) -> Iterator[None]:
@@ -82,6 +84,11 @@ class Servers:
             self.history.arrive(int(headers["x-number"]), name)
             group = f" group={headers.get('remote-groups')}" * (site == "wiki")
             extra, body = f"X-Peer: {peer}\r\n", f"{name} {site} {target}{group}".ljust(3000)
+        if site.startswith("shop"):
+            while (sickness := self.sickness.get(name)) == "hangs":
+                time.sleep(0.05)
+            time.sleep(0.4 if sickness == "lags" else 0)
+            status = 503 if sickness == "fails" else status
         time.sleep(self.response_time)
         return f"HTTP/1.1 {status} -\r\nContent-Type: text/plain\r\nContent-Length: {len(body)}\r\n{extra}\r\n{body}".encode()
 
@@ -92,5 +99,6 @@ class Servers:
             listener.shutdown(socket.SHUT_RDWR)
 
     def close(self) -> None:
+        self.sickness.clear()
         for one in list(self.sockets):
             self.stop(one)

@@ -50,7 +50,7 @@ class World:
     def __init__(self, cluster: Cluster, previous: Path | None, seed: int) -> None:
         self.cluster, self.binary, self.previous = cluster, cluster.binary, previous
         self.is_current = is_current(self.binary)
-        self.history = History(FIRST_FACTS | ({"docker"} if self.is_current else set()))
+        self.history = History(FIRST_FACTS | ({"docker", "adaptive"} if self.is_current else set()))
         self.facts, self.judge, self.servers = self.history.facts, Judge(self.history), Servers(self.history)
         self.nodes = cluster.add_nodes()
         self.hosts: dict[str, Host] = {node.name: node for node in self.nodes}

@@ -1,0 +1,135 @@
+"""With `adaptive`, clients don't notice a server that passes its check but fails or hangs, and the operator does."""
+
+import signal
+import socket
+import time
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import closing
+
+import grpc
+import pytest
+
+from harness import SERVERS, VIP, wait
+from harness.site import CHECK, FAILS_POST, GOOD, OTHER, Client
+
+pytestmark = pytest.mark.needs("nft")
+FRONTENDS = [{"name": "http", "port": 80, "backend": "web"}]
+
+
+def pool(*ports, **keys):
+    servers = [{"id": f"s{port}", "address": f"{SERVERS}:{port}"} for port in ports]
+    return [{"name": "web", "servers": servers, "check": {"type": "tcp", "fall": 5}} | keys]
+
+
+def avoided(node):
+    return {server["id"]: server["avoided"] for server in node.servers() if server["avoided"]}
+
+
+def test_the_status_names_the_key_and_then_the_avoided_server(site):
+    def post_until(what, condition):
+        wait(what, lambda: [site.ask("POST") for _ in range(10)] and condition())
+
+    site.start(workers=2, frontends=FRONTENDS, backends=pool(GOOD, OTHER, FAILS_POST))
+    owner, standby = site.cluster.owner(), site.cluster.standbys()[0]
+    post_until("the advice", lambda: standby.reports("`adaptive: true`"))
+    standby.apply("--yes", "--no-canary", adaptive=True).expect("adaptive")
+    text = f"server web/s{FAILS_POST} is avoided"
+    post_until("the event", lambda: text in owner.process.output and avoided(standby).get(f"s{FAILS_POST}") == "errors")
+    assert text in standby.triad("status").text
+    assert "avoided: errors" in standby.get(f"http://{standby.address}:8084/")
+    sample = f'triad_server_avoided{{backend="web",server="s{FAILS_POST}",reason="errors"}} 1'
+    assert sample in standby.get(f"http://{standby.address}:8084/metrics")
+    began = time.monotonic()
+    outcomes = [site.ask("POST") for _ in range(150)]
+    assert outcomes.count("503") <= 2 + time.monotonic() - began, "only probes may fail"
+    assert site.unsolicited() == []
+
+
+def test_no_get_fails_while_a_server_is_frozen_and_it_returns_by_itself(cluster):
+    servers = [cluster.start_api(number, 8080 + number) for number in (1, 2, 3)]
+    node = cluster.start(adaptive=True, workers=2, frontends=FRONTENDS, backends=pool(8081, 8082, 8083))[0]
+    load = cluster.load("--new-connections")
+    load.wait_for("API #3")
+    servers[2].popen.send_signal(signal.SIGSTOP)
+    wait("the silence", lambda: avoided(node).get("s8083") == "silent")
+    wait("its requests to move", lambda: cluster.owner().servers()[2]["sessions"] == 0)
+    before = cluster.owner().servers()[2]["responses"]["2xx"]
+    servers[2].popen.send_signal(signal.SIGCONT)
+    wait("its share", lambda: "s8083" not in avoided(node) and cluster.owner().servers()[2]["responses"]["2xx"] > before + 30)
+    assert load.stop(signal.SIGINT) == 0, load.output
+
+
+def test_servers_that_only_fail_their_check_stay_in_use(site):
+    nodes = site.start(adaptive=True, frontends=FRONTENDS, backends=pool(GOOD, OTHER, check=CHECK))
+    with site.crowd() as outcomes:
+        for node in nodes:
+            node.reload(backends=pool(GOOD, OTHER, check=CHECK | {"expect": 204})).expect()
+        for node in nodes:
+            wait("a warning", lambda: node.reports("fail their health check") and not node.status()["outages"])
+    assert set(outcomes) == {str(GOOD), str(OTHER)}
+    for port in (GOOD, OTHER):
+        nodes[0].triad("drain", f"web/s{port}").expect()
+    wait("the drains", lambda: site.ask() == "503")
+
+
+def test_a_queue_that_clients_leave_serves_the_newest_first(site):
+    site.start(adaptive=True, workers=1, frontends=FRONTENDS, backends=pool(GOOD, maxConnections=1, timeouts={"queue": "5m"}))
+    owner, clients = site.cluster.owner(), []
+    for path in ("/hold", "/old", "/new"):
+        clients.append(Client(site))
+        clients[-1].send_request(path=path)
+        wait("its arrival", lambda: site.seen and owner.status()["backends"][0]["queue"]["length"] == len(clients) - 1)
+
+    def give_up():
+        while len(site.seen) == 1:
+            with closing(Client(site)) as client:
+                client.send_request(path="/gone")
+                time.sleep(0.3)
+
+    with ThreadPoolExecutor() as threads:
+        threads.submit(give_up)
+        try:
+            wait("clients that give up", lambda: owner.status()["traffic"]["aborted"] >= 3)
+        finally:
+            site.release.set()
+    assert [client.outcome() for client in clients] == [str(GOOD)] * 3
+    assert [path for _, path in site.seen if path != "/gone"] == ["/hold", "/new", "/old"]
+
+
+@pytest.mark.needs("nghttp")
+def test_a_grpc_server_that_is_unavailable_is_avoided(cluster):
+    def serve(port, respond):
+        handlers = [grpc.method_handlers_generic_handler("shop", {"Buy": grpc.unary_unary_rpc_method_handler(respond)})]
+        server = grpc.server(ThreadPoolExecutor(2), handlers)
+        with cluster.servers.entered():
+            server.add_insecure_port(f"{SERVERS}:{port}")
+        server.start()
+        return server
+
+    def call():
+        headers = ["-H", "content-type: application/grpc", "-H", "te: trailers"]
+        return cluster.client.run("nghttp", "-m", "6", "-d", message, *headers, f"http://{VIP}/shop/Buy").code == 0
+
+    message = cluster.folder / "message"
+    message.write_bytes(bytes(5))
+    servers = [serve(8081, lambda *_: b""), serve(8082, lambda _, context: context.abort(grpc.StatusCode.UNAVAILABLE, "sick"))]
+    try:
+        frontends = [FRONTENDS[0] | {"http2": True}]
+        node = cluster.start(adaptive=True, frontends=frontends, backends=pool(8081, 8082, http2=True))[0]
+        wait("the avoidance", lambda: call() and avoided(node) == {"s8082": "errors"})
+    finally:
+        for server in servers:
+            server.stop(None)
+
+
+def test_a_tcp_server_that_refuses_connections_is_avoided(cluster):
+    def connect():
+        with cluster.client.entered(), socket.create_connection((VIP, 80)) as connection:
+            connection.sendall(b"GET / HTTP/1.0\r\n\r\n")
+            with connection.makefile("rb") as response:
+                assert b"API #1" in response.read()
+        return True
+
+    cluster.start_api(1, 8081)
+    node = cluster.start(adaptive=True, frontends=[FRONTENDS[0] | {"mode": "tcp"}], backends=pool(8081, 8082, check=False))[0]
+    wait("the avoidance", lambda: connect() and avoided(node) == {"s8082": "errors"})

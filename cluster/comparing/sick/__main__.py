@@ -1,0 +1,94 @@
+"""What clients get when a server is sick but not dead, through Triad, haproxy and nginx. Needs root.
+
+Servers take 10 to 30ms for a request. An open-loop client sends requests at random times, a tenth of them POST, and waits 5s
+for each. A fault lasts 20s. A cell has the failed requests and the p99 of that time, as medians of the rounds. Under overload
+clients wait 1s, and the cell has the timely responses as a share of the capacity. `triad-off` is Triad without `adaptive`.
+"""
+
+import argparse
+import json
+import os
+import subprocess
+import sys
+import tempfile
+from collections.abc import Callable, Collection
+from concurrent.futures import ThreadPoolExecutor
+from dataclasses import asdict
+from statistics import median
+
+from proxies import SYSTEMS
+from servers import FAULTS, HERE, KINDS, Fault
+from trial import SECONDS, Result, Trial
+
+
+def names(known: Collection[str]) -> Callable[[str], list[str]]:
+    def parse(text: str) -> list[str]:
+        if unknown := set(text.split(",")) - set(known):
+            raise argparse.ArgumentTypeError(f"{', '.join(unknown)} is unknown; use {', '.join(known)}")
+        return text.split(",")
+
+    return parse
+
+
+def positive(text: str) -> int:
+    if int(text) < 1:
+        raise argparse.ArgumentTypeError("must be at least 1")
+    return int(text)
+
+
+def arguments() -> argparse.Namespace:
+    parser = argparse.ArgumentParser("cluster/compare", description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
+    parser.add_argument("--sick", action="store_true", help="selects this comparison")
+    parser.add_argument("--binary", type=os.path.abspath, metavar="FILE", help="default: built from this repository")
+    parser.add_argument("--only", type=names(FAULTS), default=list(FAULTS), metavar="NAMES", help=", ".join(FAULTS))
+    parser.add_argument("--systems", type=names(SYSTEMS), default=SYSTEMS, metavar="NAMES", help=", ".join(SYSTEMS))
+    parser.add_argument("--kind", choices=KINDS, default=KINDS[0], help="the servers; gunicorn has four sync workers")
+    parser.add_argument("--servers", type=positive, default=3, help="how many (3)")
+    parser.add_argument("--rate", type=positive, default=100, help="requests a second (100)")
+    parser.add_argument("--rounds", type=positive, default=3, help="how often each cell is measured (3)")
+    parser.add_argument("--jobs", type=positive, default=3, help="how many cells run at once (3)")
+    given = parser.parse_args()
+    if os.geteuid() != 0:
+        parser.error("needs root: it creates network namespaces")
+    return given
+
+
+def measure(trial: Trial) -> Result:
+    isolated = ["unshare", "--net", "--pid", "--mount-proc", "--kill-child"]
+    command = [*isolated, sys.executable, str(HERE / "trial.py"), json.dumps(asdict(trial))]
+    with tempfile.TemporaryDirectory(prefix="triad-compare.") as folder:
+        done = subprocess.run(command, cwd=folder, capture_output=True, text=True)
+    if done.returncode != 0:
+        sys.exit(f"compare: {trial.fault} couldn't be measured with {trial.system}:\n{done.stderr[-2000:]}")
+    print(f"{trial.seed} {trial.system}: {trial.fault}: {done.stdout}", end="", file=sys.stderr, flush=True)
+    return Result(**json.loads(done.stdout))
+
+
+def cell(fault: Fault, rate: int, results: list[Result]) -> str:
+    if fault.is_overload:
+        return f"{median(one.requests - one.failed for one in results) / (SECONDS * rate / 2):.0%}"
+    text = f"{median(one.failed for one in results):,.0f}; {median(one.p99_ms for one in results):,.0f}ms"
+    if not fault.steps:
+        text += f"; {median(one.attempts / one.requests for one in results) - 1:+.1%} attempts"
+    return text + ("; a POST twice" if any(one.repeated_posts for one in results) else "")
+
+
+def main() -> None:
+    given = arguments()
+    trials = [
+        Trial(fault, system, given.binary, given.kind, given.servers, given.rate, seed)
+        for seed in range(1, given.rounds + 1)
+        for fault in given.only
+        for system in given.systems
+    ]
+    results: dict[tuple[str, str], list[Result]] = {}
+    with ThreadPoolExecutor(given.jobs) as pool:
+        for trial, result in zip(trials, pool.map(measure, trials), strict=True):
+            results.setdefault((trial.fault, trial.system), []).append(result)
+    print(f"| fault | {' | '.join(given.systems)} |\n|---|{'---|' * len(given.systems)}")
+    for name in given.only:
+        cells = [cell(FAULTS[name], given.rate, results[name, system]) for system in given.systems]
+        print(f"| {FAULTS[name].title} | {' | '.join(cells)} |")
+
+
+main()
