@@ -24,6 +24,7 @@ public final class DataPlane: Sendable {
     private let log: AccessLog
     private let concurrency: ConcurrencyTable
     private let ratingTable = RatingTable()
+    private let writeRatingTable = RatingTable()
     private let sample = SampleStore()
     let threads: [WorkerThread]
     private let shared = Mutex(Shared())
@@ -66,7 +67,8 @@ public final class DataPlane: Sendable {
             for _ in 0..<workers { mailboxes.append(try Mailbox()) }
             let shares = WorkerShares(
                 suspicions: suspicions, notices: notices, sources: SourceTable(), hash: SourceHash(), log: log,
-                concurrency: concurrency, ratings: ratingTable, passwords: Passwords(), sample: sample,
+                concurrency: concurrency, ratings: ratingTable, writeRatings: writeRatingTable, passwords: Passwords(),
+                sample: sample,
                 wakes: mailboxes.map(\.descriptor))
             var counters: [Counters] = []
             var threads: [WorkerThread] = []
@@ -360,8 +362,8 @@ public final class DataPlane: Sendable {
             block.add(to: &metrics.latency, slot: slot)
         }
         metrics.errorsInRow = concurrency.limits.failures(server: slot)
-        let restriction = ratingTable.ratings.restriction(of: slot)
-        metrics.avoidance = restriction.isReported ? restriction.cause(nowMs: nowMs) : nil
+        metrics.avoidance = [ratingTable, writeRatingTable]
+            .compactMap { $0.ratings.restriction(of: slot).reported(nowMs: nowMs) }.max()
         metrics.servesAsLastResort = ratingTable.ratings.servesAsLastResort(slot, nowMs: nowMs)
         return metrics
     }

@@ -58,7 +58,8 @@ struct ServerRegistry: Sendable {
             slot: slot, key: keys[slot], address: entry.address, weight: entry.weight, usable: entry.usable,
             isBackup: entry.isBackup, upSinceMs: entry.upSinceMs, connectionsMax: entry.connectionsMax,
             isDown: entry.isDown, names: entry.names, selection: entry.selection, cohort: entry.cohort,
-            newPercent: entry.newPercent, failsCheck: entry.failsCheck, lastResortSinceMs: entry.lastResortSinceMs,
+            newPercent: entry.newPercent, failsCheck: entry.failsCheck, mayBeBusy: entry.mayBeBusy,
+            lastResortSinceMs: entry.lastResortSinceMs,
             isCanary: entry.isCanary)
     }
 

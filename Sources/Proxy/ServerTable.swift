@@ -66,6 +66,8 @@ public struct ServerEntry: Sendable, Equatable {
     public var newPercent: UInt8 = 0
     /// The cluster or this node finds the server down, so its unanswered requests are retried where that is safe.
     public var failsCheck = false
+    /// With `failsCheck`: the server may only be too busy to respond to the check.
+    public var mayBeBusy = false
     /// Set if the server may be used although it fails its check, when no other is usable: since when it has failed, in
     /// milliseconds since 1970.
     public var lastResortSinceMs: Int64?

@@ -106,6 +106,42 @@ import Testing
         #expect(second.requests.map(\.startLine) == ["GET / HTTP/1.1"] && third.requests.count == 1)
     }
 
+    @Test(arguments: [true, false]) func aSlowPageDoesNotBlockTheLastServerToo(mayBeBusy: Bool) throws {
+        let gate = Gate()
+        let first = try TestServer.answering { request in
+            if request.startLine != "GET / HTTP/1.1" { gate.pass() }
+            return "HTTP/1.1 200 OK\r\nConnection: close\r\nContent-Length: 5\r\n\r\nfirst"
+        }
+        let last = try TestServer.saying("last")
+        let plane = try TestPlane([first.route])
+        #expect(try plane.get().text == "first")
+        let report = try send("GET", "/report", to: plane)
+        #expect(eventually { first.requests.count == 2 })
+        let visitor = try send("GET", "/page", to: plane)
+        #expect(eventually { first.requests.count == 3 })
+        var blocked = down(first.route)
+        blocked.mayBeBusy = mayBeBusy
+        plane.publish([blocked, last.route])
+        #expect(try visitor.readMessage().text == "last")
+        gate.open(2)
+        #expect(try report.readMessage().text == (mayBeBusy ? "first" : "last"))
+        #expect(last.requests.count == (mayBeBusy ? 1 : 2))
+    }
+
+    @Test func goodReadsHideNoServerThatFailsItsWrites() throws {
+        let full = try TestServer.answering {
+            "HTTP/1.1 \($0.startLine.hasPrefix("POST") ? 500 : 200) -\r\nContent-Length: 0\r\n\r\n"
+        }
+        let good = try TestServer.saying("good")
+        let plane = try adaptive([full.route, good.route])
+        let isAvoided = try eventually {
+            for _ in 0..<10 { _ = try turn("GET", plane) }
+            _ = try turn("POST", plane)
+            return plane.plane.metrics.servers[full.route.id]?.avoidance == .errors
+        }
+        #expect(isAvoided && !good.requests.isEmpty)
+    }
+
     @Test func aRequestStaysOnTheLastServer() throws {
         let gate = Gate()
         let server = try Self.holding(gate)

@@ -11,7 +11,7 @@ import Testing
         return backend
     }
 
-    @Test(arguments: [2, 3, 20], Avoidance.allCases)
+    @Test(arguments: [2, 3, 20], [Avoidance.errors, .slow, .silent])
     func aSickServerGetsOnlyProbesUntilItRecovers(servers: Int, cause: Avoidance) {
         let responses: [Avoidance: SimulatedBackend.Response] = [
             .errors: .error, .slow: .after(ms: 300), .silent: .never,

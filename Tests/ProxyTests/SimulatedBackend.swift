@@ -59,7 +59,7 @@ struct SimulatedBackend {
         for _ in 0...ratings.count {
             turn = (turn + 1) % ratings.count
             if ratings[turn].restriction.admits(.init(mayProbe: true), nowMs: nowMs) {
-                ratings[turn].beginProbe(nowMs: nowMs)
+                ratings[turn].beginProbe(isRepeatable: true, nowMs: nowMs)
                 break
             }
             skipped += 1

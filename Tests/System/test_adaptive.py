@@ -59,6 +59,15 @@ def test_no_get_fails_while_a_server_is_frozen_and_it_returns_by_itself(cluster)
     assert load.stop(signal.SIGINT) == 0, load.output
 
 
+def test_a_deploy_of_a_frozen_server_fails_no_get(cluster):
+    servers = [cluster.start_api(number, 8080 + number) for number in (1, 2, 3)]
+    node = cluster.start(adaptive=True, frontends=FRONTENDS, backends=pool(8081))[0]
+    wait("the new server", lambda: cluster.client.get(f"http://{SERVERS}:8083/"))
+    servers[2].popen.send_signal(signal.SIGSTOP)
+    with cluster.no_request_fails(rate=5):
+        node.triad("deploy", "web", f"{SERVERS}:8082", f"{SERVERS}:8083").expect("new servers", code=1)
+
+
 def test_servers_that_only_fail_their_check_stay_in_use(site):
     nodes = site.start(adaptive=True, frontends=FRONTENDS, backends=pool(GOOD, OTHER, check=CHECK))
     with site.crowd() as outcomes:

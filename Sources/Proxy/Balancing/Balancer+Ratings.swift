@@ -6,9 +6,15 @@ extension Balancer {
         let ratings: Ratings
         let nowMs: UInt64
         var demand: Restriction.Demand
+        /// For a request other than GET and HEAD: the ratings by such requests alone.
+        var writeRatings: Ratings?
 
-        @inline(never) func admits(_ slot: Int32) -> Bool {
-            ratings.restriction(of: Int(slot)).admits(demand, nowMs: nowMs)
+        @inline(never) func admits(_ candidate: Candidate) -> Bool {
+            // A deploy needs enough requests to judge its servers.
+            if candidate.cohort == .new { return true }
+            guard ratings.restriction(of: Int(candidate.slot)).admits(demand, nowMs: nowMs) else { return false }
+            let write = Restriction.Demand(isPinned: demand.isPinned, mayProbe: true)
+            return writeRatings?.restriction(of: Int(candidate.slot)).admits(write, nowMs: nowMs) ?? true
         }
     }
 
@@ -42,10 +48,14 @@ extension Balancer {
             shunned: shunned)
     }
 
-    /// Whether an active server is eligible. No turn is used up.
-    mutating func hasServer(outside closed: Closed, nowMs: UInt64) -> Bool {
+    /// Whether at least `count` active servers are eligible. No turn is used up.
+    mutating func hasServers(_ count: Int, outside closed: Closed, nowMs: UInt64) -> Bool {
         advance(to: nowMs)
-        for index in candidates.indices where isInUse(index) && isOpen(index, closed) { return true }
+        var found = 0
+        for index in candidates.indices where isInUse(index) && isOpen(index, closed) {
+            found += 1
+            if found == count { return true }
+        }
         return false
     }
 }

@@ -290,7 +290,7 @@ struct Balancer {
         if closed.avoids && candidates[index].avoidUntilMs != 0 { return false }
         if let cohort = closed.cohort, candidates[index].cohort == cohort { return false }
         if !closed.tried.isEmpty, closed.tried.contains(candidates[index].slot) { return false }
-        if let filter = closed.filter, !filter.admits(candidates[index].slot) { return false }
+        if let filter = closed.filter, !filter.admits(candidates[index]) { return false }
         guard let concurrency = closed.concurrency else { return true }
         return !concurrency.isFull(.server(Int(candidates[index].slot)))
     }

@@ -17,6 +17,7 @@ private struct ServerCell: ~Copyable {
     let cause: Atomic<UInt8>
     let ignoresLaterRequests: Atomic<Bool>
     let isReported: Atomic<Bool>
+    let closesConnections: Atomic<Bool>
     /// False: `rating` has to be initialized before its next use.
     let isCurrent: Atomic<Bool>
     var rating: ServerRating
@@ -117,6 +118,15 @@ struct Ratings {
             isReported: own.pointee.isReported.load(ordering: .relaxed))
     }
 
+    /// Makes a request that goes to this server its probe, if one is due.
+    func claimProbe(server: Int, backend: Int, isRepeatable: Bool, nowMs: UInt64) {
+        let restriction = restriction(of: server)
+        guard !restriction.isOnProbation, nowMs >= restriction.probeAtMs else { return }
+        update(server: server, backend: backend) { rating, _ in
+            rating.beginProbe(isRepeatable: isRepeatable, nowMs: nowMs)
+        }
+    }
+
     /// Forgets the server's outcomes.
     func reset(server: Int) {
         let own = cell(server: server)
@@ -133,6 +143,16 @@ struct Ratings {
 
     func servesAsLastResort(_ server: Int, nowMs: UInt64) -> Bool {
         nowMs < cell(server: server).pointee.lastResortUntilMs.load(ordering: .relaxed)
+    }
+
+    /// Records whether the server has closed a new connection after its first response.
+    func note(closesConnections: Bool, _ server: Int) {
+        guard closesConnections != self.closesConnections(server) else { return }
+        cell(server: server).pointee.closesConnections.store(closesConnections, ordering: .relaxed)
+    }
+
+    func closesConnections(_ server: Int) -> Bool {
+        cell(server: server).pointee.closesConnections.load(ordering: .relaxed)
     }
 
     // MARK: backends

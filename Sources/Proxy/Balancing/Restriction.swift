@@ -1,10 +1,14 @@
 // Restriction: which requests an avoided server still gets, and which are taken away from it. Pure.
 
-/// Why adaptive balancing avoids a server. Nodes exchange the raw values.
-public enum Avoidance: UInt8, CaseIterable, Sendable, BitwiseCopyable {
-    case slow = 1
+/// Why adaptive balancing avoids a server, in order of severity. Nodes exchange the raw values.
+public enum Avoidance: UInt8, CaseIterable, Comparable, Sendable, BitwiseCopyable {
+    /// The server's last probe has succeeded.
+    case recovering = 1
+    case slow
     case errors
     case silent
+
+    public static func < (left: Self, right: Self) -> Bool { left.rawValue < right.rawValue }
 }
 
 /// The result of a `ServerRating`, which all workers act on.
@@ -37,6 +41,12 @@ struct Restriction: BitwiseCopyable, Equatable {
 
     func cause(nowMs: UInt64) -> Avoidance? { nowMs < untilMs ? cause : nil }
 
+    /// What the status shows.
+    func reported(nowMs: UInt64) -> Avoidance? {
+        guard isReported, let cause = cause(nowMs: nowMs) else { return nil }
+        return isOnProbation ? .recovering : cause
+    }
+
     func admits(_ demand: Demand, nowMs: UInt64) -> Bool {
         guard let cause = cause(nowMs: nowMs) else { return true }
         if demand.isPinned, !releasesPinned(nowMs: nowMs) { return true }
@@ -48,10 +58,11 @@ struct Restriction: BitwiseCopyable, Equatable {
     func releases(sentMs: UInt64, isPinned: Bool, nowMs: UInt64) -> Bool {
         guard cause(nowMs: nowMs) == .silent else { return false }
         if isPinned { return releasesPinned(nowMs: nowMs) }
-        // Such a request would block the next server too.
-        let mayBeTheCause = sentMs <= silentSinceMs
-        return !mayBeTheCause || nowMs >= silentSinceMs + Self.longSilenceMs
+        return !mayBeCausedByRequest(sentMs: sentMs) || nowMs >= silentSinceMs + Self.longSilenceMs
     }
+
+    /// Whether the request may be what keeps the server silent. It would then block the next server too.
+    func mayBeCausedByRequest(sentMs: UInt64) -> Bool { sentMs <= silentSinceMs }
 
     private func releasesPinned(nowMs: UInt64) -> Bool {
         cause == .silent && ignoresLaterRequests && nowMs >= silentSinceMs + Self.longSilenceMs

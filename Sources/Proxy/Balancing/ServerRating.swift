@@ -95,6 +95,7 @@ struct ServerRating: BitwiseCopyable {
     private var respondedMs: UInt64 = 0
     private var penalizedMs: UInt64 = 0
     private var failedProbes: UInt64 = 0
+    private var probesAreRepeatable = true
     private var countedAttempts: UInt32 = 0
     private var errors = PeerRate()
     private var late = PeerRate()
@@ -122,11 +123,13 @@ struct ServerRating: BitwiseCopyable {
     }
 
     /// Postpones the next probe, because a request is on its way to the avoided server.
-    mutating func beginProbe(nowMs: UInt64) {
+    mutating func beginProbe(isRepeatable: Bool, nowMs: UInt64) {
+        probesAreRepeatable = isRepeatable
         if !restriction.isOnProbation { restriction.probeAtMs = nowMs + probeIntervalMs }
     }
 
-    private var probeIntervalMs: UInt64 { 1_000 << failedProbes }
+    /// A probe that can't be repeated may fail a client, so there are fewer of those.
+    private var probeIntervalMs: UInt64 { (probesAreRepeatable ? 1_000 : 2_500) << failedProbes }
 
     private mutating func apply(
         _ outcome: AttemptOutcome, sentMs: UInt64, nowMs: UInt64, _ backend: inout BackendBaseline

@@ -126,6 +126,10 @@ public struct ProbeView: Sendable, Equatable {
     public var failures: UInt64 = 0
 
     static let standbyMark = "standby: "
+    static let noResponseMark = "no response"
+
+    /// Whether a failed check's reason says that the server accepted the connection, and then didn't respond in time.
+    public static func isUnanswered(_ reason: String) -> Bool { reason.hasPrefix(noResponseMark) }
 
     /// Whether a failed check's reason says that the server works, but has another role than the check asks for.
     public static func isStandby(_ reason: String) -> Bool {

@@ -388,7 +388,7 @@ public struct Prober: ~Copyable {
     private mutating func abandon(_ index: Int, now: UInt64) {
         guard let slot = targets[index].slot else { return }
         let limit = Probe.milliseconds(targets[index].check.limitNs)
-        let what = probes[slot].connected ? "no response" : "no connection"
+        let what = probes[slot].connected ? ProbeView.noResponseMark : "no connection"
         record(index, .failed("\(what) in \(limit)ms"), now: now)
         release(slot)
         targets[index].slot = nil

@@ -19,6 +19,7 @@ struct ServerSlot: Sendable, Equatable {
     var cohort = Cohort.both
     var newPercent: UInt8 = 0
     var failsCheck = false
+    var mayBeBusy = false
     var lastResortSinceMs: Int64?
     var isCanary = false
 }

@@ -58,11 +58,14 @@ struct ServerState: BitwiseCopyable {
     var isDown = false
     /// As in `ServerEntry`.
     var failsCheck = false
+    var mayBeBusy = false
     var isCanary = false
     /// The server is used although it fails its check.
     var isLastResort = false
     /// The outcomes of its attempts are reported to its `ServerRating`.
     var isRated = false
+    /// The balancer gives it requests.
+    var isActive = false
     var selection = ServerSelection.unrestricted
     var cohort = Cohort.both
     /// The server has a connection limit.
@@ -79,4 +82,7 @@ struct ServerState: BitwiseCopyable {
     /// The time of the last report to its rating, and the successes since then.
     var ratedMs: UInt64 = 0
     var unratedSuccesses: UInt32 = 0
+    var writeRatedMs: UInt64 = 0
+    /// For `leaveDownServers`: the exchange that has waited longest for a response.
+    var oldestWaiting = ExchangeSlot.missing
 }

@@ -194,6 +194,7 @@ extension Worker {
     }
 
     private mutating func serverTimedOut(_ slot: ExchangeSlot) {
+        if leaveDownServer(slot) { return }
         let link = exchanges[slot].link
         let server = Int(links[link].server)
         notice(slot, .timeout(.server), server: server)

@@ -24,6 +24,6 @@ extension Worker {
     @inline(never) mutating func triesLastResort(_ slot: ExchangeSlot) -> Bool {
         if exchanges[slot].isTCP || isStarting { return false }
         let closed = Balancer.Closed(tried: exchanges[slot].tried, avoids: true)
-        return backends[Int(exchanges[slot].backend)].balancer.hasServer(outside: closed, nowMs: nowMs)
+        return backends[Int(exchanges[slot].backend)].balancer.hasServers(1, outside: closed, nowMs: nowMs)
     }
 }

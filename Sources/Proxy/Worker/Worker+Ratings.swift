@@ -34,31 +34,36 @@ extension Worker {
         if isRepeatable { ratings.noteRepeatable(backend, nowMs: nowMs) }
         let isBestProbe = isRepeatable || !ratings.getsRepeatable(backend, nowMs: nowMs)
         let demand = Restriction.Demand(mayProbe: isBestProbe && exchanges[slot].tried.isEmpty)
+        let filter = Balancer.RatingFilter(
+            ratings: ratings, nowMs: nowMs, demand: demand, writeRatings: exchanges[slot].isSafe ? nil : writeRatings)
         let chosen = backends[backend].balancer.choose(
-            by: Balancer.RatingFilter(ratings: ratings, nowMs: nowMs, demand: demand), tried: exchanges[slot].tried,
+            by: filter, tried: exchanges[slot].tried,
             key: exchanges[slot].key, preferred: backends[backend].stickName.hasBuffer ? exchanges[slot].stuck : -1,
             concurrency: limits, shunned: backends[backend].newPercent == 0 ? nil : shunnedCohort(slot))
         guard let chosen else { return nil }
-        let restriction = ratings.restriction(of: chosen)
-        if !restriction.isOnProbation, nowMs >= restriction.probeAtMs {
-            ratings.update(server: chosen, backend: backend) { [nowMs] rating, _ in rating.beginProbe(nowMs: nowMs) }
-        }
+        ratings.claimProbe(server: chosen, backend: backend, isRepeatable: isRepeatable, nowMs: nowMs)
+        filter.writeRatings?.claimProbe(server: chosen, backend: backend, isRepeatable: false, nowMs: nowMs)
         return chosen
     }
 
-    /// Decides which of a backend's servers are rated. A server that returns to service starts with a clean record.
+    /// Decides which of a backend's servers are rated. A server that leaves service keeps its rating for the requests
+    /// that it still has, and starts with a clean one when it returns.
     mutating func updateRated(_ backend: BackendSlots) {
         let balancer = backends[backend.slot].balancer
-        // A deploy or a canary must see how its servers really do.
-        func isComparable(_ entry: ServerSlot) -> Bool {
-            balancer.serves(Int32(entry.slot)) && entry.cohort != .new && !entry.isCanary
-        }
-        let compares = backends[backend.slot].isAdaptive && backend.servers.count(where: isComparable) > 1
+        let comparable = backend.servers.count { balancer.serves(Int32($0.slot)) && !$0.isCanary }
         for entry in backend.servers {
-            let isRated = compares && isComparable(entry)
-            if isRated != servers[entry.slot].isRated { ratings.reset(server: entry.slot) }
+            let wasActive = servers[entry.slot].isActive
+            servers[entry.slot].isActive = balancer.serves(Int32(entry.slot))
+            guard servers[entry.slot].isActive else { continue }
+            let isRated = backends[backend.slot].isAdaptive && comparable > 1 && !entry.isCanary
+            if !wasActive || isRated != servers[entry.slot].isRated { resetRatings(of: entry.slot) }
             servers[entry.slot].isRated = isRated
         }
+    }
+
+    mutating func resetRatings(of server: Int) {
+        ratings.reset(server: server)
+        writeRatings.reset(server: server)
     }
 
     // MARK: outcomes
@@ -79,6 +84,14 @@ extension Worker {
         servers[server].unratedSuccesses &+= 1
     }
 
+    private mutating func rateWrite(_ server: Int, hasFailed: Bool, sentMs: UInt64) {
+        guard servers[server].isRated, hasFailed || servers[server].writeRatedMs != nowMs else { return }
+        servers[server].writeRatedMs = nowMs
+        writeRatings.update(server: server, backend: Int(servers[server].backend)) { [nowMs] rating, baseline in
+            rating.record(hasFailed ? .failed : .succeeded(tookMs: nil), sentMs: sentMs, nowMs: nowMs, &baseline)
+        }
+    }
+
     /// Rates a connection that a TCP frontend has opened.
     mutating func rateConnection(_ slot: ExchangeSlot, _ server: Int) {
         // A frozen HTTP server still accepts connections, which must not clear it.
@@ -92,9 +105,11 @@ extension Worker {
         guard wait.stage != .unwatched else { return }
         exchanges[slot].wait.stage = .unwatched
         let isStream = links[exchanges[slot].link].parent.isThere
+        let hasFailed = response.head.isServerFault || isStream && isGRPCFault(response)
+        if !exchanges[slot].isSafe { rateWrite(server, hasFailed: hasFailed, sentMs: wait.sentMs) }
         if wait.stage == .late || wait.stage == .stalled {
             rate(server, .answeredLate, sentMs: wait.sentMs)
-        } else if response.head.isServerFault || isStream && isGRPCFault(response) {
+        } else if hasFailed {
             rate(server, .failed, sentMs: wait.sentMs)
         } else {
             // A broken server that refuses everything at once must not make the working ones look slow.
@@ -137,7 +152,7 @@ extension Worker {
         let server = Int(links[exchanges[slot].link].server)
         if wait.timeoutAtMs <= wait.reviewAtMs {
             rate(server, .timedOut, sentMs: wait.sentMs)
-            return leaveSilentServer(slot)
+            return leaveSilentServer(slot, hasTimedOut: true)
         }
         if wait.stage == .onTime {
             rate(server, .late, sentMs: wait.sentMs)
@@ -146,7 +161,7 @@ extension Worker {
             wait.reviewAtMs = max(wait.sentMs + BackendBaseline.stallMs(medianMs: medianMs), nowMs + 1)
         } else {
             if wait.stage == .late { rate(server, .stalled, sentMs: wait.sentMs) }
-            if leaveSilentServer(slot) { return true }
+            if leaveSilentServer(slot, hasTimedOut: false) { return true }
             wait.stage = .stalled
             // The interval grows, because a worker may hold thousands of long polls.
             wait.reviewAtMs = exchanges[slot].isSafe ? nowMs + (nowMs - wait.sentMs) / 8 : .max

@@ -44,23 +44,65 @@ extension Worker {
     }
 
     /// Moves a stalled request if its server is silent. Returns whether it has moved.
-    mutating func leaveSilentServer(_ slot: ExchangeSlot) -> Bool {
+    mutating func leaveSilentServer(_ slot: ExchangeSlot, hasTimedOut: Bool) -> Bool {
         let restriction = ratings.restriction(of: Int(links[exchanges[slot].link].server))
-        let isReleased = restriction.releases(
-            sentMs: exchanges[slot].wait.sentMs, isPinned: isPinned(slot), nowMs: nowMs)
-        return isReleased && exchanges[slot].isSafe && moveUnanswered(slot)
+        let sentMs = exchanges[slot].wait.sentMs
+        guard exchanges[slot].isSafe, restriction.releases(sentMs: sentMs, isPinned: isPinned(slot), nowMs: nowMs)
+        else { return false }
+        if !hasTimedOut, restriction.mayBeCausedByRequest(sentMs: sentMs), couldBlockLastServer(slot) { return false }
+        return moveUnanswered(slot)
     }
 
     /// Moves the requests that wait for servers that fail their health check.
     mutating func leaveDownServers() {
-        for link in links.slots where links.isOccupied(link) && servers[Int(links[link].server)].failsCheck {
+        findOldestWaiting()
+        for link in links.slots where waitsForDownServer(link) {
             let slot = links[link].exchange
-            guard slot.isThere, !backends[Int(exchanges[slot].backend)].failsOpen else { continue }
+            let server = Int(links[link].server)
+            let mayBeTheCause = servers[server].mayBeBusy && servers[server].oldestWaiting == slot
             if exchanges[slot].state == .connecting {
                 if hasAlternative(slot, hasResponse: false) { connectFailed(link, isLocal: false) }
-            } else if exchanges[slot].state == .exchanging, exchanges[slot].isIdempotent {
-                _ = moveUnanswered(slot)
+            } else if !(mayBeTheCause && couldBlockLastServer(slot)) {
+                _ = leaveDownServer(slot)
             }
+        }
+    }
+
+    /// Moves an unanswered request if its server fails its health check. Returns whether it has moved.
+    mutating func leaveDownServer(_ slot: ExchangeSlot) -> Bool {
+        waitsForDownServer(exchanges[slot].link) && exchanges[slot].isIdempotent && moveUnanswered(slot)
+    }
+
+    private mutating func waitsForDownServer(_ link: LinkSlot) -> Bool {
+        guard links.isOccupied(link), links[link].isWaiting else { return false }
+        let server = Int(links[link].server)
+        return servers[server].failsCheck && !backends[Int(servers[server].backend)].failsOpen
+    }
+
+    private mutating func findOldestWaiting() {
+        for server in servers.indices { servers[server].oldestWaiting = .missing }
+        for link in links.slots where waitsForDownServer(link) {
+            let slot = links[link].exchange
+            let oldest = servers[Int(links[link].server)].oldestWaiting
+            if oldest.isThere, exchanges[oldest].chosenUs <= exchanges[slot].chosenUs { continue }
+            servers[Int(links[link].server)].oldestWaiting = slot
+        }
+    }
+
+    /// Whether a request that blocks its server would take the whole backend down by moving. A server without keep-alive
+    /// usually works on one request at a time, as gunicorn does by default.
+    private mutating func couldBlockLastServer(_ slot: ExchangeSlot) -> Bool {
+        let server = links[exchanges[slot].link].server
+        guard ratings.closesConnections(Int(server)) else { return false }
+        var own = TriedServers()
+        own.insert(server)
+        let closed = Balancer.Closed(tried: own, avoids: false, filter: workingServers)
+        return !backends[Int(exchanges[slot].backend)].balancer.hasServers(2, outside: closed, nowMs: nowMs)
+    }
+
+    private var workingServers: Balancer.RatingFilter {
+        @inline(__always) get {
+            Balancer.RatingFilter(ratings: ratings, nowMs: nowMs, demand: .init(acceptsSlow: true))
         }
     }
 
@@ -107,8 +149,8 @@ extension Worker {
         tried.insert(links[exchanges[slot].link].server)
         let closed = Balancer.Closed(
             tried: tried, avoids: hasResponse, concurrency: hasResponse ? concurrency : nil,
-            filter: Balancer.RatingFilter(ratings: ratings, nowMs: nowMs, demand: .init(acceptsSlow: true)))
-        return backends[backend].balancer.hasServer(outside: closed, nowMs: nowMs)
+            filter: workingServers)
+        return backends[backend].balancer.hasServers(1, outside: closed, nowMs: nowMs)
     }
 
     private mutating func redispatch(_ slot: ExchangeSlot, from server: Int) {

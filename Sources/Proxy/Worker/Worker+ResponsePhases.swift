@@ -89,6 +89,7 @@ extension Worker {
         endWait(slot, exchanges[slot].link, hasFailed: status >= 500)
         recordStatus(server, status)
         rateResponse(slot, server, response)
+        if !links[exchanges[slot].link].isReused { ratings.note(closesConnections: !response.head.keepsAlive, server) }
         if servers[server].isLastResort, status < 500 { ratings.noteLastResort(server, hasServed: true, nowMs: nowMs) }
     }
 

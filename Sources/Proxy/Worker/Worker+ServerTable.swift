@@ -53,6 +53,7 @@ extension Worker {
 
     func changesHealth(_ entry: ServerSlot) -> Bool {
         servers[entry.slot].isDown != entry.isDown || servers[entry.slot].failsCheck != entry.failsCheck
+            || servers[entry.slot].mayBeBusy != entry.mayBeBusy
     }
 
     /// Retries the unanswered requests of servers that are down, and with `resetsWhenDown` ends their other exchanges.
@@ -64,6 +65,7 @@ extension Worker {
                 let hasGoneDown = entry.isDown && !servers[entry.slot].isDown
                 hasChanged = true
                 servers[entry.slot].failsCheck = entry.failsCheck
+                servers[entry.slot].mayBeBusy = entry.mayBeBusy
                 servers[entry.slot].isDown = entry.isDown
                 if hasGoneDown, backends[backend.slot].rules.resetsWhenDown { resetExchanges(of: entry.slot) }
             }
@@ -83,7 +85,7 @@ extension Worker {
         if servers[entry.slot].cohort != entry.cohort { counters.forgetClients(slot: entry.slot) }
         servers[entry.slot].cohort = entry.cohort
         servers[entry.slot].isCanary = entry.isCanary
-        if hasMoved || servers[entry.slot].key != entry.key { ratings.reset(server: entry.slot) }
+        if hasMoved || servers[entry.slot].key != entry.key { resetRatings(of: entry.slot) }
         if hasMoved || serverNames[entry.slot] != entry.names {
             servers[entry.slot].address = entry.address
             serverNames[entry.slot] = entry.names

@@ -73,7 +73,9 @@ extension Worker {
 
     @inline(__always)
     private mutating func askBalancer(_ slot: ExchangeSlot, _ backend: Int, limits: ConcurrencyLimits?) -> Int? {
-        if backends[backend].isAdaptive, ratings.mayRestrict(backend, nowMs: nowMs) {
+        if backends[backend].isAdaptive,
+            ratings.mayRestrict(backend, nowMs: nowMs) || writeRatings.mayRestrict(backend, nowMs: nowMs)
+        {
             return chooseByRating(slot, limits: limits)
         }
         return backends[backend].balancer.choose(

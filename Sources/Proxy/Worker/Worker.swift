@@ -98,9 +98,11 @@ struct Worker: ~Copyable {
     /// Owns the memory behind `concurrency`, which all workers share.
     let concurrencyTable: ConcurrencyTable
     let concurrency: ConcurrencyLimits
-    /// Owns the memory behind `ratings`, which all workers share.
-    let ratingTable: RatingTable
+    /// Own the memory behind `ratings` and `writeRatings`, which all workers share.
+    let ratingTables: [RatingTable]
     let ratings: Ratings
+    /// By the errors of requests other than GET and HEAD alone. Good reads would hide a server with a full disk.
+    let writeRatings: Ratings
     /// This worker's index, and the eventfd that wakes each worker.
     let index: Int
     let wakes: [Int32]
@@ -220,7 +222,8 @@ struct Worker: ~Copyable {
         concurrencyTable = shared.concurrency
         passwordThread = shared.passwords
         concurrency = shared.concurrency.limits
-        ratingTable = shared.ratings
+        ratingTables = [shared.ratings, shared.writeRatings]
+        writeRatings = shared.writeRatings.ratings
         ratings = shared.ratings.ratings
         self.index = index
         var generator = SystemRandomNumberGenerator()

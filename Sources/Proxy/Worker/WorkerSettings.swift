@@ -24,6 +24,7 @@ struct WorkerShares: Sendable {
     let log: AccessLog
     let concurrency: ConcurrencyTable
     let ratings: RatingTable
+    let writeRatings: RatingTable
     let passwords: Passwords
     let sample: SampleStore
     /// The eventfds of the workers' mailboxes.

@@ -37,6 +37,9 @@ package struct ActiveServer: Sendable, Equatable {
 }
 
 extension ActiveServer {
+    /// A running deploy is moving clients to the server.
+    package var isBeingDeployed: Bool { deploy.cohort == .new }
+
     /// Whether the server gets requests in panic mode: it is ready, and its health is up or down. Servers that were
     /// never checked or that ask to be drained get none.
     package var servesInPanic: Bool { admin == .ready && (health == .up || health == .down) }
@@ -218,6 +221,7 @@ package struct ServerList: Sendable, Equatable {
             names: server.names)
         (entry.cohort, entry.newPercent) = (server.deploy.cohort, server.deploy.newPercent)
         entry.failsCheck = !isPanicking && (server.health == .down || ownHealth == .down)
+        entry.mayBeBusy = entry.failsCheck && (server.health != .down || ProbeView.isUnanswered(server.reason))
         if failsOpen[backend], entry.failsCheck, server.servesInPanic, ownHealth != .drain {
             // A failure that the cluster hasn't agreed on yet is the latest.
             entry.lastResortSinceMs = server.health == .down ? server.sinceMs : .max

@@ -19,9 +19,12 @@ extension BackendFact {
     private func avoidanceText(_ server: Server) -> String? {
         guard let avoidance = server.avoidance else { return nil }
         let remedy =
-            hasStickyClients && avoidance != .silent
-            ? "its sticky clients stay on it until `triad drain \(name)/\(server.id)`"
-            : "check its log, and it gets its share back when it recovers"
+            switch avoidance {
+            case .recovering: "it gets its full share after some more good responses"
+            case .errors where hasStickyClients, .slow where hasStickyClients:
+                "its sticky clients stay on it until `triad drain \(name)/\(server.id)`"
+            default: "check its log, and it gets its share back when it recovers"
+            }
         return "server \(name)/\(server.id) is avoided: \(avoidance.explanation); \(remedy)"
     }
 
@@ -56,15 +59,18 @@ extension BackendFact {
             if lacksAdaptive { outage = "\(why); if only the checks fail, `adaptive: true` keeps the servers in use" }
         }
         guard isAdaptive else { return }
-        for (number, server) in active.enumerated() {
-            let rows = metrics.freshRows(of: server.name, now: now)
-            if server.canServe(isPanicking: false) {
-                let causes = rows.compactMap(\.avoidance).filter { $0 == .silent || !backend.pinsRequests }
-                servers[number].avoidance = causes.max { $0.rawValue < $1.rawValue }
-            } else if outage != nil, servers[number].isDown, rows.contains(where: { $0[.servesAsLastResort] > 0 }) {
-                failsOpen = true
-                outage = nil
+        avoidsSlowServers = !backend.pinsRequests
+        let rows = active.map { metrics.freshRows(of: $0.name, now: now) }
+        failsOpen =
+            outage != nil
+            && zip(servers, rows).contains { server, rows in
+                server.isDown && rows.contains { $0[.servesAsLastResort] > 0 }
             }
+        if failsOpen { outage = nil }
+        for (number, server) in active.enumerated()
+        where server.canServe(isPanicking: failsOpen) && !server.isBeingDeployed {
+            let causes = rows[number].compactMap(\.avoidance)
+            servers[number].avoidance = causes.filter { $0 == .silent || !backend.pinsRequests }.max()
         }
     }
 }

@@ -48,6 +48,8 @@ package struct BackendFact: Fact {
     /// All servers fail their health checks, but serve requests.
     var failsOpen = false
     var hasStickyClients = false
+    /// Adaptive balancing decides which servers are slow. A comparison of medians is misled by a mix of fast and slow URLs.
+    var avoidsSlowServers = false
     /// The file doesn't have `adaptive`, and the backend could use it.
     var lacksAdaptive = false
 
@@ -81,9 +83,8 @@ package struct BackendFact: Fact {
                     "backend \(name) is degraded: \(down.map(\.id).listed(atMost: Self.namedMax)) \(are) down\(why); "
                         + "\(left) of \(left + down.count) \(left == 1 ? "is" : "are") left", hasEvent: true))
         }
-        let avoided = Set(servers.lazy.filter { $0.avoidance != nil }.map(\.id))
         return problems
-            + slow.filter { !avoided.contains($0.id) }.map { server in
+            + slow.map { server in
                 Problem(
                     .warning,
                     "server \(name)/\(server.id) is slow: its median response time is \(server.median), against \(server.others) "
@@ -154,6 +155,7 @@ package struct BackendFact: Fact {
 
     /// Servers that take much longer than the others of the backend, with both medians.
     var slow: [(id: String, median: String, others: String)] {
+        if avoidsSlowServers { return [] }
         let medians: [(id: String, seconds: Double)] = servers.compactMap { server in
             guard server.minute.latency.count >= Self.answersMin, let recent = server.lately.latency.percentile(0.5)
             else { return nil }

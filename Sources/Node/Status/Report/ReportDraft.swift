@@ -84,6 +84,7 @@ package struct ReportDraft: Sendable {
             whole.backends[index].failsOpen = fact.failsOpen
             for (number, server) in fact.servers.enumerated() {
                 whole.backends[index].servers[number].avoidance = server.avoidance
+                if server.avoidance == .slow { whole.backends[index].servers[number].isSlow = true }
             }
         }
         let findings = Findings(situation.problems(facts, certificates), facts)

@@ -68,6 +68,7 @@ extension Avoidance {
         switch self {
         case .errors: "errors"
         case .slow: "slow"
+        case .recovering: "recovering"
         case .silent: "silent"
         }
     }
@@ -76,6 +77,7 @@ extension Avoidance {
         switch self {
         case .errors: "it fails more requests than the other servers"
         case .slow: "it responds much more slowly than the other servers"
+        case .recovering: "it is recovering"
         case .silent: "it accepts requests but doesn't respond"
         }
     }
@@ -119,7 +121,8 @@ extension StatusMetrics {
     /// Only avoided servers have a sample, because three series for each server would be too many for a large site.
     private static func writeAvoided(_ report: StatusReport, to writer: inout MetricsWriter) {
         writer.family(
-            "server_avoided", .gauge, "With adaptive: 1 for each avoided server. The reason is errors, slow or silent.")
+            "server_avoided", .gauge,
+            "With adaptive: 1 for each avoided server. The reason is errors, slow, silent or recovering.")
         for backend in report.backends {
             for server in backend.servers {
                 guard let reason = server.avoidance?.name else { continue }
