@@ -134,7 +134,8 @@ import Testing
 
     @Test func aSectionIsWhatNodesMustAgreeOn() {
         let agreed = Configuration.keyTable.keys.filter(\.isAgreed).map(\.name)
-        #expect(Set(agreed) == Set(Configuration.Section.allCases.map(\.rawValue)))
+        // `adaptive` is part of the digest of `backends`: see AdaptiveKeyTests.
+        #expect(Set(agreed) == Set(Configuration.Section.allCases.map(\.rawValue) + ["adaptive"]))
     }
 
     /// What nodes send each other is short, and fits what the rest of a digest leaves of a datagram.

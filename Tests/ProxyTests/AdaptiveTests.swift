@@ -106,11 +106,12 @@ import Testing
         #expect(second.requests.map(\.startLine) == ["GET / HTTP/1.1"] && third.requests.count == 1)
     }
 
-    @Test(arguments: [true, false]) func aSlowPageDoesNotBlockTheLastServerToo(mayBeBusy: Bool) throws {
+    @Test(arguments: [true, false], ["close", "keep-alive"])
+    func aSlowPageDoesNotBlockTheLastServerToo(mayBeBusy: Bool, connection: String) throws {
         let gate = Gate()
         let first = try TestServer.answering { request in
             if request.startLine != "GET / HTTP/1.1" { gate.pass() }
-            return "HTTP/1.1 200 OK\r\nConnection: close\r\nContent-Length: 5\r\n\r\nfirst"
+            return "HTTP/1.1 200 OK\r\nConnection: \(connection)\r\nContent-Length: 5\r\n\r\nfirst"
         }
         let last = try TestServer.saying("last")
         let plane = try TestPlane([first.route])
@@ -124,8 +125,9 @@ import Testing
         plane.publish([blocked, last.route])
         #expect(try visitor.readMessage().text == "last")
         gate.open(2)
-        #expect(try report.readMessage().text == (mayBeBusy ? "first" : "last"))
-        #expect(last.requests.count == (mayBeBusy ? 1 : 2))
+        let stays = mayBeBusy && connection == "close"
+        #expect(try report.readMessage().text == (stays ? "first" : "last"))
+        #expect(last.requests.count == (stays ? 1 : 2))
     }
 
     @Test func goodReadsHideNoServerThatFailsItsWrites() throws {

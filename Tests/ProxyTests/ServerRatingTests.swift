@@ -55,6 +55,9 @@ import Testing
         }
         var backend = warmedUp()
         backend.run(seconds: 10) { _, dice in usual(dice) }
+        backend.run(seconds: 60) { _, dice in usual(dice) }
+        #expect(backend.skipped == 0)
+        backend.freeze(0)
         backend.run(seconds: 3) { server, dice in server == 0 ? .never : usual(dice) }
         #expect(backend.causes == [.silent, nil, nil])
     }

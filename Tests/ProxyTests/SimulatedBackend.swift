@@ -34,6 +34,13 @@ struct SimulatedBackend {
 
     func restriction(of server: Int) -> Restriction { ratings[server].restriction }
 
+    /// Drops the late responses that a server still owes.
+    mutating func freeze(_ server: Int) {
+        reports = reports.mapValues { due in
+            due.filter { if case .answeredLate = $0.outcome { $0.server != server } else { true } }
+        }
+    }
+
     /// - Parameter respond: gets the server and a random number below 100. nil stands for a response in 10 to 30ms.
     mutating func run(seconds: Int, rate: UInt64 = 100, _ respond: (Int, UInt64) -> Response? = { _, _ in nil }) {
         requests = ratings.map { _ in 0 }

@@ -17,7 +17,6 @@ private struct ServerCell: ~Copyable {
     let cause: Atomic<UInt8>
     let ignoresLaterRequests: Atomic<Bool>
     let isReported: Atomic<Bool>
-    let closesConnections: Atomic<Bool>
     /// False: `rating` has to be initialized before its next use.
     let isCurrent: Atomic<Bool>
     var rating: ServerRating
@@ -28,6 +27,7 @@ private struct BackendCell: ~Copyable {
     let restrictedUntilMs: Atomic<UInt64>
     let repeatableUntilMs: Atomic<UInt64>
     let overloadedUntilMs: Atomic<UInt64>
+    let keepsAlive: Atomic<Bool>
     var baseline: BackendBaseline
 }
 
@@ -145,16 +145,6 @@ struct Ratings {
         nowMs < cell(server: server).pointee.lastResortUntilMs.load(ordering: .relaxed)
     }
 
-    /// Records whether the server has closed a new connection after its first response.
-    func note(closesConnections: Bool, _ server: Int) {
-        guard closesConnections != self.closesConnections(server) else { return }
-        cell(server: server).pointee.closesConnections.store(closesConnections, ordering: .relaxed)
-    }
-
-    func closesConnections(_ server: Int) -> Bool {
-        cell(server: server).pointee.closesConnections.load(ordering: .relaxed)
-    }
-
     // MARK: backends
 
     @inline(__always) func medianMs(of backend: Int) -> UInt64 {
@@ -174,6 +164,16 @@ struct Ratings {
 
     func getsRepeatable(_ backend: Int, nowMs: UInt64) -> Bool {
         nowMs < cell(backend: backend).pointee.repeatableUntilMs.load(ordering: .relaxed)
+    }
+
+    /// Records whether a server has kept a new connection open after its first response.
+    func note(keepsAlive: Bool, _ backend: Int) {
+        guard keepsAlive != isKnownToKeepAlive(backend) else { return }
+        cell(backend: backend).pointee.keepsAlive.store(keepsAlive, ordering: .relaxed)
+    }
+
+    func isKnownToKeepAlive(_ backend: Int) -> Bool {
+        cell(backend: backend).pointee.keepsAlive.load(ordering: .relaxed)
     }
 
     /// Records that a request has waited in the backend's queue in vain.

@@ -88,8 +88,9 @@ struct ServerRating: BitwiseCopyable {
     static var memoryMs: UInt64 { 30_000 }
 
     private(set) var restriction = Restriction()
-    /// Grows with errors and late responses, and shrinks by one with each success.
-    private var evidence: Float = 0
+    /// Each grows with its own symptom, and shrinks by one with any other outcome.
+    private var errorEvidence: Float = 0
+    private var lagEvidence: Float = 0
     /// Grows with stalled attempts, and ends with any response.
     private var silence: Float = 0
     private var respondedMs: UInt64 = 0
@@ -113,7 +114,7 @@ struct ServerRating: BitwiseCopyable {
         late.update(counter: backend.late, attempts: attempts)
         stalls.update(counter: backend.stalls, attempts: attempts)
         backend.attempts &+= successes
-        evidence = max(evidence - Float(successes), 0)
+        addEvidence(errors: -Float(successes), lag: -Float(successes))
         apply(outcome, sentMs: sentMs, nowMs: nowMs, &backend)
         restriction.isReported = !restriction.isOnProbation || failedProbes > 0
         countedAttempts = backend.attempts
@@ -183,18 +184,25 @@ struct ServerRating: BitwiseCopyable {
         restriction.ignoresLaterRequests = sentMs >= restriction.silentSinceMs + 1_000
     }
 
+    private mutating func addEvidence(errors: Float, lag: Float) {
+        errorEvidence = max(errorEvidence + errors, 0)
+        lagEvidence = max(lagEvidence + lag, 0)
+    }
+
+    private func evidence(of cause: Avoidance) -> Float { cause == .errors ? errorEvidence : lagEvidence }
+
     private mutating func credit(sentMs: UInt64) {
-        evidence = max(evidence - 1, 0)
+        addEvidence(errors: -1, lag: -1)
         if sentMs > penalizedMs { restriction.beginProbation() }
-        guard evidence == 0 else { return }
+        guard let cause = restriction.cause, evidence(of: cause) == 0 else { return }
         restriction.cause = nil
         failedProbes = 0
     }
 
     private mutating func charge(_ cause: Avoidance, _ peers: PeerRate, sentMs: UInt64, nowMs: UInt64) {
         if peers.isCommon { return credit(sentMs: sentMs) }
-        evidence += peers.evidence
-        if evidence >= Self.threshold { penalize(cause, sentMs: sentMs, nowMs: nowMs) }
+        addEvidence(errors: cause == .errors ? peers.evidence : -1, lag: cause == .slow ? peers.evidence : -1)
+        if evidence(of: cause) >= Self.threshold { penalize(cause, sentMs: sentMs, nowMs: nowMs) }
     }
 
     private mutating func penalize(_ cause: Avoidance, sentMs: UInt64, nowMs: UInt64) {
@@ -204,7 +212,8 @@ struct ServerRating: BitwiseCopyable {
         restriction.untilMs = nowMs + Self.memoryMs
         restriction.probeAtMs = nowMs + probeIntervalMs
         // The margin lets a recovering server have the failures that the others have too.
-        evidence = Self.threshold - 3
+        let remaining = Self.threshold - 3
+        if cause == .errors { errorEvidence = remaining } else { lagEvidence = remaining }
         penalizedMs = nowMs
     }
 }

@@ -92,12 +92,12 @@ extension Worker {
     /// Whether a request that blocks its server would take the whole backend down by moving. A server without keep-alive
     /// usually works on one request at a time, as gunicorn does by default.
     private mutating func couldBlockLastServer(_ slot: ExchangeSlot) -> Bool {
-        let server = links[exchanges[slot].link].server
-        guard ratings.closesConnections(Int(server)) else { return false }
+        let backend = Int(exchanges[slot].backend)
+        if ratings.isKnownToKeepAlive(backend) { return false }
         var own = TriedServers()
-        own.insert(server)
+        own.insert(links[exchanges[slot].link].server)
         let closed = Balancer.Closed(tried: own, avoids: false, filter: workingServers)
-        return !backends[Int(exchanges[slot].backend)].balancer.hasServers(2, outside: closed, nowMs: nowMs)
+        return !backends[backend].balancer.hasServers(2, outside: closed, nowMs: nowMs)
     }
 
     private var workingServers: Balancer.RatingFilter {

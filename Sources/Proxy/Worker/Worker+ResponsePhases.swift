@@ -89,7 +89,9 @@ extension Worker {
         endWait(slot, exchanges[slot].link, hasFailed: status >= 500)
         recordStatus(server, status)
         rateResponse(slot, server, response)
-        if !links[exchanges[slot].link].isReused { ratings.note(closesConnections: !response.head.keepsAlive, server) }
+        if !links[exchanges[slot].link].isReused {
+            ratings.note(keepsAlive: response.head.keepsAlive, Int(exchanges[slot].backend))
+        }
         if servers[server].isLastResort, status < 500 { ratings.noteLastResort(server, hasServed: true, nowMs: nowMs) }
     }
 

@@ -75,7 +75,7 @@ extension Avoidance {
 
     var explanation: String {
         switch self {
-        case .errors: "it fails more requests than the other servers"
+        case .errors: "it fails more requests, or more writes, than the other servers"
         case .slow: "it responds much more slowly than the other servers"
         case .recovering: "it is recovering"
         case .silent: "it accepts requests but doesn't respond"
