@@ -104,7 +104,10 @@ struct FullReport {
             let places = (0..<40).map { UInt64(1000 * (node + 1) + $0) }
             var rows = [MetricRow(name: "", values: places)]
             for (number, server) in servers.backends.joined().enumerated() {
-                rows.append(MetricRow(name: server.name, values: places.map { $0 + 100 * UInt64(number + 1) }))
+                var values = places.map { $0 + 100 * UInt64(number + 1) }
+                // Retried errors would be a problem, which the recorded reports don't have.
+                values[ServerField.retried5.rawValue] = 0
+                rows.append(MetricRow(name: server.name, values: values))
             }
             let nothing = rows.map { MetricRow(name: $0.name, values: []) }
             told.record(nothing, from: node, boot: 1, now: now.advanced(by: .milliseconds(-1200)))

@@ -32,7 +32,7 @@ def backend(keys):
 PLACES = {
     "name mode forward tls http2 redirect routes rules compress errorPages hideHeaders": frontend,
     "trustedProxies forwarded perSource minimumRate": frontend,
-    "balance backups stickCookie reuse onDown discover autoscale sendProxy check tls timeouts minServers": backend,
+    "balance backups stickCookie reuse onDown discover autoscale sendProxy check tls timeouts minServers retries": backend,
     "id spare weight": lambda keys: backend({"servers": [{"id": "a", "address": ADDRESS} | keys]}),
     "transport": lambda keys: backend({"check": {"type": "dns"} | keys}),
     "min": lambda keys: backend({"autoscale": keys}),
