@@ -35,6 +35,17 @@ extension ClusterWorld {
         #expect(world.violation == nil)
     }
 
+    @Test func theSimulatedFenceEndsAShortenedHoldInTime() throws {
+        let world = ClusterWorld.settled(seed: 1, .fenced(.trust))
+        let leader = try world.someLeader()
+        world.freeze(leader, whole: false)
+        world.run(.milliseconds(1))
+        let until = world.local(leader).advanced(by: .milliseconds(1))
+        world.performFence(leader, .hold(until: until, term: world.term(leader), order: 1000))
+        world.run(.milliseconds(3))
+        #expect(!world.isOwner(leader))
+    }
+
     @Test(arguments: 1...8 as ClosedRange<UInt64>) func theBestInformedMemberSucceedsACrashedLeader(seed: UInt64) throws
     {
         let world = ClusterWorld.settled(seed: seed, .allGated)

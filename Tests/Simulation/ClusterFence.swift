@@ -186,7 +186,9 @@ extension ClusterWorld {
                 node, .open(until: world(node, until), writtenAt: now, order: nodes[node].fence.order), after: late)
         }
         let end = world(node, until)
-        guard nodes[node].fence.expiryPlannedAt <= now else { return }
+        // A change of the voters can shorten a hold. The real fence's timer follows the latest one, too.
+        let plannedAt = nodes[node].fence.expiryPlannedAt
+        guard plannedAt <= now || end < plannedAt else { return }
         nodes[node].fence.expiryPlannedAt = end
         planFence(node, .expire, at: end)
     }
