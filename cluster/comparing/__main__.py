@@ -11,19 +11,18 @@ started anew. Everyone is measured in every round. Needs root.
 import argparse
 import json
 import os
-import random
 import signal
 import subprocess
 import sys
-import time
 
 import faults
 import floating
+import gray
 import picture
-import record
 import systems
-from network import Failure, Network, wait
+from network import Failure, Network
 from record import ms
+from scene import Scene
 
 
 def arguments():
@@ -31,7 +30,12 @@ def arguments():
     parser = argparse.ArgumentParser(
         prog="cluster/compare", description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("--binary", metavar="FILE", help="the triad to take; default: built from this repository")
-    parser.add_argument(
+    modes = parser.add_mutually_exclusive_group()
+    modes.add_argument(
+        "--gray", action="store_true",
+        help="the owner is sick but not dead: print the time until no request fails or takes over 1 s; the faults are "
+        + ", ".join(fault.name for fault in gray.FAULTS))
+    modes.add_argument(
         "--floating", action="store_true",
         help="no proxy: a VIP for nginx and dnsmasq on the nodes, with leadership.checks beside vrrp_script; the faults are "
         + ", ".join(fault.name for fault in floating.FAULTS))
@@ -42,8 +46,11 @@ def arguments():
     parser.add_argument("--svg", metavar="FILE", help="draw the first round there")
     parser.add_argument("--json", metavar="FILE", help="write all figures there")
     given = parser.parse_args()
-    given.faults = chosen(parser, floating.FAULTS if given.floating else faults.ALL, given.only)
-    given.systems = chosen(parser, floating.SYSTEMS if given.floating else systems.ALL, given.systems)
+    mode = gray if given.gray else floating if given.floating else None
+    given.faults = chosen(parser, mode.FAULTS if mode else faults.ALL, given.only)
+    given.systems = chosen(parser, mode.SYSTEMS if mode else systems.ALL, given.systems)
+    if given.gray and given.svg:
+        parser.error("--svg can't draw the faults of --gray")
     if given.rounds < 1:
         parser.error("rounds must be at least 1")
     if not given.binary or not os.access(given.binary, os.X_OK):
@@ -61,78 +68,6 @@ def chosen(parser, known, names):
         if name not in [one.name for one in known]:
             parser.error(f"nothing is called {name}; there are {', '.join(one.name for one in known)}")
     return [one for one in known if one.name in names.split(",")]
-
-
-class Scene:
-    """One system on its network, with those who watch it."""
-
-    def __init__(self, network, make, binary):
-        self.network, self.binary = network, binary
-        for node in systems.NODES:
-            network.host(node, [systems.address(node)])
-        network.host("apis", [systems.api_address(number) for number in systems.APIS])
-        network.host("client", ["10.77.0.50"])
-        network.host("observer", [])
-        self.stations = {network.station(node): node for node in systems.NODES}
-        for number in systems.APIS:
-            network.start(f"api_{number}", "apis", [
-                binary, "api", "--id", str(number), "--address", systems.api_address(number), "--port", "8080"])
-        network.start("observer", "observer", [
-            binary, "observe", systems.VIP, "--interface", "eth0", "--log", self.path("answers")])
-        time.sleep(1)
-        self.system = make(network, binary)
-        self.system.start()
-        wait("a node owns the VIP", self.owner)
-        time.sleep(3)
-        for name, more in (("fresh", ["--new-connections"]), ("kept", ["--connections", "50"])):
-            network.start(name, "client", [
-                binary, "load", f"http://{systems.VIP}/", "--rate", "200", *more, "--log", self.path(name)])
-        self.settle()
-
-    def path(self, name):
-        return f"{self.network.folder}/{name}.requests"
-
-    def answers(self):
-        return record.Answers(self.path("answers"), self.stations)
-
-    def owner(self):
-        """Who owns the VIP alone."""
-        answers = self.answers()
-        owners = answers.owners(answers.complete_to)
-        return owners[0] if len(owners) == 1 else None
-
-    def settle(self):
-        """Somebody owns the VIP alone, nothing failed for two seconds, and nobody has just started: who has needs
-        some seconds to know the others' state, and a second fault before that is another experiment."""
-        def calm():
-            logs = [record.requests(self.path(name)) for name in ("fresh", "kept")]
-            since = record.now() - 2_500_000_000
-            recent = [one for log in logs for one in log if one[0] > since]
-            return self.owner() and len(recent) > 400 and not any(failed for _, _, failed in recent)
-        time.sleep(5)
-        wait("the cluster serves without a failure", calm, 60)
-
-    def suffer(self, fault):
-        # A fault may strike at any point between two checks.
-        time.sleep(random.random())
-        owner = wait("one owner", self.owner)
-        begin = record.now()
-        end = begin + int(fault.seconds * 1e9)
-        fault.do(self.system, owner)
-        wait("everything of the window is in the logs", lambda: self.is_known(end), fault.seconds + 30)
-        window = record.Window(
-            begin, end, self.answers(), record.requests(self.path("fresh")), record.requests(self.path("kept")))
-        if fault.undo:
-            fault.undo(self.system, owner)
-        self.system.recover(owner)
-        self.settle()
-        return window
-
-    def is_known(self, end):
-        if record.now() < end + 400_000_000 or self.answers().complete_to < end:
-            return False
-        return all(log and log[-1][1] > end for log in
-                   (record.requests(self.path(name)) for name in ("fresh", "kept")))
 
 
 def measure(given):
@@ -188,16 +123,17 @@ def versions(binary):
 def main():
     given = arguments()
     signal.signal(signal.SIGTERM, lambda *_: sys.exit(143))
-    results = measure(given)
+    results = gray.measure(given) if given.gray else measure(given)
     print(f"{versions(given.binary)}; Linux {os.uname().release}, {os.cpu_count()} cores; {given.rounds} rounds\n")
-    print(table(given, results))
+    print(gray.table(given, results) if given.gray else table(given, results))
     if given.svg:
         with open(given.svg, "w") as file:
             file.write(picture.svg(given.faults, given.systems, results))
     if given.json:
         figures = {f"{fault} {name}": [
             {"outageMs": one.outage_ms, "failed": len(one.failures), "requests": one.requests, "movedMs": one.moved_ms,
-             "twoOwnersMs": one.two_owners_ms, "nobodyMs": one.nobody_ms} for one in windows]
+             "twoOwnersMs": one.two_owners_ms, "nobodyMs": one.nobody_ms}
+            | ({"normalAfterMs": gray.normal_after_ms(one)} if given.gray else {}) for one in windows]
             for (fault, name), windows in results.items()}
         with open(given.json, "w") as file:
             json.dump({"versions": versions(given.binary), "figures": figures}, file, indent=1)

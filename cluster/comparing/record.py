@@ -84,6 +84,8 @@ class Window:
         inside = [[one for one in log if begin <= one[0] < end] for log in (fresh, kept)]
         self.requests = sum(len(log) for log in inside)
         self.failures = [start for log in inside for start, _, failed in log if failed]
+        #: When the last failed request ended.
+        self.failing_until = max((stop for log in inside for _, stop, failed in log if failed), default=begin)
         self.outage_ms = max((stop - start) / 1e6 for start, stop in outages(inside[0], end) or [(0, 0)])
 
 

@@ -7,6 +7,7 @@ which are those of docs/failover.md for triad, and for keepalived VRRP version 3
 import os
 import signal
 import subprocess
+from typing import NamedTuple
 
 from network import ip, kill, wait
 
@@ -23,10 +24,18 @@ def api_address(number):
     return f"10.77.0.2{number}"
 
 
+class Site(NamedTuple):
+    frontend: str
+    port: int
+    backend: str
+    apis: range
+
+
 class System:
     """What both have in common. `network` has the nodes, the APIs and the clients already."""
 
     name = ""
+    sites = [Site("http", 80, "api", APIS)]
 
     def __init__(self, network, binary):
         self.network, self.binary = network, binary
@@ -82,9 +91,14 @@ class Triad(System):
 
     def work(self):
         """The sections that say what the VIP is for."""
-        servers = ", ".join(f'{{ id: "api_{n}", address: "{api_address(n)}:8080" }}' for n in APIS)
-        return f"""frontends: [{{ name: "http", port: 80, mode: "http", backend: "api" }}],
-            backends: [{{ name: "api", servers: [{servers}], check: {{ type: "http", path: "/health", interval: "1s" }} }}]"""
+        frontends = []
+        backends = []
+        for site in self.sites:
+            servers = ", ".join(f'{{ id: "api_{n}", address: "{api_address(n)}:8080" }}' for n in site.apis)
+            check = '{ type: "http", path: "/health", interval: "1s" }'
+            frontends.append(f'{{ name: "{site.frontend}", port: {site.port}, mode: "http", backend: "{site.backend}" }}')
+            backends.append(f'{{ name: "{site.backend}", servers: [{servers}], check: {check} }}')
+        return f"frontends: [{', '.join(frontends)}],\nbackends: [{', '.join(backends)}]"
 
     def start_node(self, node):
         config = f"{self.network.folder}/{node}/triad.json5"
@@ -117,8 +131,11 @@ class Keepalived(System):
         return {"proxy": "/bin/bash -c ': </dev/tcp/127.0.0.1/80'"}
 
     def start_service(self, node):
-        servers = "\n".join(
-            f"    server api_{n} {api_address(n)}:8080 check inter 1s fall 2 rise 2" for n in APIS)
+        sections = ""
+        for site in self.sites:
+            sections += f"frontend {site.frontend}\n    bind :{site.port}\n    default_backend {site.backend}\n"
+            sections += f"backend {site.backend}\n    balance roundrobin\n"
+            sections += "".join(f"    server api_{n} {api_address(n)}:8080 check inter 1s fall 2 rise 2\n" for n in site.apis)
         config = self.write(f"{node}/haproxy.cfg", f"""
 global
     nbthread 1
@@ -130,13 +147,7 @@ defaults
     timeout connect 1s
     timeout client 30s
     timeout server 30s
-frontend http
-    bind :80
-    default_backend api
-backend api
-    balance roundrobin
-{servers}
-""")
+{sections}""")
         self.network.start(f"haproxy@{node}", node, ["haproxy", "-db", "-f", config])
 
     def start_node(self, node):
