@@ -20,13 +20,15 @@ from test_connections import lose_power, send, wait_for_counts
 pytestmark = pytest.mark.needs("bird", "nft")
 PAGE = (ROOT / "cluster/docs/routed.md").read_text()
 NODE_FILE, ROUTER_FILE = re.findall(r"^```bird\n(.*?)^```", PAGE, re.DOTALL | re.MULTILINE)
+ECMP_KEYS, BGP_KEYS = re.findall(r"^```json5\n(.*?)^```", PAGE, re.DOTALL | re.MULTILINE)
+(ECMP_COMMANDS,) = re.findall(r"^```sh\n(.*?)^```", PAGE, re.DOTALL | re.MULTILINE)
 VIP, VIP6, PORT = "192.0.2.100", "2001:db8::100", 7000
 REAL_TIME = ["chrt", "--rr", "1"]
 
 
 def manual_settings(folder):
     """The nodes share a file system, so each one's check must find its own BIRD."""
-    settings = parse("".join(re.findall(r"^```json5\n(.*?)^```", PAGE, re.DOTALL | re.MULTILINE)))
+    settings = parse(BGP_KEYS)
     command = settings["leadership"]["checks"][-1]["command"]
     script = command[0].replace("/usr/share/triad", str(ROOT / "cluster"))
     command[:1] = ["/bin/sh", "-c", f'cd {folder} && BIRD_SOCKET=$TRIAD_NODE.ctl exec "$0" "$@"', script]
@@ -46,6 +48,9 @@ class Network:
         cluster.servers.ip("route add default via 10.80.0.1")
         cluster.client.ip("route add local 198.18.0.0/16 dev lo")
         self.router.ip(f"route add 198.18.0.0/16 via {cluster.client.address}")
+        cluster.client.ip("route add local fd18::/64 dev lo")
+        cluster.client.run("sysctl", "net.ipv6.ip_nonlocal_bind=1").expect()
+        self.router.ip("route add fd18::/64 via fd80::50")
         self.monitor = self.router.spawn("routes", *REAL_TIME, "ip", "-oneline", "-tshort", "monitor", "route")
         cluster.start_api()
         cluster.servers.spawn("echo", *program("echo_server"), str(PORT))
@@ -125,10 +130,11 @@ class Network:
         assert survivors(opened) == opened
         return opened
 
-    def connect_from_many_addresses(self, count, port):
-        sources = [(f"198.18.{number // 200}.{number % 200 + 1}", 0) for number in range(count)]
+    def connect_from_many_addresses(self, count, port, vip=VIP):
+        pattern = "fd18::{}:{}" if vip == VIP6 else "198.18.{}.{}"
+        sources = [(pattern.format(number // 200, number % 200 + 1), 0) for number in range(count)]
         with self.cluster.client.entered():
-            opened = [socket.create_connection((VIP, port), TIMEOUT, source) for source in sources]
+            opened = [socket.create_connection((vip, port), TIMEOUT, source) for source in sources]
         self.sockets += opened
         return opened
 
@@ -307,6 +313,83 @@ def test_the_router_has_only_the_new_owner_in_time(cluster, network, fault, seco
     took = network.history()[-1][0] - begun
     print(f"{fault}: the router had only the new owner after {took * 1000:.0f} ms")
     assert took < seconds
+
+
+def test_with_their_own_vips_as_next_hops_clusters_do_not_disturb_each_other(cluster, network):
+    groups = [[network.add_node(subnet) for _ in range(size)] for subnet, size in [(1, 1), (2, 3), (3, 1)]]
+    for subnet, group in enumerate(groups, 1):
+        keys = parse(ECMP_KEYS.replace("10.0.1.", f"10.0.{subnet}.").replace("fd00:1:", f"fd00:{subnet}:"))
+        for node in group:
+            node.configure(cluster=f"web{subnet}", nodes=cluster.members(group), leadership=None, **keys)
+            node.start()
+    network.router.run("sh", "-ec", ECMP_COMMANDS).expect()
+    troubled = groups[1]
+
+    def owner():
+        return wait("an owner", lambda: [node for node in cluster.owners() if node in troubled])[0]
+
+    def usable_hops():
+        return len(re.findall(r"lladdr .* managed", network.router.run("ip", "neighbour").out))
+
+    def wait_for_all_clusters():
+        wait("three owners", lambda: len(cluster.owners()) == 3)
+        wait("healthy servers", lambda: all(one["health"] == "up" for node in cluster.nodes for one in node.servers()))
+        wait("six next hops", lambda: usable_hops() == 6)
+
+    def connect():
+        opened = [one for vip in (VIP, VIP6) for one in network.connect_from_many_addresses(50, PORT, vip)]
+        assert survivors(opened) == opened
+        return opened
+
+    def served_by(node, sockets):
+        """Every owner must have clients of both families."""
+        peers = node.run("ss", "-Htn", "state", "established").out.replace("]", "")
+        served = [one for one in sockets if re.search(r"{}:{}\b".format(*one.getsockname()), peers)]
+        assert {one.family for one in served} == {socket.AF_INET, socket.AF_INET6}
+        return served
+
+    def undisturbed_until(what, condition):
+        """The other clusters' clients keep sending, so even a short change of the hashing would reset some."""
+
+        def holds():
+            assert survivors(others) == others
+            return condition()
+
+        wait(what, holds)
+
+    wait_for_all_clusters()
+    for node in troubled:
+        node.process.wait_for("the nftables gate protects the VIP")
+    sockets, first = connect(), owner()
+    own = served_by(first, sockets)
+    others = served_by(groups[0][0], sockets) + served_by(groups[2][0], sockets)
+
+    handover = first.spawn_triad("handover")
+    undisturbed_until("the handover", lambda: not handover.running)
+    assert owner() is not first, handover.output
+    assert survivors(sockets) == sockets
+
+    crashed = owner()
+    lose_power(cluster, crashed)
+    undisturbed_until("the failover", lambda: len(cluster.owners()) == 3)
+    served_by(owner(), connect())
+
+    remaining = [node for node in troubled if node is not crashed]
+    for node in remaining:
+        lose_power(cluster, node)
+    begun = time.monotonic()
+    undisturbed_until("the router to notice", lambda: usable_hops() == 4)
+    connect()
+    print(f"all clients were served {time.monotonic() - begun:.1f} s after the loss of a cluster")
+    assert not survivors(own)
+
+    for node in remaining:
+        cluster.switch.ip(f"link set {node}-eth0 master br2")
+        cluster.nodes.append(node)
+        node.start()
+    wait_for_all_clusters()
+    served_by(owner(), connect())
+    assert survivors(others) == others
 
 
 @pytest.mark.slow
