@@ -48,6 +48,11 @@ def arguments() -> argparse.Namespace:
     parser.add_argument("--rounds", type=positive, default=3, help="how often each cell is measured (3)")
     parser.add_argument("--jobs", type=positive, default=3, help="how many cells run at once (3)")
     given = parser.parse_args()
+    # Node has no capacity to exceed. At a low rate, overloading even one thread takes responses slower than the clients' timeout.
+    can_overload = given.kind != "node" and given.rate >= 4 * given.servers
+    if "overload" in given.only and not can_overload:
+        print("skipped overload: it needs servers with threads, and four requests a second for each", file=sys.stderr)
+        given.only.remove("overload")
     if os.geteuid() != 0:
         parser.error("needs root: it creates network namespaces")
     return given
