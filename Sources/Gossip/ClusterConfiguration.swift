@@ -64,15 +64,18 @@ public struct LeadershipRules: Equatable, Sendable {
     public var priorities: [Int]
     /// By member index: the member is a witness, which votes but never owns the VIP. Ignored if true for all members.
     public var votesOnly: [Bool]
+    /// Sorted by name.
+    public let usedBackends: [UsedBackend]
 
     public init(
         fitnessHold: Duration = .milliseconds(1500), preemptHold: Duration = .seconds(10), priorities: [Int] = [],
-        votesOnly: [Bool] = []
+        votesOnly: [Bool] = [], usedBackends: [UsedBackend] = []
     ) {
         self.fitnessHold = fitnessHold
         self.preemptHold = preemptHold
         self.priorities = priorities
         self.votesOnly = votesOnly
+        self.usedBackends = usedBackends.sorted { $0.name < $1.name }
     }
 
     public func votesOnly(_ member: MemberID) -> Bool {

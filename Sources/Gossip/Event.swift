@@ -74,6 +74,8 @@ public enum Event: Sendable {
     case withoutAddress([ServerID])
     /// The members and servers on evacuated machines.
     case evacuated(members: [MemberID], servers: [ServerID])
+    /// The members that lose packets on a path where others lose none.
+    case lossy([MemberID])
     /// The members that have more or fewer of the kernel's flows than this node.
     case informed(FlowRanking)
     /// The result of this node's leadership checks, after each run.

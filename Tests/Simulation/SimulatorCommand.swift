@@ -4,7 +4,7 @@
 
 package struct SimulatorCommand {
     private static let usage = """
-        usage: simulator [--seeds N] [--seed S] [--nodes 1|3|5|7] [--seconds T] [--trace] [--fixed] [--mixed] [--slow-disks] [--bad-disks] [--witness] [--single] [--checks] [--messages] [--shrink] [--keep I,J,…]
+        usage: simulator [--seeds N] [--seed S] [--nodes 1|3|5|7] [--seconds T] [--trace] [--fixed] [--mixed] [--slow-disks] [--bad-disks] [--witness] [--single] [--checks] [--network] [--messages] [--shrink] [--keep I,J,…]
           --seeds N     lives to run, from the first seed on (1)
           --seed S      the first seed (0)
           --nodes N     members of the cluster at first (3)
@@ -12,6 +12,7 @@ package struct SimulatorCommand {
           --fixed       members, addresses and timings stay
           --single      the backend uses one server at a time, and operators switch it
           --checks      each node has a leadership check of a service that fails, flaps and hangs
+          --network     another kind of life: nodes lose packets and miss backends, some only while they own the VIP
           --mixed       nodes of two wire versions: some begin with the former one and are upgraded when they restart
           --slow-disks  some disks, or all, take 50 to 600 ms for each write, all the time
           --bad-disks   disks are full, fail or stand still, some or all of them, also while all else is well
@@ -35,6 +36,7 @@ package struct SimulatorCommand {
     private var isMixed = false
     private var hasSingleServer = false
     private var hasChecks = false
+    private var hasNetworkFaults = false
     private var hasSlowDisks = false
     private var hasBadDisks = false
     private var hasWitness = false
@@ -58,6 +60,7 @@ package struct SimulatorCommand {
             case "--mixed": isMixed = true
             case "--single": hasSingleServer = true
             case "--checks": hasChecks = true
+            case "--network": hasNetworkFaults = true
             case "--slow-disks": hasSlowDisks = true
             case "--bad-disks": hasBadDisks = true
             case "--witness": hasWitness = true
@@ -93,6 +96,7 @@ package struct SimulatorCommand {
             return 2
         }
         if searches { return searchBreakages(runsMax: count > 1 ? Int(count) : 1000, print) }
+        if hasNetworkFaults { return runNetworkFaults(print) }
         let start = clock()
         var steps = 0
         var trace: UInt64 = 0
@@ -116,6 +120,21 @@ package struct SimulatorCommand {
         print(
             "\(count) seeds from \(first) on, \(nodes) nodes, \(seconds) s each: no violation "
                 + "(\(steps) steps, \(took) s), trace \(String(trace, radix: 16))")
+        return 0
+    }
+
+    private func runNetworkFaults(_ print: @escaping (String) -> Void) -> Int32 {
+        for seed in first..<first + count {
+            let logging: EventLogging = logsEvents ? .streamed(print) : .silent
+            guard let violation = NetworkRun.live(seed: seed, members: nodes, seconds: seconds, logging: logging)
+            else { continue }
+            print("seed \(seed): \(violation)")
+            print(
+                "again: swift run -c release simulator --network --seed \(seed) --nodes \(nodes) --seconds \(seconds) --trace"
+            )
+            return 1
+        }
+        print("\(count) seeds from \(first) on, \(nodes) nodes, \(seconds) s each: no violation")
         return 0
     }
 

@@ -12,7 +12,7 @@ def simulate(binary):
     simulator = binary.with_name("simulator")
     if not simulator.exists():
         pytest.skip("needs the simulator in the directory of --binary")
-    return lambda options: run("nice", "-n19", simulator, *options.split(), timeout=900).expect("trace ")
+    return lambda options: run("nice", "-n19", simulator, *options.split(), timeout=900).expect("no violation")
 
 
 @pytest.mark.parametrize(
@@ -23,6 +23,7 @@ def simulate(binary):
         "--seeds 300 --seconds 10 --bad-disks",
         "--seeds 200 --seconds 5 --mixed --witness",
         "--seeds 100 --seconds 10 --checks",
+        "--seeds 20 --seconds 100 --network",
     ],
 )
 def test_no_violation(simulate, options):
@@ -30,5 +31,5 @@ def test_no_violation(simulate, options):
 
 
 def test_the_same_seeds_give_the_same_trace_in_another_process(simulate):
-    first, second = (simulate("--seeds 10 --seconds 20").rpartition("trace ")[2] for _ in range(2))
+    first, second = (simulate("--seeds 10 --seconds 20").split("trace ")[1] for _ in range(2))
     assert first == second

@@ -19,6 +19,11 @@ struct Fitness: Sendable {
     /// Sorted.
     private(set) var evacuatedServers: [ServerID] = []
     var informed = FlowRanking()
+    var backends = BackendReach()
+    var lossyMembers: [MemberID] = []
+    var budget = MoveBudget()
+    /// The leader when `budget` was last updated.
+    var lastLeader: MemberID?
 
     /// - Parameter isGateNeeded: without a gate this member may not own the VIP.
     func condition(fence: FenceOrders, isGateNeeded: Bool) -> Summary.Condition {

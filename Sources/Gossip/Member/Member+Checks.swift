@@ -138,11 +138,10 @@ extension Member {
             let request = Message.checkRequest(stamp: search.stamp, failingFor: checks.since.duration(to: now))
             for peer in awaited { send(request, to: peer) }
         }
-        guard let best = candidates.filter({ !awaited.contains($0) }).max(by: { rank($0) < rank($1) }) else { return }
+        guard let best = best(of: candidates.filter { !awaited.contains($0) }) else { return }
         // A better candidate gets a moment to reply.
-        if search.startedAt.duration(to: now) < timing.summary, awaited.contains(where: { rank(best) < rank($0) }) {
-            return
-        }
+        let isBetterAwaited = awaited.contains { rank(best) < rank($0) }
+        if isBetterAwaited, search.startedAt.duration(to: now) < timing.summary { return }
         logEvent(.handover, "\(configuration.name(me)) hands over leadership: it fails a leadership check")
         wantHandover(to: best, isAutomatic: true)
         // If the handover doesn't begin, search again after a pause.

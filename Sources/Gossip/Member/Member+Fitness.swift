@@ -40,9 +40,10 @@ extension Member {
         return reported
     }
 
-    /// A peer's last reported condition. A leader doesn't report whether it is on the VIP's link, so a former leader
+    /// A member's last reported condition. A leader doesn't report whether it is on the VIP's link, so a former leader
     /// counts as equal to this member in that until it sends another summary.
-    private func reportedCondition(of peer: MemberID) -> Summary.Condition? {
+    public func reportedCondition(of peer: MemberID) -> Summary.Condition? {
+        if peer == me { return advertisedCondition }
         guard let summary = peers[peer.index].summary else { return nil }
         var reported = summary.condition
         if summary.role == .leader { reported.isOffLink = condition.isOffLink }
@@ -69,8 +70,9 @@ extension Member {
 
     /// Compares the servers that this member reaches with those that any live member reaches. Dead members' views are
     /// ignored.
-    mutating func countReach() {
+    mutating func countReach(now: Instant) {
         guard fitness.isReachStale else { return }
+        compareBackends(now: now)
         func walk(_ member: Int) -> SortedWalk<ViewEntry> { SortedWalk(views[member].entries) { $0.server } }
         var own = walk(me.index)
         var others = views.indices.filter { $0 != me.index && peers[$0].wasAlive }.map(walk)
@@ -109,16 +111,8 @@ extension Member {
         guard mayMoveOn else { return preemption.end() }
         let mine = advertisedCondition
         let followers = successors(to: nil, now: now).filter { peers[$0.index].summary != nil }
-        // A leader that fails its checks hands over for that reason only in `tendChecks`, and never for priority.
-        let fitter = followers.filter {
-            var theirs = reportedCondition(of: $0) ?? mine
-            if mine.failsChecks { theirs.failsChecks = true }
-            return mine < theirs
-        }
-        let preferred = followers.filter {
-            !mine.failsChecks && !((reportedCondition(of: $0) ?? mine) < mine)
-                && configuration.leadership.priority($0) > configuration.leadership.priority(me)
-        }
+        let fitter = followers.filter { isFitter($0, than: me, now: now) }
+        let preferred = followers.filter { isPreferred($0, to: mine) }
         let wait = preferred.map { preemptHold(for: $0, now: now) }.min() ?? configuration.leadership.preemptHold
         let reason = preemption.step(
             hasFitter: !fitter.isEmpty, hasPreferred: !preferred.isEmpty, holdTimes: holdTimes(mine, priority: wait),
@@ -128,13 +122,39 @@ extension Member {
         switch reason {
         case .fitness:
             logEvent(
-                .handover, "\(name) hands over leadership: it is less fit than another node (\(describe(condition)))")
-            wantHandover(to: nil, isAutomatic: true)
+                .handover,
+                "\(name) hands over leadership: it is less fit than another node (\(describe(condition, now: now)))")
+            // The best follower overall may miss a backend that this member serves.
+            let isBestFitter = best(of: followers).map(fitter.contains) ?? false
+            wantHandover(to: isBestFitter ? nil : best(of: fitter), isAutomatic: true)
         case .priority:
             logEvent(.handover, "\(name) hands over to a node of higher priority")
             let trusted = preferred.filter { preemptHold(for: $0, now: now) <= wait }
-            wantHandover(to: trusted.max { rank($0) < rank($1) }, isAutomatic: true)
+            wantHandover(to: best(of: trusted), isAutomatic: true)
         }
+    }
+
+    /// The first difference decides: standing, backends, the rest of the condition, packet loss.
+    public func isFitter(_ member: MemberID, than leader: MemberID, now: Instant) -> Bool {
+        guard var offered = reportedCondition(of: member), let current = reportedCondition(of: leader) else {
+            return false
+        }
+        // A leader that fails its checks hands over for that reason only in `tendChecks`.
+        if current.failsChecks { offered.failsChecks = true }
+        if offered.standing != current.standing { return offered.standing > current.standing }
+        if has(member, .missedBackend, unlike: leader) { return false }
+        if fitness.backends.reaches(member, moreThan: leader, now: now) { return allowsMove(for: .missedBackend) }
+        if offered.rank != current.rank { return offered.rank > current.rank }
+        return has(leader, .packetLoss, unlike: member) && allowsMove(for: .packetLoss)
+            && fitness.backends.reaches(member, allOf: leader)
+    }
+
+    private func isPreferred(_ peer: MemberID, to mine: Summary.Condition) -> Bool {
+        guard configuration.leadership.priority(peer) > configuration.leadership.priority(me), !mine.failsChecks,
+            reportedCondition(of: peer) ?? mine >= mine
+        else { return false }
+        // Without a budget, the VIP couldn't leave the peer again if its fault came back.
+        return NetworkFault.allCases.allSatisfy { !has(peer, $0, unlike: me) && allowsMove(for: $0) }
     }
 
     private static var preemptHoldMax: Duration { .seconds(600) }
@@ -167,18 +187,21 @@ extension Member {
             hasHoldDown: !isAtOnce && mine.answersClients && !mine.isOffLink)
     }
 
-    /// Orders successors by fitness, then by not having failed the last handover, then by priority, then by log length.
-    func rank(_ member: MemberID) -> (Summary.Condition, Int, Int, UInt64) {
-        let condition =
-            reportedCondition(of: member)
-            ?? Summary.Condition(answersClients: false, reachesGateway: false, reach: 0, hasGate: false)
-        return (
-            condition, member == move.failedTarget ? 0 : 1, configuration.leadership.priority(member),
-            peers[member.index].progress.matchIndex
-        )
+    /// Orders successors as `isFitter` does, then by not having failed the last handover, by priority and by log length.
+    func rank(_ member: MemberID) -> SuccessorRank {
+        SuccessorRank(
+            condition: reportedCondition(of: member)
+                ?? Summary.Condition(answersClients: false, reachesGateway: false, reach: 0, hasGate: false),
+            missedBackends: fitness.backends.missCount(of: member), isLossy: isLossy(member),
+            hasFailed: member == move.failedTarget, priority: configuration.leadership.priority(member),
+            logIndex: peers[member.index].progress.matchIndex)
     }
 
-    private func describe(_ condition: Summary.Condition) -> String {
+    func best(of members: [MemberID]) -> MemberID? {
+        members.max { rank($0) < rank($1) }
+    }
+
+    private func describe(_ condition: Summary.Condition, now: Instant) -> String {
         var faults: [String] = []
         if configuration.isAside(me) {
             faults.append(configuration.roster.votes(me) ? "it only votes" : "it is no longer a member")
@@ -195,6 +218,10 @@ extension Member {
         if !condition.reachesGateway { faults.append("its gateway doesn't respond") }
         if condition.reach == 0 { faults.append("it reaches no server") }
         if condition.reach == 1 { faults.append("it reaches fewer than half of the reachable servers") }
+        if condition.reach > 0, let backend = missedBackends(of: me, now: now).first {
+            faults.append("it reaches no server of backend \(backend)")
+        }
+        if isLossy(me) { faults.append("it loses packets") }
         if !condition.canWrite { faults.append("its disk can't be written") }
         return faults.isEmpty ? "no local problem was found" : faults.joined(separator: ", ")
     }

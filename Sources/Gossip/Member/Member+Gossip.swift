@@ -107,7 +107,8 @@ extension Member {
     mutating func sendSummaries(now: Instant) {
         nextSummary = now.advanced(by: timing.summary)
         updateLiveness(now: now)
-        countReach()
+        countReach(now: now)
+        countMoves(now: now)
         if role == .leader {
             moveOn(now: now)
             tendRoster(now: now)

@@ -36,7 +36,7 @@ extension Member {
         guard role == .leader, move.handover == nil else { return }
         let problem = handoverProblem(to: target, now: now)
         let candidates = successors(to: target, now: now)
-        guard problem == nil, let best = candidates.max(by: { rank($0) < rank($1) }) else {
+        guard problem == nil, let best = best(of: candidates) else {
             move.refuse()
             return logEvent(.handover, "can't hand over: \(problem ?? "no other node is available")")
         }

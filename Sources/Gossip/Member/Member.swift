@@ -14,6 +14,7 @@
 //   Member+Ownership.swift    the lease, the fence, released terms, forced ownership             Ownership, FenceOrders
 //   Member+Flows.swift        connections that outlive a VIP move                                PlannedMove, PeerFlows
 //   Member+Fitness.swift      handing over to a fitter or preferred member                       Fitness, Preemption
+//   Member+Network.swift      missed backends and packet loss                                    BackendReach, MoveBudget
 //   Member+Checks.swift       handing over when a leadership check fails                         CheckHistory
 //   Member+Gossip.swift       summaries, views, liveness, agreed health, suspected servers
 //   Member+Proposals.swift    routing operators' changes to the leader
@@ -228,6 +229,7 @@ public struct Member: Sendable {
         case .revision(let isUsable): fitness.lacksRevision = !isUsable
         case .fitness(let answersClients, let reachesGateway):
             fitness.learn(answersClients: answersClients, reachesGateway: reachesGateway)
+        case .lossy(let members): fitness.lossyMembers = members
         case .informed(let ranking): fitness.informed = ranking
         case .checked(let result): learn(result, now: now)
         case .link(let isUp): linkChanged(isUp, now: now)

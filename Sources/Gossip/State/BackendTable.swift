@@ -41,7 +41,7 @@ public struct ServerRecord: Equatable, Sendable {
 
     public var origin: ServerOrigin { address == nil ? .file : isLocated ? .name : .operator }
     /// An operator has removed the server or set its admin state or weight.
-    var hasOrders: Bool { isRemoved || admin != .ready || weight != nil }
+    public var hasOrders: Bool { isRemoved || admin != .ready || weight != nil }
 }
 
 /// How many servers one backend should have.

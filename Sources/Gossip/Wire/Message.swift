@@ -104,12 +104,6 @@ public struct Summary: Equatable, Sendable {
         public var serves: Bool { answersClients && !failsChecks && reach > 0 }
 
         public static func < (left: Condition, right: Condition) -> Bool { left.rank < right.rank }
-
-        private var rank: Int {
-            let owning = (answersClients ? 4 : 0) | (isOffLink ? 0 : 2) | (failsChecks ? 0 : 1)
-            let serving = (reach > 0 ? 4 : 0) | (reachesGateway ? 2 : 0) | (lacksRevision ? 0 : 1)
-            return owning << 7 | serving << 4 | (isEvacuated ? 0 : 8) | reach << 1 | (canWrite ? 1 : 0)
-        }
     }
 
     public var term: UInt64
