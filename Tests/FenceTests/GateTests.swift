@@ -151,6 +151,27 @@ struct GateTests {
         #expect(!listing("owns").contains("elements"))
     }
 
+    @Test func aSavedRulesetLoadsAfterARenewalThatIsLongerThanTheOpening() throws {
+        let bench = try GateBench.standing()
+        defer { bench.close() }
+        let vips = try [("10.88.0.99:0", 32), ("[fd88::99]:0", 128)].map { address, prefix in
+            FenceAddress(address: try #require(SocketAddress(address)), prefix: prefix, interface: "lo")
+        }
+        let lease = Duration.seconds(240)
+        let table = GateTable(name: "t", guarded: vips.map { .init(vip: $0) }, renewal: GateRenewal(lease: lease))
+        #expect(bench.asClient("ip link set lo up; nft \"\(table.install(line: 1, over: []))\"").isEmpty)
+        bench.enter(bench.client)
+        let announcer = try Announcer()
+        var elements = try GateElements(table: "t", vips: vips, lease: lease, frames: announcer.socket)
+        // Both protocols in netdev's `owns` and `serves`, and one each in the tables arp and ip6.
+        let elementCount = 6
+        for (milliseconds, expiry) in [(119_000, "expires 1m"), (239_000, "expires 3m")] {
+            #expect(elements.set(owns: true, serves: true, milliseconds: milliseconds) == nil)
+            #expect(bench.asClient("nft list ruleset").ranges(of: expiry).count == elementCount)
+            #expect(bench.asClient("nft list ruleset | unshare --net nft -f -") == "")
+        }
+    }
+
     @Test(arguments: [20, 60, 150, 1_000, 10_000]) func noRenewalOutlastsItsLimit(leaseMs: Int) {
         let renewal = GateRenewal(lease: .milliseconds(leaseMs))
         let rules = renewal.commands(table: "t", families: [.arp]).filter { $0.contains("update @owns") }

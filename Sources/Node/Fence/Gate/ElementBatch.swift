@@ -13,6 +13,19 @@ package struct ElementBatch {
     /// NFT_MSG_NEWSETELEM and NFT_MSG_DELSETELEM.
     package enum Change: UInt16 { case add = 0x0a0c, delete = 0x0a0e }
 
+    /// When an element expires. A rule's `update` changes the expiry but not the timeout, and the kernel refuses to load a
+    /// saved element that expires later than its timeout. So the timeout must cover every later update.
+    package struct Lifetime {
+        let expiresMs: Int
+        let timeoutMs: Int
+
+        /// - Parameter renewalMsMax: no rule updates the element for longer than this.
+        init(milliseconds: Int, renewalMsMax: Int = 0) {
+            expiresMs = milliseconds
+            timeoutMs = max(milliseconds, renewalMsMax)
+        }
+    }
+
     /// NFNL_MSG_BATCH_BEGIN and _END; NFNL_SUBSYS_NFTABLES.
     private static let (begin, end, subsystem): (UInt16, UInt16, UInt8) = (16, 17, 10)
 
@@ -24,9 +37,9 @@ package struct ElementBatch {
         writer.message(Self.begin, resource: Self.subsystem)
     }
 
-    mutating func replace(_ set: String, family: GateFamily, with keys: [[UInt8]], timeoutMs: Int? = nil) {
+    mutating func replace(_ set: String, family: GateFamily, with keys: [[UInt8]], lifetime: Lifetime? = nil) {
         writer.elements(Change.delete.rawValue, nil, in: set, of: table, family: family.rawValue)
-        if !keys.isEmpty { change(.add, keys, in: set, family: family.rawValue, timeoutMs: timeoutMs) }
+        if !keys.isEmpty { change(.add, keys, in: set, family: family.rawValue, lifetime: lifetime) }
     }
 
     /// Looks an element up (NFT_MSG_GETSETELEM). That is no transaction, and doesn't wait for one.
@@ -41,11 +54,11 @@ package struct ElementBatch {
 
     /// - Parameter keys: at most 64 KiB. Each field of a concatenation is padded to four bytes.
     package mutating func change(
-        _ change: Change, _ keys: some Sequence<[UInt8]>, in set: String, family: UInt8, timeoutMs: Int? = nil
+        _ change: Change, _ keys: some Sequence<[UInt8]>, in set: String, family: UInt8, lifetime: Lifetime? = nil
     ) {
         let flags = change == .add ? NetlinkMessage.flagCreate : 0
         writer.elements(
-            change.rawValue, flags: flags, Array(keys), in: set, of: table, family: family, timeoutMs: timeoutMs)
+            change.rawValue, flags: flags, Array(keys), in: set, of: table, family: family, lifetime: lifetime)
     }
 
     /// Returns the kernel's error; nil if the changes are in effect.
@@ -70,19 +83,22 @@ extension NetlinkWriter {
     /// - Parameter keys: nil for all elements.
     fileprivate mutating func elements(
         _ kind: UInt16, flags: UInt16 = 0, _ keys: [[UInt8]]?, in set: String, of table: String, family: UInt8,
-        timeoutMs: Int? = nil
+        lifetime: ElementBatch.Lifetime? = nil
     ) {
         message(kind, flags: flags, family: family) { writer in
             // NFTA_SET_ELEM_LIST_TABLE and _SET.
             writer.data(1, Array(table.utf8) + [0])
             writer.data(2, Array(set.utf8) + [0])
             guard let keys else { return }
-            // NFTA_SET_ELEM_LIST_ELEMENTS › NFTA_LIST_ELEM, with NFTA_SET_ELEM_KEY › NFTA_DATA_VALUE and NFTA_SET_ELEM_TIMEOUT.
+            // NFTA_SET_ELEM_LIST_ELEMENTS › NFTA_LIST_ELEM, with NFTA_SET_ELEM_KEY › NFTA_DATA_VALUE.
             writer.nest(3) { list in
                 for key in keys {
                     list.nest(1) { element in
                         element.nest(1) { $0.data(1, key) }
-                        if let timeoutMs { element.number(4, UInt64(timeoutMs), count: 8) }
+                        guard let lifetime else { return }
+                        // NFTA_SET_ELEM_TIMEOUT and _EXPIRATION.
+                        element.number(4, UInt64(lifetime.timeoutMs), count: 8)
+                        element.number(5, UInt64(lifetime.expiresMs), count: 8)
                     }
                 }
             }

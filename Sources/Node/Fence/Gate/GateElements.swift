@@ -74,12 +74,13 @@ struct GateElements: ~Copyable {
         (state, ticket) = ((owns, serves), Int32.random(in: 1 << 16...Int32.max))
         var (batch, mark) = (ElementBatch(table: table), [UInt8]())
         Netlink.append(ticket, to: &mark)
+        let lifetime = ElementBatch.Lifetime(milliseconds: milliseconds, renewalMsMax: renewal.timeoutMsMax(owns: owns))
         for family in owning + [.netdev] {
             let keys = family == .netdev ? protocols : [family == .arp ? EtherType.arp : EtherType.ip6]
-            batch.replace("owns", family: family, with: owns ? keys : [], timeoutMs: milliseconds)
+            batch.replace("owns", family: family, with: owns ? keys : [], lifetime: lifetime)
             batch.replace(GateRenewal.ticket, family: family, with: serves ? [mark] : [])
         }
-        batch.replace("serves", family: .netdev, with: serves ? protocols : [], timeoutMs: milliseconds)
+        batch.replace("serves", family: .netdev, with: serves ? protocols : [], lifetime: lifetime)
         if serves, !isRenewal { addSettling(to: &batch) }
         return batch.send(on: socket)
     }
@@ -93,7 +94,8 @@ struct GateElements: ~Copyable {
     }
 
     private func addSettling(to batch: inout ElementBatch) {
-        batch.replace(GateTable.settling, family: .netdev, with: protocols, timeoutMs: Self.settlingMs)
+        batch.replace(
+            GateTable.settling, family: .netdev, with: protocols, lifetime: .init(milliseconds: Self.settlingMs))
     }
 
     /// Returns whether every table has executed its frame. The kernel normally does that during the send.

@@ -32,6 +32,9 @@ struct GateRenewal: Sendable {
 
     private func timeoutMs(_ step: Int) -> Int { Int(lease.milliseconds) * step / Self.stepsPerLease }
 
+    /// No frame extends an element for longer than this, on a node that owns the VIPs or on one that only serves them.
+    func timeoutMsMax(owns: Bool) -> Int { Int((owns ? lease : GateState.Timing.serving).milliseconds) }
+
     /// The step whose timeout is the longest within the limit; nil if none comes close.
     func step(withinMs limit: Int) -> Int? {
         steps.last { timeoutMs($0) <= limit }.flatMap { limit <= timeoutMs($0 + 1) ? $0 : nil }
