@@ -115,6 +115,18 @@ def test_no_connection_breaks_in_five_handovers(cluster, sessions, count):
     wait("the end of forwarding", lambda: "fwd" not in b.run("nft", "list", "ruleset").out)
 
 
+def test_a_saved_ruleset_loads_in_every_role(cluster, sessions, scale):
+    """The roles are standby, owner, an owner that forwards, and a former owner. Some recorded connections have just closed."""
+    rebooted = cluster.host("rebooted", "10.80.0.60")
+    for successor in [cluster.owner(), *cluster.standbys()]:
+        cluster.handover(successor)
+        for node in cluster.nodes * scale:
+            for one in sessions.open(4)[:2]:
+                one.close()
+            saved = node.run("nft", "list ruleset").expect("set owns")
+            rebooted.run("nft", "-f", "-", stdin=f"flush ruleset\n{saved}").expect()
+
+
 def test_moves_without_a_pause_break_nothing(cluster, sessions, chance, scale):
     url = f"http://{VIP}/slow?bytes=3600000000&seconds=3600"
     downloads = []
@@ -190,6 +202,8 @@ def test_a_former_owner_can_be_a_canary_node(cluster, sessions):
         command = owner.spawn_triad("apply", cluster.save(timeouts={"drain": "200ms", "server": "40s"}), "--yes")
         wait("the traffic split", lambda: "jhash" in owner.run("nft", "list", "ruleset").out or not command.running)
         assert command.running, command.output
+        saved = owner.run("nft", "list ruleset").expect()
+        cluster.host("rebooted", "10.80.0.60").run("nft", "-f", "-", stdin=saved).expect()
         sessions.echo()
         owner.triad("cancel").expect()
         wait("the end of the split", lambda: "split_" not in owner.run("nft", "list", "tables").out)
@@ -210,6 +224,60 @@ def test_listening_clients_are_reset_after_the_owner_dies(cluster, sessions, cou
     # The short test shares the machine with others.
     assert count < 10_000 or seconds < 2
     successor.process.wait_for(f"resetting the connections that {owner} no longer serves: {count}")
+
+
+def client_behind_router(cluster, rule):
+    """A host whose packets pass a Linux router with this rule in its NAT chain. The router's firewall admits only replies."""
+    router, client = cluster.client, cluster.host("inside")
+    router.run("sysctl", "net.ipv4.ip_forward=1", "net.ipv6.conf.all.forwarding=1").expect()
+    router.ip(f"link add eth1 type veth peer eth1 netns {client.namespace}")
+    for number, host in enumerate([router, client], 1):
+        host.ip(f"address add 10.81.0.{number}/24 dev eth1", f"address add fd81::{number}/64 dev eth1 nodad", "link set eth1 up")
+    for host, gateways in [(client, ["10.81.0.1", "fd81::1"]), *((node, [router.address, "fd80::1"]) for node in cluster.nodes)]:
+        for gateway in gateways:
+            host.ip(f"route add default via {gateway}")
+    rules = f"""table inet router {{
+        chain leaving {{ type nat hook postrouting priority 100; oifname eth0 {rule}; }}
+        chain passing {{ type filter hook forward priority 0; ct state invalid drop; iifname eth0 ct state new drop; }}
+    }}"""
+    router.run("nft", rules).expect()
+    return client
+
+
+@pytest.mark.parametrize("rule", ["masquerade", pytest.param("accept", marks=pytest.mark.slow)], ids=["nat", "firewall"])
+def test_tickles_pass_a_router_and_reset_only_lost_connections(cluster, sessions, rule):
+    owner, client = cluster.owner(), client_behind_router(cluster, rule)
+    ports = range(20_000, 20_030)
+
+    def connect():
+        with client.entered():
+            sessions.sockets += [socket.create_connection(([VIP, VIP6][port % 2], PORT), TIMEOUT, ("", port)) for port in ports]
+        sessions.echo()
+
+    def all_are_tickled():
+        listing = client.run("nft", "list set inet watch tickled").expect()
+        return all(str(port) in listing for port in ports)
+
+    connect()
+    rules = """table inet watch {
+        set reopened { type inet_service; flags dynamic; }
+        set tickled { type inet_service; flags dynamic; }
+        chain arriving {
+            type filter hook input priority 0
+            tcp flags & syn != 0 tcp sequence != 0 add @reopened { tcp dport }
+            tcp flags & syn != 0 tcp sequence 0 tcp dport @reopened add @tickled { tcp dport }
+        }
+    }"""
+    client.run("nft", rules).expect()
+    wait_for_counts(cluster.nodes, {owner.name: len(ports)})
+    lose_power(cluster, owner)
+    sessions.wait_for_resets(sessions.sockets)
+
+    # The clients reuse their ports, so the repeated tickles hit live connections.
+    sessions.close()
+    connect()
+    wait("another round", all_are_tickled)
+    sessions.echo()
 
 
 def test_only_its_own_clients_are_reset_after_a_former_owner_dies(cluster, sessions):

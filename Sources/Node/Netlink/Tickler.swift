@@ -3,6 +3,9 @@
 // A tickle ACK is an empty segment from the VIP whose sequence numbers are 0. The client answers with its true numbers
 // (RFC 9293, 3.10.7.4). The kernel that gets the answer has no such connection, and sends a valid reset. If the
 // connection still exists, the answer is a harmless duplicate ACK.
+//
+// A NAT router or stateful firewall drops most such segments, because they are outside the window. Linux's connection
+// tracking passes one that also has the SYN flag, and the client answers that in the same way (RFC 5961, 4.2).
 
 import CLinux
 import Glibc
@@ -10,6 +13,12 @@ import Gossip
 package import ProxySystem
 
 package enum Tickler {
+    /// The TCP flags of a tickle. Every client gets both forms, because a firewall may drop either.
+    private enum Form: UInt64, CaseIterable {
+        case ack = 0x10
+        case synAck = 0x12
+    }
+
     /// One burst per millisecond, so that the answers don't overflow a queue.
     private static let burst = 64
     /// Segments count against the socket's buffer while the kernel resolves a client's MAC address.
@@ -22,13 +31,15 @@ package enum Tickler {
         clinux_precede_workers()
         let byVIP = Dictionary(grouping: flows) { $0.local.at(0) }
         var failure: String?
-        for vip in vips {
-            do { try send(to: byVIP[vip] ?? [], from: vip) } catch { failure = "\(error)" }
+        for form in Form.allCases {
+            for vip in vips {
+                do { try send(form, to: byVIP[vip] ?? [], from: vip) } catch { failure = "\(error)" }
+            }
         }
         return failure
     }
 
-    private static func send(to flows: [Flow], from vip: SocketAddress) throws(SystemError) {
+    private static func send(_ form: Form, to flows: [Flow], from vip: SocketAddress) throws(SystemError) {
         if flows.isEmpty { return }
         let socket = try System.socket(vip.family, SOCK_RAW.rawValue, Int32(IPPROTO_TCP))
         defer { System.close(socket) }
@@ -37,15 +48,16 @@ package enum Tickler {
         try? System.setOption(socket, SOL_SOCKET, SO_SNDBUFFORCE, bufferBytes)
         for (index, flow) in flows.enumerated() {
             // A segment that can't be sent counts as lost: the next round repeats it.
-            _ = System.send(socket, segment(for: flow), to: flow.remote.at(0))
+            _ = System.send(socket, segment(form, for: flow), to: flow.remote.at(0))
             if index % burst == burst - 1 { usleep(1000) }
         }
     }
 
     /// A TCP segment without an IP header.
-    private static func segment(for flow: Flow) -> [UInt8] {
+    private static func segment(_ form: Form, for flow: Flow) -> [UInt8] {
         let (from, to) = (flow.local, flow.remote)
-        let (lengthAndFlags, window): (UInt64, UInt64) = (0x5010, 0x0400)
+        let lengthAndFlags = 0x5000 | form.rawValue
+        let window: UInt64 = 0x0400
         // The pseudo-header has the same sum in both families: the addresses, the protocol (6) and the length (20).
         let ports = UInt64(from.port) << 48 | UInt64(to.port) << 32
         var sum: UInt64 = 26 + lengthAndFlags + window
