@@ -1,10 +1,11 @@
-"""Everything at once through one node, for minutes, on loopback. Run it as `cluster/soak`.
+"""Everything at once through one node, for minutes or hours, on loopback. Run it as `cluster/soak`.
 
 Clients of every kind (kept and new connections, pipelining, large and slow bodies, uploads, TCP streams, WebSockets,
 PROXY headers, garbage, heads that never end, resets at any moment) while servers are killed and frozen and the node's
-file is replaced every second, now and then by one with a mistake. Every failed request must be explained by the death
-of the server that had begun to answer it, or that may have acted on it; memory and descriptors must be flat. Exits 1 if
-not. Everything runs on free loopback ports and is ended by process id.
+file is replaced every second, now and then by one with a mistake. In between, `triad apply` renames a frontend, a
+backend and its servers, and `triad deploy` replaces the server of another backend. Every failed request must be
+explained by the death of the server that had begun to answer it, or that may have acted on it; memory and descriptors
+must be flat. Exits 1 if not. Everything runs on free loopback ports and is ended by process id.
 """
 
 import argparse
@@ -22,15 +23,18 @@ import time
 
 HERE = os.path.dirname(os.path.abspath(__file__))
 sys.path.insert(1, os.path.dirname(HERE))
+import changes  # noqa: E402
 import node  # noqa: E402
 from clients import Clients  # noqa: E402
 from ports import free_port  # noqa: E402
 
 KINDS = {
     "kept": 16, "fresh": 6, "pipelined": 2, "large": 4, "slow": 4, "loris": 3, "garbage": 1, "resetting": 4,
-    "upload": 4, "proxied": 3, "stream": 6, "streamreset": 2, "websocket": 6}
+    "upload": 4, "proxied": 3, "stream": 6, "streamreset": 2, "websocket": 6, "renamed": 1, "deployed": 1}
 # After a span in which something grew there is another: a leak grows in each, a pool comes to its limit.
 SPANS = 3
+# In a shorter span, the node's bounded histories are still filling.
+LEVEL_SECONDS = 300
 
 
 class Servers:
@@ -50,10 +54,10 @@ class Servers:
             [sys.executable, os.path.join(HERE, "server.py"), name, address, str(port)], stdin=subprocess.DEVNULL,
             stdout=self.log, stderr=self.log)
 
-    async def trouble(self, chance, watched):
+    async def trouble(self, chance, watched, pause: float):
         """Until it is cancelled. No two servers are in trouble at a time: one more may be missing in the node's file."""
         while True:
-            await asyncio.sleep(2 + chance.random())
+            await asyncio.sleep(pause + chance.random())
             place = chance.choice(self.places[:3])
             child = self.running[place[0]]
             if chance.random() < 0.3:
@@ -133,26 +137,29 @@ async def sample(watched, samples):
         await asyncio.sleep(1)
 
 
-async def reloads(watched):
-    turn = 0
+async def report(watched: node.Node, tally: Tally) -> None:
     while True:
-        await asyncio.sleep(1)
-        turn += 1
-        await watched.reload(turn)
+        await asyncio.sleep(60)
+        now = watched.sample()
+        print(
+            f"{node.clock()}  {now.memory >> 10} KiB, {now.descriptors} descriptors, {watched.applies} applies, "
+            f"{watched.deploys} deploys, {tally.counts['answered']} responses, "
+            f"{len(tally.unexplained)} unexplained failures", flush=True)
 
 
-def growth(samples):
+def growth(samples, seconds: int):
     """What grew; empty when all is flat."""
     wrong = []
     # The first quarter warms up: pools and tables take what the load needs.
     quarter = max(1, len(samples) // 4)
     early, late = samples[quarter:2 * quarter], samples[-quarter:]
-    for name, slack in (("memory", 2 << 20), ("descriptors", 20)):
+    memory_slack = 1 << 20 if seconds >= LEVEL_SECONDS else 8 << 20
+    for name, slack in (("memory", memory_slack), ("descriptors", 20)):
         before = statistics.median(getattr(one, name) for one in early)
         after = statistics.median(getattr(one, name) for one in late)
         print(f"{name}: {before:,.0f} in the second quarter, {after:,.0f} in the last")
         if after > before * 1.1 + slack:
-            wrong.append(f"{name} grew from {before:,.0f} to {after:,.0f} in each of {SPANS} spans")
+            wrong.append(f"{name} grew from {before:,.0f} to {after:,.0f} in the last span")
     return wrong
 
 
@@ -170,23 +177,35 @@ async def run(given, work):
     servers = Servers(work)
     watched = None
     try:
-        watched = node.Node(given.binary, work, servers.places)
+        version = await changes.start_server()
+        site = [changes.address(await changes.start_server()) for _ in range(3)]
+        watched = node.Node(given.binary, work, servers.places, site, changes.address(version))
         await watched.ready()
         tally = Tally(servers)
-        load = Clients(watched.ports, tally)
+        load = Clients(watched.ports, tally, pause=20 if given.light else 0.02)
         samples = []
+        kinds = dict.fromkeys(KINDS, 1) if given.light else KINDS
+        pause = 8 if given.light else 1
         clients = [
-            asyncio.create_task(load.forever(kind)) for kind, count in KINDS.items() for _ in range(count)]
+            asyncio.create_task(load.forever(kind)) for kind, count in kinds.items() for _ in range(count)]
         beside = [
             asyncio.create_task(task) for task in (
-                servers.trouble(random.Random(given.seed), watched), sample(watched, samples), reloads(watched),
-                tally.watch_lateness())]
+                servers.trouble(random.Random(given.seed), watched, 2 * pause), sample(watched, samples),
+                report(watched, tally), tally.watch_lateness())]
+        stop = asyncio.Event()
+        operators = [
+            asyncio.create_task(changes.reconfigure(watched, pause, stop)),
+            asyncio.create_task(changes.deploy(watched, version, 2 * pause, stop))]
         ended = asyncio.create_task(watched.ended())
-        for _ in range(SPANS):
+        for _ in range(given.spans):
             samples.clear()
-            done, _ = await asyncio.wait([ended, *beside], timeout=given.seconds, return_when=asyncio.FIRST_COMPLETED)
-            if done or not (grown := growth(samples)):
+            done, _ = await asyncio.wait(
+                [ended, *beside, *operators], timeout=given.seconds, return_when=asyncio.FIRST_COMPLETED)
+            if done or not (grown := growth(samples, given.seconds)):
                 break
+        stop.set()
+        if not done:
+            done, _ = await asyncio.wait(operators)
         load.stopping = True
         for task in [ended, *beside]:
             task.cancel()
@@ -208,7 +227,8 @@ async def run(given, work):
         left_over = await watched.settle()
         for how, count in sorted(tally.counts.items(), key=lambda item: -item[1]):
             print(f"{count:9,}  {how}")
-        print(f"{watched.reloads} reloads, {len(servers.deaths)} servers killed")
+        print(f"{watched.reloads} reloads, {watched.applies} applies, {watched.deploys} deploys, "
+              f"{len(servers.deaths)} servers killed")
         if wrong := judge(tally) + grown + left_over:
             wrong.append(f"the node said last:\n{watched.tail(40)}the servers:\n{servers.tail()}")
         return wrong
@@ -222,6 +242,10 @@ def main():
     parser = argparse.ArgumentParser(
         prog="cluster/soak", description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("--seconds", type=int, default=300, help="how long (default 300)")
+    parser.add_argument(
+        "--spans", type=int, choices=range(1, SPANS + 1), default=SPANS,
+        help=f"repeat that time up to this often while something grows (default {SPANS})")
+    parser.add_argument("--light", action="store_true", help="use few clients and long pauses, for a run of hours")
     parser.add_argument("--seed", type=int, default=1, help="which servers fail when (default 1)")
     parser.add_argument("--binary", metavar="FILE", help="the triad to load; default: built from this repository")
     given = parser.parse_args()

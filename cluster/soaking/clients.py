@@ -14,6 +14,8 @@ from server import CONTENT
 
 SIZES = [0, 22, 1_000, 16_384, 65_536, 200_000]
 LARGE = [300_000, 1 << 20, 4 << 20]
+# The kinds of clients that don't use the frontend "http".
+FRONTENDS = {"stream": "tcp", "streamreset": "tcp", "renamed": "renamed", "deployed": "deployed"}
 
 
 class Broken(Exception):
@@ -69,7 +71,9 @@ class Wire:
 
 
 class Clients:
-    def __init__(self, ports, tally):
+    def __init__(self, ports, tally, pause: float):
+        # The longest time between two connections of a client.
+        self.pause = pause
         self.ports, self.tally = ports, tally
         self.random = random.Random(1)
         self.stopping = False
@@ -85,8 +89,7 @@ class Clients:
         while not self.stopping:
             begun, wire = time.monotonic(), None
             try:
-                wire = await self.open("tcp" if kind.startswith("stream") else "http",
-                                       "127.0.0.9" if kind == "proxied" else None)
+                wire = await self.open(FRONTENDS.get(kind, "http"), "127.0.0.9" if kind == "proxied" else None)
                 wire.begun = begun
                 async with asyncio.timeout(PATIENCE_SECONDS) as wire.limit:
                     await make(wire)
@@ -103,7 +106,7 @@ class Clients:
             finally:
                 if wire:
                     wire.writer.close()
-            await asyncio.sleep(self.random.random() * 0.02)
+            await asyncio.sleep(self.random.random() * self.pause)
 
     async def ask(self, wire, path, source=None):
         wire.begun, wire.repeatable, wire.who = time.monotonic(), True, None
@@ -123,6 +126,9 @@ class Clients:
             if not await self.ask(wire, f"/{form}/{self.random.choice(SIZES)}") or self.stopping:
                 return
             await asyncio.sleep(self.random.random() * 0.01)
+
+    renamed = kept
+    deployed = kept
 
     async def fresh(self, wire):
         await wire.send(b"GET /bytes/500 HTTP/1.1\r\nHost: soak\r\nConnection: close\r\n\r\n")

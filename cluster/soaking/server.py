@@ -94,7 +94,7 @@ def served_by(serve, name):
     async def run(reader, writer):
         try:
             await serve(name, reader, writer)
-        except (OSError, ValueError, asyncio.IncompleteReadError, asyncio.LimitOverrunError):
+        except (OSError, ValueError, asyncio.IncompleteReadError, asyncio.LimitOverrunError, asyncio.CancelledError):
             pass
         finally:
             writer.close()
