@@ -23,8 +23,8 @@ Results = dict[tuple[str, str], list[Window]]
 
 
 class TwoSites(Scene):
-    urls = [f"http://{VIP}:{SHOP.port}/", f"http://{VIP}:{MEDIA.port}/slow?bytes=20000&seconds=0"]
-    rate = 100
+    urls = [f"http://{VIP}:{SHOP.port}/", f"http://{VIP}:{MEDIA.port}/slow?bytes=8000&seconds=0"]
+    rate = 20
     timeout_ms = 1000
 
 

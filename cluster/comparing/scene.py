@@ -64,7 +64,7 @@ class Scene:
             logs = [self.requests(kind) for kind in CLIENTS]
             since = record.now() - 2_500_000_000
             recent = [one for log in logs for one in log if one[0] > since]
-            return self.owner() and len(recent) > 400 and not any(failed for _, _, failed in recent)
+            return self.owner() and len(recent) > 2 * self.rate * len(self.urls) and not any(failed for _, _, failed in recent)
         time.sleep(5)
         wait("the cluster serves without a failure", calm, 60)
 
