@@ -55,20 +55,26 @@ groups:
         labels: { severity: warning }
         annotations: { summary: "some nodes reach {{ $labels.backend }}/{{ $labels.server }} and others don't" }
       - alert: TriadOutage
-        # Covers every outage, including those without an alert of their own, such as an expired certificate.
+        # Covers every outage, including those without an alert of their own, such as clients that give up or an expired certificate.
         expr: max by (job, what) (triad_problem_info{level="outage"}) == 1
         for: 15s
         labels: { severity: critical }
         annotations: { summary: "{{ $labels.what }}: the first line of `triad status` has the cause and the remedy" }
       - alert: TriadErrors
-        expr: sum by (job) (rate(triad_errors_total[5m])) > 0.01 * sum by (job) (rate(triad_requests_total[5m]))
+        # The second part covers connections that the kernel forwards, and nodes that don't count outcomes.
+        expr: >-
+          sum by (job) (rate(triad_backend_requests_total{outcome="failed"}[5m])) - sum by (job) (rate(triad_backend_server_errors_total[5m]))
+          > 0.01 * sum by (job) (rate(triad_backend_requests_total{outcome!="refused"}[5m]))
+          or sum by (job) (rate(triad_errors_total[5m]) unless on (job, instance) (triad_backend_requests_total unless on (job, instance) triad_conntrack_entries))
+          > 0.01 * sum by (job) (rate(triad_requests_total[5m]))
         for: 2m
         labels: { severity: critical }
         annotations: { summary: "more than 1% of the requests got no response from any server" }
       - alert: TriadApplicationErrors
+        # A response that a retry replaced doesn't count.
         expr: >-
-          sum by (job, backend) (rate(triad_server_responses_total{class="5xx"}[1m])) >= 0.4 * sum by (job, backend) (rate(triad_server_responses_total[1m]))
-          and sum by (job, backend) (increase(triad_server_responses_total[1m])) >= 20
+          sum by (job, backend) (rate(triad_backend_server_errors_total[1m])) >= 0.4 * sum by (job, backend) (rate(triad_backend_requests_total{outcome=~"served|failed"}[1m]))
+          and sum by (job, backend) (increase(triad_backend_requests_total{outcome=~"served|failed"}[1m])) >= 20
         for: 15s
         labels: { severity: critical }
         annotations: { summary: "clients of {{ $labels.backend }} get errors: at least 40% of its responses are 5xx" }

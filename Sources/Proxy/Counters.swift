@@ -83,6 +83,31 @@ final class Counters: @unchecked Sendable {
         return words[Self.index(metric, slot)].load(ordering: .relaxed)
     }
 
+    func reset(server slot: Int) {
+        let gauges = [
+            Self.index(ServerMetric.sessions, slot), Self.index(ServerMetric.connections, slot),
+            Self.index(AttemptCounter.waiting, slot),
+        ]
+        let start = Self.serversAt + slot * Self.perServer
+        reset((start..<start + Self.perServer).filter { !gauges.contains($0) })
+    }
+
+    func reset(frontend slot: Int) {
+        let gauges: [FrontendMetric] = [.connections, .paused, .listens, .waiting]
+        reset(FrontendMetric.allCases.filter { !gauges.contains($0) }.map { Self.index($0, slot) })
+    }
+
+    func reset(backend slot: Int) {
+        let gauges: [BackendMetric] = [.inFlight, .queued, .waiting]
+        reset(BackendMetric.allCases.filter { !gauges.contains($0) }.map { Self.index($0, slot) })
+    }
+
+    /// The control thread's only write, to a slot that the worker has stopped using. Gauges are excluded: they return to
+    /// zero anyway, and a worker that is just ending the last request would make them negative.
+    private func reset(_ indices: [Int]) {
+        for index in indices { words[index].store(0, ordering: .relaxed) }
+    }
+
     /// Adds this block's own metrics to `totals`.
     func add(to totals: inout Tally<WorkerMetric>) {
         for metric in WorkerMetric.allCases { totals[metric] += read(metric) }
@@ -188,6 +213,10 @@ struct CounterWriter {
         let kind = Self.kind(of: status)
         add(WorkerMetric.responses0.rawValue + kind, 1)
         add(Counters.index(FrontendMetric.responses1, Int(frontend)) + kind - 1, 1)
+    }
+
+    @inline(__always) func response(status: Int, backend: Int) {
+        add(Counters.index(BackendMetric.responses1, backend) + Self.kind(of: status) - 1, 1)
     }
 
     /// Counts a response that the frontend's rules or limits demand, in addition to `response`.

@@ -115,6 +115,18 @@ public enum BackendMetric: Int, CaseIterable, Sendable {
     case queueFull
     /// Requests (TCP: connections) that found no server, including those that the queue refused.
     case unserved
+    /// Requests (TCP: connections) by outcome: see Worker+Outcomes.
+    case served, refused, failed, abandoned
+    /// Requests whose client waits for the head of a response now.
+    case waiting
+    /// Final responses to waiting clients by status class, excluding refusals.
+    case responses1, responses2, responses3, responses4, responses5
+    /// The part of `failed` in which the client got a server's own status 500 or above.
+    case serverErrors
+    /// The part of `abandoned` that looks like a client's timeout: see `WaitLimits`.
+    case gaveUp
+    /// Responses below 500 that began soon, and those that took as long as a long poll.
+    case promptResponses, lateResponses
 }
 
 /// A server's metrics, kept per server slot. They cover only this node's connections.

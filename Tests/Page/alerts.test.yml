@@ -93,15 +93,23 @@ tests:
   - name: an application answers with errors, another one seldom, and a third one has hardly a request; one server is slow
     interval: 15s
     input_series:
-      - series: triad_server_responses_total{job="triad", instance="n1", backend="shop", server="a", class="5xx"}
+      - series: triad_backend_server_errors_total{job="triad", instance="n1", backend="shop"}
         values: 0+30x40
-      - series: triad_server_responses_total{job="triad", instance="n1", backend="shop", server="a", class="2xx"}
-        values: 0+10x40
-      - series: triad_server_responses_total{job="triad", instance="n1", backend="blog", server="a", class="5xx"}
-        values: 0+10x40
-      - series: triad_server_responses_total{job="triad", instance="n1", backend="blog", server="a", class="2xx"}
+      - series: triad_backend_requests_total{job="triad", instance="n1", backend="shop", outcome="failed"}
         values: 0+30x40
-      - series: triad_server_responses_total{job="triad", instance="n1", backend="idle", server="a", class="5xx"}
+      - series: triad_backend_requests_total{job="triad", instance="n1", backend="shop", outcome="served"}
+        values: 0+10x40
+      - series: triad_backend_requests_total{job="triad", instance="n1", backend="shop", outcome="refused"}
+        values: 0+500x40
+      - series: triad_backend_server_errors_total{job="triad", instance="n1", backend="blog"}
+        values: 0+10x40
+      - series: triad_backend_requests_total{job="triad", instance="n1", backend="blog", outcome="failed"}
+        values: 0+10x40
+      - series: triad_backend_requests_total{job="triad", instance="n1", backend="blog", outcome="served"}
+        values: 0+30x40
+      - series: triad_backend_server_errors_total{job="triad", instance="n1", backend="idle"}
+        values: 0+1x40
+      - series: triad_backend_requests_total{job="triad", instance="n1", backend="idle", outcome="failed"}
         values: 0+1x40
       - series: triad_server_slow{job="triad", instance="n1", backend="blog", server="a"}
         values: 1x40
@@ -118,6 +126,53 @@ tests:
         exp_alerts:
           - exp_labels: { job: triad, backend: blog, server: a, severity: warning }
             exp_annotations: { summary: blog/a is much slower than the other servers of its backend }
+  - name: requests find no server
+    interval: 15s
+    input_series:
+      - series: triad_backend_server_errors_total{job="triad", instance="n1", backend="shop"}
+        values: 0+0x40
+      - series: triad_backend_requests_total{job="triad", instance="n1", backend="shop", outcome="failed"}
+        values: 0+5x40
+      - series: triad_backend_requests_total{job="triad", instance="n1", backend="shop", outcome="served"}
+        values: 0+95x40
+    alert_rule_test:
+      - eval_time: 5m
+        alertname: TriadErrors
+        exp_alerts:
+          - exp_labels: { job: triad, severity: critical }
+            exp_annotations: { summary: more than 1% of the requests got no response from any server }
+  - name: a maintenance page and an application's own errors are responses
+    interval: 15s
+    input_series:
+      - series: triad_backend_server_errors_total{job="triad", instance="n1", backend="shop"}
+        values: 0+5x40
+      - series: triad_backend_requests_total{job="triad", instance="n1", backend="shop", outcome="failed"}
+        values: 0+5x40
+      - series: triad_backend_requests_total{job="triad", instance="n1", backend="shop", outcome="served"}
+        values: 0+45x40
+      - series: triad_backend_requests_total{job="triad", instance="n1", backend="shop", outcome="refused"}
+        values: 0+50x40
+      - series: triad_errors_total{job="triad", instance="n1"}
+        values: 0+50x40
+      - series: triad_requests_total{job="triad", instance="n1"}
+        values: 0+100x40
+    alert_rule_test:
+      - eval_time: 5m
+        alertname: TriadErrors
+        exp_alerts: []
+  - name: a node without outcomes has errors
+    interval: 15s
+    input_series:
+      - series: triad_errors_total{job="triad", instance="n1"}
+        values: 0+50x40
+      - series: triad_requests_total{job="triad", instance="n1"}
+        values: 0+100x40
+    alert_rule_test:
+      - eval_time: 5m
+        alertname: TriadErrors
+        exp_alerts:
+          - exp_labels: { job: triad, severity: critical }
+            exp_annotations: { summary: more than 1% of the requests got no response from any server }
   - name: clients refuse a frontend's certificate, and scanners visit another one
     interval: 15s
     input_series:

@@ -1,6 +1,6 @@
 """A server whose check passes while its clients get errors or wait: shop.py ADDRESS FILE.
 
-The file says `fine`, `errors` or `slow`.
+The file says `fine`, `errors`, `missing`, `slow` or `overloaded`.
 """
 
 import sys
@@ -14,10 +14,9 @@ class Shop(BaseHTTPRequestHandler):
 
     def do_GET(self) -> None:
         mood = "fine" if self.path == "/health" else Path(sys.argv[2]).read_text()
-        if mood == "slow":
-            time.sleep(0.5)
+        time.sleep({"slow": 0.5, "overloaded": 3}.get(mood, 0))
         body = b"the database is gone\n" if mood == "errors" else b"welcome\n"
-        self.send_response(500 if mood == "errors" else 200)
+        self.send_response({"errors": 500, "missing": 404}.get(mood, 200))
         self.send_header("Content-Length", str(len(body)))
         self.end_headers()
         self.wfile.write(body)

@@ -11,7 +11,7 @@ import Testing
         var watch = LastMinute()
         var counted = Tally<FrontendMetric>()
         func problems(_ second: Int) -> [String] {
-            watch.record(["https": counted], [:], now: Instant(nanoseconds: UInt64(second) * 1_000_000_000))
+            watch.record(["https": counted], now: Instant(nanoseconds: UInt64(second) * 1_000_000_000))
             return watch.facts.flatMap { $0.problems }.map(\.text)
         }
         counted[.newTLS13] = 1_000

@@ -6,10 +6,12 @@ import Testing
 @testable import NodeStatus
 
 @Suite struct MetricTablesTests {
-    /// Metrics that only the data plane or the canary reads.
+    /// Metrics that only the data plane, the canary or `OutcomeMeter` reads.
     private static let inner: Set<String> = [
         "responses0", "generation", "listens", "looks", "reopenings", "BackendMetric.inFlight", "ruleResponses4",
-        "ruleResponses5", "waiting", "abandoned", "sessionLease",
+        "ruleResponses5", "FrontendMetric.waiting", "FrontendMetric.abandoned", "sessionLease", "gaveUp",
+        "promptResponses", "lateResponses", "BackendMetric.responses1", "BackendMetric.responses2",
+        "BackendMetric.responses3", "BackendMetric.responses4", "BackendMetric.responses5",
     ]
 
     /// Counts one of each figure, and looks whether any description sees it.

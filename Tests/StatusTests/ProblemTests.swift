@@ -29,6 +29,8 @@ import Testing
         -> [Problem]
     {
         var fact = BackendFact(name: "web", servers: servers)
+        fact.clients.lately = ClientOutcomes(estimatedFrom: ServerOutcomes(sum: servers.map(\.lately)))
+        fact.clients.minute = ClientOutcomes(estimatedFrom: ServerOutcomes(sum: servers.map(\.minute)))
         change(&fact)
         return fact.problems
     }
@@ -239,7 +241,7 @@ import Testing
                 counted[.responses4] += refused
                 counted[.ruleResponses4] += refused
                 second += 1
-                watch.record(["http": counted], [:], now: Instant(nanoseconds: second * 1_000_000_000))
+                watch.record(["http": counted], now: Instant(nanoseconds: second * 1_000_000_000))
             }
             return Problem.all(watch.facts).map(\.what)
         }
@@ -265,6 +267,14 @@ import Testing
         #expect(backend([server("b", 30, ms: 2000)]) == [], "there is nothing to hold it against")
         let slow = backend([server("a", 30, ms: 1), server("b", 30, ms: 2000), server("c", 30, ms: 1)])
         #expect(slow.map(\.what) == ["server web/b is slow"] && slow.map(\.level) == [.warning])
+    }
+
+    @Test func longPollsOnAllServersMakeNoneSlow() {
+        var servers = [server("a", 60, ms: 1), server("b", 60, ms: 1)]
+        servers[0].lately.latency.counts[16] = 35
+        #expect(backend(servers).map(\.what) == ["server web/a is slow"])
+        servers[1].lately.latency.counts[16] = 25
+        #expect(backend(servers) == [])
     }
 
     @Test func oneServerOfTwoIsMissedAndAScaledOneIsNot() {

@@ -28,7 +28,7 @@ AFTER_RESTART = {"data", "workers", "vip.fencing", "status.address", "limits.buf
 PAST = {"events", "refusals", "reason", "digest", "configurationFile", "figures", "byNode", "cluster", "slowStart", "autoscale"}
 PAST |= {"error", "nextAttempt", "since", "checkMs", "syncMs"}
 SETTINGS = {"weight", "networks", "maxConnections", "slowStartMs", "leaseMs", "port"}
-RATES = re.compile(r"\d+%|\d+ of \d+|nearly|every request to its|get no response")
+RATES = re.compile(r"\d+%|\d+ of \d+|nearly|every request to its|get no response|requests failed|only 4xx")
 
 
 def manual_keys(binary):

@@ -256,7 +256,7 @@ def test_servers_that_keep_clients_out(cluster, tmp_path):
     all_is_well(cluster)
     api.popen.send_signal(signal.SIGSTOP)
     load = cluster.load("--new-connections", rate=20)
-    reported(cluster.nodes, "all servers hang", "clients of frontend http get no response")
+    reported(cluster.nodes, "all servers hang", "clients of backend api get no response", "still waiting")
     load.kill()
     api.kill()
     reported(cluster.nodes, "all servers down", errors, "connection refused")
@@ -265,6 +265,31 @@ def test_servers_that_keep_clients_out(cluster, tmp_path):
     wait("the server", lambda: all(one["health"] == "up" for node in cluster.nodes for one in node.servers()))
     cluster.load(rate=20)
     reported(cluster.nodes, "all servers respond with 500", errors, "status 500")
+
+
+def start_shop(cluster, tmp_path, mood):
+    (tmp_path / "mood").write_text(mood)
+    cluster.servers.spawn("shop", sys.executable, ROOT / "Tests/Page/shop.py", SERVERS, tmp_path / "mood")
+    cluster.start()
+
+
+def test_clients_that_give_up_before_the_response(cluster, tmp_path):
+    start_shop(cluster, tmp_path, "overloaded")
+    cluster.client.spawn("load", cluster.binary, "load", f"http://{VIP}/", "--rate", "20", "--timeout", "1000")
+    reported(cluster.nodes, "overload", "clients of backend api get no response", "gave up", "`maxConnections`", "`adaptive")
+    standby = cluster.standbys()[0]
+    assert standby.status()["backends"][0]["recentOutcomes"]["unanswered"] > 0
+    assert " abandoned</span>" in standby.get(standby.url)
+
+
+def test_a_site_that_turns_from_2xx_to_4xx(cluster, tmp_path):
+    start_shop(cluster, tmp_path, "fine")
+    cluster.load(rate=40)
+    standby = cluster.standbys()[0]
+    wait("successes", lambda: standby.status()["backends"][0]["recentOutcomes"]["2xx"] >= 20)
+    assert ">2xx: " in (page := standby.get(standby.url)) and "only 4xx" not in page
+    (tmp_path / "mood").write_text("missing")
+    wait("the page to point it out", lambda: "went from 2xx to only 4xx" in standby.get(standby.url))
 
 
 # One node's problems.

@@ -76,6 +76,9 @@ struct Exchange: BitwiseCopyable {
     var isBusy = false
     /// The request is counted in `FrontendMetric.waiting`.
     var isWaiting = false
+    var outcomeStage = OutcomeStage.none
+    /// When the request was handed to its backend.
+    var waitingSinceMs: UInt64 = 0
 
     // The response.
     /// Bytes for the client. The first `ready` bytes can be sent; the rest is an incomplete response head.

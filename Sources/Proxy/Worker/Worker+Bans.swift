@@ -18,6 +18,7 @@ extension Worker {
         else { return true }
         counters.add(.banned, frontend: Int(exchanges[slot].frontend))
         counters.ruleResponse(status: LocalAnswer.forbidden.status, frontend: exchanges[slot].frontend)
+        countRefusal(slot, request)
         finishHead(slot, request)
         logCause(slot, .banned, .request)
         answer(slot, .forbidden, keepingAlive: true)

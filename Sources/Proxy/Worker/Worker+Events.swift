@@ -35,7 +35,10 @@ extension Worker {
         }
         let connection = exchanges[slot].connection
         if readiness.contains(.hungUp), exchanges[slot].state == .queued { return abort(slot) }
-        if connections[connection].channel.peerClosed, isAbandoned(slot) { return abort(slot) }
+        if connections[connection].channel.peerClosed {
+            if isAbandoned(slot) { return abort(slot) }
+            noteClientEOF(slot)
+        }
         switch exchanges[slot].state {
         case .head: readRequest(connection)
         case .queued, .connecting: break

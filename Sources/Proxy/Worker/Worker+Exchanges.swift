@@ -35,6 +35,7 @@ extension Worker {
     mutating func cut(_ slot: ExchangeSlot, _ cause: LogCause = .server) {
         let connection = exchanges[slot].connection
         logCause(slot, cause)
+        settle(slot, as: .failed)
         let endsWithConnection =
             exchanges[slot].responseFramer.kind == .untilClose || exchanges[slot].filter == .dechunk
         if endsWithConnection { connections[connection].channel.resetOnClose() }
@@ -44,6 +45,7 @@ extension Worker {
     /// Releases all resources of an exchange, in any state. The caller reuses or closes the connection.
     mutating func closeExchange(_ slot: ExchangeSlot) {
         breakLog(slot)
+        settleAtEnd(slot)
         if exchanges[slot].tunnel.isThere { closeTunnel(slot) }
         if exchanges[slot].state == .queued { abandonQueue(slot) }
         dropLink(slot)

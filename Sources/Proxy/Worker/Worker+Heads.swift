@@ -166,6 +166,7 @@ extension Worker {
         exchanges[slot].ready = Int32(writer.at)
         exchanges[slot].hasResponseHead = true
         exchanges[slot].responseDone = true
+        noteLocalResponse(slot, status: answer.status)
         countResponse(slot, status: answer.status)
         log.update(exchanges[slot].logEntry) { $0.status = UInt16(answer.status) }
         if answer.status >= 502 && answer.status <= 504 { counters.add(.errors) }

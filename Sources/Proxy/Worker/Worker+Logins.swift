@@ -102,6 +102,7 @@ extension Worker {
         exchanges[slot].upgrades = false
         exchanges[slot].isIdempotent = true
         exchanges[slot].isSafe = true
+        awaitOutcome(slot)
         findServer(slot)
     }
 
@@ -117,7 +118,11 @@ extension Worker {
         }
         exchanges[slot].login.isPending = false
         counters.add(status < 500 ? .loginsDenied : .loginsFailed, frontend: Int(exchanges[slot].frontend))
-        if status < 500 { counters.ruleResponse(status: status, frontend: exchanges[slot].frontend) }
+        if status < 500 {
+            counters.ruleResponse(status: status, frontend: exchanges[slot].frontend)
+            beginResponding(slot)
+            settle(slot, as: .refused)
+        }
         logRule(slot, Int(exchanges[slot].login.rule), of: exchanges[slot].login.stage)
         return true
     }
@@ -160,6 +165,8 @@ extension Worker {
         discardResponse(slot, response)
         buffers.release(&exchanges[slot].request)
         counters.add(.loginsAllowed, frontend: Int(exchanges[slot].frontend))
+        noteServerResponse(slot, status: response.head.status)
+        settle(slot, as: .served)
         endWaiting(slot)
         endRequest(slot)
         logLogin(slot)

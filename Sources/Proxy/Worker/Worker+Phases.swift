@@ -41,6 +41,7 @@ extension Worker {
             // Append the body bytes that have already arrived.
             beginBody(slot, request)
         else { return }
+        awaitOutcome(slot)
         findServer(slot)
     }
 
@@ -268,7 +269,10 @@ extension Worker {
         if text == nil || isByRule { sampleRequest(slot, request, status: answer.status) }
         counters.ruleResponse(status: answer.status, frontend: exchanges[slot].frontend)
         finishHead(slot, request)
-        if answer.status >= 400 { logCause(slot, .proxy, .request) }
+        if answer.status >= 400 {
+            logCause(slot, .proxy, .request)
+            countRefusal(slot, request)
+        }
         self.answer(slot, answer, keepingAlive: true, line: line, text: text)
     }
 }

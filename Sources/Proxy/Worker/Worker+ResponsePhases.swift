@@ -41,6 +41,7 @@ extension Worker {
         compressResponse(slot, &response, &head)
         // Put the head before the body bytes that have already arrived, so that one send carries both.
         guard placeHead(slot, head, replacing: response.from) else { return false }
+        noteServerResponse(slot, status: response.head.status)
         countResponse(slot, status: response.head.status)
         logResponse(slot, status: response.head.status)
         guard filterBody(slot, from: head.at) else { return false }
@@ -239,6 +240,7 @@ extension Worker {
         changeResponse(slot, &head)
         guard placeHead(slot, head, replacing: response.from) else { return false }
         exchanges[slot].rules.release(buffers)
+        noteServerResponse(slot, status: 101)
         countResponse(slot, status: 101)
         logResponse(slot, status: 101)
         buffers.release(&exchanges[slot].request)

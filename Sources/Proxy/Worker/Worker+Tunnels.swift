@@ -41,6 +41,7 @@ extension Worker {
         beginLog(exchange, isConnection: true)
         awaitClient(slot)
         guard connections[slot].isRegistered else { return }
+        awaitOutcome(exchange)
         findServer(exchange)
     }
 
@@ -50,6 +51,7 @@ extension Worker {
         let connection = exchanges[slot].connection
         counters.add(.errors)
         counters.add(.unserved, frontend: Int(exchanges[slot].frontend))
+        settle(slot, as: .failed)
         closeExchange(slot)
         closeAfterResponse(connection, isMidBody: false)
     }
@@ -60,6 +62,8 @@ extension Worker {
         if exchanges[slot].isTCP, let header = requestHeader(slot) {
             prependHeader(slot, header)
         }
+        beginResponding(slot)
+        settle(slot, as: .served)
         var tunnel = Tunnel()
         tunnel.up.held = connections[connection].input
         tunnel.down.held = exchanges[slot].response

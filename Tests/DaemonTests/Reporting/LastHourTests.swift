@@ -25,12 +25,16 @@ extension Hour {
 extension SimulatedCluster {
     /// The owner serves 100 requests. Three get status 500, two find no server, and four succeed after a retry.
     fileprivate func serve() throws {
+        for node in running where node.dataPlane.metrics.backends.isEmpty {
+            node.dataPlane.metrics.backends["api"] = BackendMetrics()
+        }
         try run(for: .seconds(5))
         let plane = try #require(owner).dataPlane
         let counts: [ServerMetric: Int] = [.requests: 102, .responses5: 3, .errors: 4, .retries: 4]
         for (metric, count) in counts { plane.metrics.servers["api/a", default: .init()].counted[metric] += count }
         plane.metrics.servers["api/a"]?.latency.counts[6] += 98
-        plane.metrics.backends["api", default: .init()].counted[.unserved] += 2
+        let outcomes: [BackendMetric: Int] = [.served: 95, .failed: 5, .unserved: 2]
+        for (metric, count) in outcomes { plane.metrics.backends["api"]?.counted[metric] += count }
         try run(for: .seconds(4))
     }
 
@@ -111,14 +115,15 @@ extension SimulatedCluster {
     }
 
     @Test func rowsInRotationGiveASteadyRateAcrossAClockJump() {
-        var (recorder, outcomes) = (HourRecorder(), ServerOutcomes())
-        outcomes.requests = 130
+        var recorder = HourRecorder()
+        var outcomes = ClientOutcomes()
+        outcomes[.served] = 130
         let servers = ServerList(configuration: Configuration(), table: BackendTable())
         for second in 0..<Int64(170) {
             let now = Instant(nanoseconds: UInt64(100 + second) * 1_000_000_000)
             let since = Instant(nanoseconds: now.nanoseconds - 13_000_000_000)
             if second % 13 == 0 {
-                recorder.record([.init(server: "api/a", outcomes: outcomes, since: since)], from: 1, now: now)
+                recorder.record([.init(backend: "api", outcomes: outcomes, since: since)], from: 1, now: now)
             }
             recorder.close(
                 ServerSecond(

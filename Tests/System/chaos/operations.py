@@ -296,6 +296,17 @@ def sicken(world: World, server: str, sickness: str, meanwhile: str) -> None:
     world.expect("a recovered server", lambda: not any(is_avoided()))
 
 
+@operation(1, ["fails", "hangs"])
+def break_shop(world: World, sickness: str) -> None:
+    """The shop is sick on all servers but passes its checks, until the status watch has judged the outage."""
+    calm(world)
+    checks = world.watch.checks["shop.test"]
+    with world.history.excusing(lambda exchange: exchange.request.host in ("shop.test", "box.test"), limit=math.inf):
+        world.servers.sickness |= dict.fromkeys(SERVERS, sickness)
+        world.expect("a long outage", lambda: world.watch.checks["shop.test"] > checks)
+        world.servers.sickness.clear()
+
+
 @operation(1)
 def block_udp(world: World) -> None:
     """The servers' firewalls drop the clients' datagrams for a while. Health checks still pass."""

@@ -51,6 +51,8 @@ def finish(world: World) -> None:
         return all(judge.served[service] for service in PORTS)
 
     world.expect("served clients of every frontend", has_served_all)
+    assert world.watch.thread.is_alive(), "the status watch has crashed"
+    world.watch.close()
     world.clients.ended.set()
     world.expect("the last responses", lambda: all(one.outcome or judge.may_fail(one) for one in list(exchanges.values())))
     judge.review()

@@ -9,7 +9,7 @@ SEQUENCES = {
         name b, container b, crash-agent, drain b, drain b, evacuate-server b, fail-server a reject, deploy handover, heal,
         block-udp, fail-check owner, downgrade-and-upgrade one
     """,
-    "sickness": "sicken a fails apply, sicken b hangs handover, apply adaptive",
+    "sickness": "sicken a fails apply, sicken b hangs handover, apply adaptive, break-shop hangs",
     "nodes": """
         ban far operator, kill owner all, flush-firewall dead, apply backend-rules, freeze standby, partition owner, heal,
         settle, restart owner signal, evacuate-node standby, kill-all

@@ -26,6 +26,7 @@ from chaos.configuration import (
 from chaos.history import LEASE, History
 from chaos.invariants import Judge, Violation, ViolationError
 from chaos.servers import Servers
+from chaos.watch import StatusWatch
 from harness import VIP, Cluster, Config, Host, Node, Ownership, program
 from harness.docker import StandIn, labels
 from harness.network import TIMEOUT, NoResponseError, Word, run
@@ -66,6 +67,7 @@ class World:
         self.checked: dict[Node, socket.socket] = {}
         self.former: Node | None = None
         self.pristine: dict[Node, set[str]] = {}
+        self.watch = StatusWatch(self.judge, lambda: [node.name for node, texts in self.problems().items() if not texts])
 
     def build_network(self) -> None:
         cluster = self.cluster
@@ -123,6 +125,7 @@ class World:
         self.clients.start()
 
     def close(self) -> None:
+        self.watch.close()
         self.clients.close()
         self.servers.close()
         self.docker.close()

@@ -184,7 +184,7 @@ struct PageCharts {
 }
 
 extension Hour.Sample {
-    /// A request may fail in a later step than it began in.
+    /// An abandoned request may count as a failure only in a later step.
     fileprivate var failedShare: Double? { requests + failures > 0 ? Double(failures / max(requests, failures)) : nil }
 }
 

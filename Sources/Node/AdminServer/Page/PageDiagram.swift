@@ -129,7 +129,7 @@ enum PageDiagram {
             let kind = backend.mark
             page.open("li", ["id": "way-backend-\(backend.name)", "class": kind.isEmpty ? "well" : "ill"])
             let rate = backend.servers.reduce(0) { $0 + $1.work.requestsPerSecond }
-            write(Flow(perSecond: rate, failed: backend.lately.failedShare, isCut: !isReached), to: &page)
+            write(Flow(perSecond: rate, failed: backend.clients.lately.failedShare, isCut: !isReached), to: &page)
             let needed = backend.servers.count { $0.idle == nil && !$0.isEvacuated }
             let serving =
                 backend.serving >= needed && needed > 0 ? "" : "\(backend.serving) of \(backend.servers.count) usable"
@@ -197,8 +197,9 @@ extension StatusReport {
 
 extension StatusReport.Backend {
     var mark: String {
-        let isFailing = lately.confirmedShare(by: minute) >= BackendFact.failedMin.outage
+        let isFailing = clients.confirmedShare >= BackendFact.failedMin.outage
         if isFailing || !servers.isEmpty && serving == 0 { return "bad" }
-        return servers.contains { !$0.mark.isEmpty } ? "odd" : ""
+        let troublesClients = clients.lately[.overdue] > 0 || clients.only4xx != nil
+        return troublesClients || servers.contains { !$0.mark.isEmpty } ? "odd" : ""
     }
 }

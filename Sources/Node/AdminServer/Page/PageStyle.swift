@@ -44,6 +44,7 @@ enum PageStyle {
         .flow i{height:2px;background:var(--wire)}.flow.wide i{height:4px}.flow.widest i{height:6px}
         .flow.idle i{background:none;border-top:2px dotted var(--wire)}.flow.odd i{background:var(--odd)}.flow.bad i{background:var(--bad)}
         .flow.cut i{height:0;background:none;border-top:2px dashed var(--wire)}
+        .outcomes{display:flex;flex-wrap:wrap;align-items:baseline;gap:.2rem .9rem;margin:0 0 .6rem;font-size:.88rem}
         .failed{color:var(--odd);font-weight:650}.bad .failed{color:var(--bad)}
         .hop{flex:none;display:block;width:8.2rem;padding:.25rem .65rem;border:1px solid var(--line);
         border-left:.25rem solid var(--up);border-radius:.5rem;background:var(--bg);color:var(--ink);text-decoration:none;line-height:1.3}

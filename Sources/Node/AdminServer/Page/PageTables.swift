@@ -112,13 +112,17 @@ enum PageTables {
         page.text("Backend \(backend.name)")
         let cookie = backend.stickCookie.map { ", cookie \($0)" } ?? ""
         let failed =
-            backend.lately.failedShare.map { ", \(StatusText.share($0)) failed in the \(ServerOutcomes.windowName)" }
+            backend.clients.lately.failedShare.map {
+                ", \(StatusText.share($0)) failed in the \(ServerOutcomes.windowName)"
+            }
             ?? ""
         let count = StatusText.count(backend.servers.count, "server")
         page.element("small", " \(count), \(backend.balance)\(cookie)\(Self.rules(backend))\(failed)")
         if backend.panic { page.mark("panic: health checks are ignored", "down") }
         if backend.failsOpen { page.mark("all checks fail, but requests are served", "odd") }
+        if backend.clients.only4xx != nil { page.mark("went from 2xx to only 4xx", "odd") }
         page.raw("</h2>")
+        PageOutcomes.write(backend.clients.lately, to: &page)
         if let scaling = backend.autoscale {
             page.element("p", scaling.text, ["class": scaling.problem == nil ? "soft" : "odd"])
         }

@@ -183,7 +183,7 @@ enum StatusPage {
         fact("requests/s, all nodes", StatusText.rate(work.requestsPerSecond), to: &page) {
             $0.spark(work.trace, "Requests per second")
         }
-        let failed = report.failedShare ?? 0
+        let failed = report.outcomes.failedShare ?? 0
         fact("failed, \(ServerOutcomes.windowName)", StatusText.share(failed), bad: failed >= 0.01, to: &page) {
             $0.element("small", "of the requests to all backends")
             guard work[.errors] + work[.retries] > 0 else { return }

@@ -279,12 +279,12 @@ struct StatusTable {
         let count = Cell("\(serving) of \(backend.servers.count)", serving == 0 ? .bad : .none)
         return [
             Cell(backend.name, .strong), Cell(""), count, Cell(""), Cell(""), Cell(""), Cell(""),
-            Cell(sum(.sessions)), Cell(sum(.requests)), Cell(sum(.errors)), failed(backend.lately), Cell(""),
+            Cell(sum(.sessions)), Cell(sum(.requests)), Cell(sum(.errors)), failed(backend.clients.lately), Cell(""),
         ]
     }
 
     /// The error rate of recent requests.
-    private func failed(_ recent: ServerOutcomes) -> Cell {
+    private func failed(_ recent: some OutcomeCounts) -> Cell {
         guard let share = recent.failedShare else { return Cell("-") }
         return Cell(StatusText.share(share), share >= 0.5 ? .bad : share > 0 ? .odd : .none)
     }

@@ -29,7 +29,9 @@ extension Configuration.Backend {
     }
 
     /// Whether the check can fail on a server that still serves requests, and failing open would be allowed.
-    package var gainsFromFailingOpen: Bool {
-        if case .http = check.kind { mayFailOpen } else { false }
+    package var gainsFromFailingOpen: Bool { hasHTTPCheck && mayFailOpen }
+
+    package var hasHTTPCheck: Bool {
+        if case .http = check.kind { true } else { false }
     }
 }

@@ -75,7 +75,8 @@ final class LastHour: Component {
         if hasStalled(view) || !view.coverage.isComplete { interruptedAt = view.now }
         lastSecondAt = view.now
         guard let since = interruptedAt else { return }
-        let warmUp = HourRecorder.warmUp(rowCount: view.servers.list.backends.reduce(0) { $0 + $1.count })
+        // Each backend has a row of outcomes beside those of its servers.
+        let warmUp = HourRecorder.warmUp(rowCount: view.servers.list.backends.reduce(0) { $0 + $1.count + 1 })
         guard since.duration(to: view.now) >= warmUp + .seconds(1) else { return }
         interruptedAt = nil
         askAll(view)

@@ -124,6 +124,7 @@ extension StatusReport.Backend {
             if let stickCookie { writer.field("stickCookie", stickCookie) }
             writer.array("servers") { writer in for server in servers { server.write(to: &writer) } }
             writer.fields(MetricTables.backend, of: self)
+            clients.lately.write("recentOutcomes", to: &writer)
             if let slowStartMs { writer.field("slowStartMs", slowStartMs) }
             writer.field("adaptive", isAdaptive)
             writer.field("failsOpen", failsOpen)

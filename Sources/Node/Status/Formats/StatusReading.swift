@@ -38,6 +38,8 @@ extension StatusReport {
             backend.queue.longestWaitMs = Int(clamping: $0["queue"]["longestWaitMs"].count)
             backend.unservedLately = $0["unserved"]["recent"].count
             backend.unservedInMinute = $0["unserved"]["lastMinute"].count
+            let outcomes = $0["recentOutcomes"]
+            backend.clients.lately = outcomes.isMissing ? backend.estimatedOutcomes : ClientOutcomes(json: outcomes)
             backend.panic = $0["panic"].flag
             backend.isAdaptive = $0["adaptive"].flag
             backend.failsOpen = $0["failsOpen"].flag

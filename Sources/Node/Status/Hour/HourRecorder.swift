@@ -1,4 +1,4 @@
-// HourRecorder: adds up the server rows of all nodes into an `Hour`. Pure. Part of the reporter's `ServerLedger`.
+// HourRecorder: adds up the rows of all nodes into an `Hour`. Pure. Part of the reporter's `ServerLedger`.
 
 import Gossip
 import NodeConfiguration
@@ -53,15 +53,14 @@ package struct HourRecorder: Sendable {
         guard let heard = heardSince[node] else { return }
         // An increase across an interruption belongs to an unknown time.
         for increase in increases where increase.since >= heard {
-            let (backend, outcomes) = (String(increase.server.prefix { $0 != "/" }), increase.outcomes)
-            // A request may fail or be retried seconds after it was counted, so its row's requests are no limit.
             remainders.append(
                 Remainder(
-                    backend: backend, requests: Float(outcomes.requests) - Float(outcomes.retries),
-                    failures: Float(outcomes.asSeenByClients.errors +| outcomes.asSeenByClients.responses5), from: now,
+                    backend: increase.backend, requests: Float(increase.outcomes.requests),
+                    failures: Float(increase.outcomes.failed), from: now,
                     until: now.advanced(by: increase.since.duration(to: now))))
-            latencies[backend, default: LatencyMetrics()].addCounts(of: outcomes.latency)
-            clusterLatency.addCounts(of: outcomes.latency)
+            guard let latency = increase.latency else { continue }
+            latencies[increase.backend, default: LatencyMetrics()].addCounts(of: latency)
+            clusterLatency.addCounts(of: latency)
         }
     }
 

@@ -27,10 +27,11 @@ package struct ClusterMetrics: Sendable {
     /// The interval between two samples of the graphs.
     package static let samplePeriod = Duration.seconds(2)
 
-    /// The traffic between two rows that one node sent about a server.
+    /// The traffic between two rows that one node sent about a server or a backend.
     package struct Increase {
-        let server: String
-        let outcomes: ServerOutcomes
+        let backend: String
+        var outcomes = ClientOutcomes.idle
+        var latency: LatencyMetrics?
         let since: Instant
     }
 
@@ -38,12 +39,18 @@ package struct ClusterMetrics: Sendable {
         var boot: UInt64 = 0
         var totals: PeerRow<NodeField>?
         var servers: [String: PeerRow<ServerField>] = [:]
+        var backends: [String: PeerRow<OutcomeField>] = [:]
     }
 
     private var nodes: [NodeRows]
     private(set) var total = Trace()
     private(set) var traces: [String: Trace] = [:]
     private var recent: [String: RecentWork] = [:]
+    private var histories: [String: OutcomeHistory] = [:]
+    /// The backends that get connections from the kernel, which no worker counts.
+    var forwardedBackends: Set<String> = []
+    /// The outcomes of all backends together.
+    private(set) var outcomeTrace = Trace()
     private var sampledAt: Instant?
 
     package init(nodeCount: Int) { nodes = Array(repeating: NodeRows(), count: nodeCount) }
@@ -59,6 +66,9 @@ package struct ClusterMetrics: Sendable {
                 record(NodeRow(row), from: node, now: now)
             } else if let increase = record(row, from: node, now: now) {
                 increases.append(increase)
+                guard increase.outcomes != .idle else { continue }
+                histories[increase.backend]?.add(increase.outcomes, from: node, at: now)
+                outcomeTrace.add(requests: increase.outcomes.requests, errors: increase.outcomes.failed)
             }
         }
         return increases
@@ -71,12 +81,11 @@ package struct ClusterMetrics: Sendable {
         let errors = Self.grown(metrics[.errors], last?.metrics[.errors])
         latest.pace(requests, errors, since: last)
         nodes[node].totals = latest
-        // Both counters include the errors that the node generated itself, so the maximum counts each failure once.
-        let failed = max(errors, Self.grown(metrics[.responses5], last?.metrics[.responses5]))
-        if last != nil { total.add(requests: requests, errors: failed) }
+        total.add(requests: requests, errors: errors)
     }
 
     private mutating func record(_ row: MetricRow, from node: Int, now: Instant) -> Increase? {
+        if ClientOutcomes.isOutcomeRow(row) { return recordOutcomes(row, from: node, now: now) }
         guard traces[row.name] != nil else { return nil }
         let metrics = ServerRow(row)
         let last = nodes[node].servers[row.name]
@@ -89,7 +98,22 @@ package struct ClusterMetrics: Sendable {
         let outcomes = ServerOutcomes(metrics, since: last.metrics)
         traces[row.name]?.add(requests: requests, errors: outcomes.failed)
         recent[row.name, default: RecentWork()].add(outcomes, at: now)
-        return Increase(server: row.name, outcomes: outcomes, since: last.at)
+        var increase = Increase(backend: row.backend, latency: outcomes.latency, since: last.at)
+        let countsOutcomes = nodes[node].backends[increase.backend] != nil
+        if !countsOutcomes { increase.outcomes = ClientOutcomes(estimatedFrom: outcomes) }
+        return increase
+    }
+
+    private mutating func recordOutcomes(_ row: MetricRow, from node: Int, now: Instant) -> Increase? {
+        let backend = row.backend
+        guard histories[backend] != nil, !forwardedBackends.contains(backend) else {
+            nodes[node].backends[backend] = nil
+            return nil
+        }
+        let totals = ClientOutcomes(row)
+        let last = nodes[node].backends.updateValue(PeerRow(metrics: totals, at: now), forKey: backend)
+        guard let last, totals != last.metrics else { return nil }
+        return Increase(backend: backend, outcomes: totals.increase(since: last.metrics), since: last.at)
     }
 
     /// The increase of a counter. A lower value than before means that the counter was reset.
@@ -107,6 +131,14 @@ package struct ClusterMetrics: Sendable {
         for node in nodes.indices { nodes[node].servers = nodes[node].servers.filter { wanted.contains($0.key) } }
     }
 
+    /// Keeps the outcomes of these backends, and forgets all others'.
+    mutating func keep(backends: [String]) {
+        let wanted = Set(backends)
+        histories = histories.filter { wanted.contains($0.key) }
+        for name in backends where histories[name] == nil { histories[name] = OutcomeHistory() }
+        for node in nodes.indices { nodes[node].backends = nodes[node].backends.filter { wanted.contains($0.key) } }
+    }
+
     /// Adds a sample to the graphs when one is due. Call it about once a second.
     package mutating func sample(now: Instant) {
         guard let last = sampledAt else {
@@ -117,6 +149,7 @@ package struct ClusterMetrics: Sendable {
         guard spanMs >= Self.samplePeriod.milliseconds - 100 else { return }
         sampledAt = now
         total.sample(seconds: spanMs / 1000)
+        outcomeTrace.sample(seconds: spanMs / 1000)
         for name in traces.keys { traces[name]?.sample(seconds: spanMs / 1000) }
     }
 
@@ -127,6 +160,17 @@ package struct ClusterMetrics: Sendable {
         var work = recent[server]
         work?.rotate(now)
         return work
+    }
+
+    /// What the clients of a backend get on all nodes together.
+    func outcomes(of backend: String, now: Instant) -> OutcomeSummary {
+        var summary = histories[backend]?.summary(now: now) ?? OutcomeSummary()
+        for node in nodes {
+            guard let row = node.backends[backend], row.isFresh(now: now) else { continue }
+            summary.lately[.waiting] &+= row.metrics[.waiting]
+            summary.lately[.overdue] &+= row.metrics[.overdue]
+        }
+        return summary
     }
 
     package func totals(of node: Int) -> PeerRow<NodeField>? { nodes[node].totals }
@@ -157,6 +201,10 @@ struct ServerTotal: Sendable, Equatable {
     var errorsPerSecond = 0.0
 }
 
+extension MetricRow {
+    fileprivate var backend: String { String(name.prefix { $0 != "/" }) }
+}
+
 extension PeerRow {
     /// Sets the rates from the counters' increase since the previous row.
     fileprivate mutating func pace(_ requests: UInt64, _ errors: UInt64, since last: PeerRow?) {
@@ -184,6 +232,11 @@ package struct Trace: Sendable, Equatable {
     mutating func add(requests: UInt64, errors: UInt64) {
         newRequests = newRequests +| requests
         newErrors = newErrors +| errors
+    }
+
+    /// Replaces the errors with those of a trace that ends at the same time.
+    mutating func adoptErrors(of other: Trace) {
+        errors = Array([requests.map { _ in 0 }, other.errors].joined().suffix(requests.count))
     }
 
     mutating func sample(seconds: Double) {

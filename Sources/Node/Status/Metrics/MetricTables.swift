@@ -242,6 +242,22 @@ enum MetricTables {
         .gauge("unserved.recent") { Int(clamping: $0.unservedLately) },
         .gauge("unserved.lastMinute") { Int(clamping: $0.unservedInMinute) },
         .flag("panic") { $0.panic },
+        .counter(
+            "outcomes.served", "backend_requests_total", "Requests to a backend on this node, by what the client got."
+        ) {
+            $0.queue[.served]
+        }.labelled("outcome", "served"),
+        .counter("outcomes.refused") { $0.queue[.refused] }.labelled("outcome", "refused"),
+        .counter("outcomes.failed") { $0.queue[.failed] }.labelled("outcome", "failed"),
+        .counter("outcomes.abandoned") { $0.queue[.abandoned] }.labelled("outcome", "abandoned"),
+        .gauge(
+            "outcomes.waiting", "backend_requests_waiting", "Requests whose client waits for a response on this node."
+        ) {
+            $0.queue[.waiting]
+        },
+        .counter(nil, "backend_server_errors_total", "Failed requests whose client got a server's own 5xx response.") {
+            $0.queue[.serverErrors]
+        },
     ]
 
     /// This node's traffic to one server. A backend's CSV columns are the sums over its servers.

@@ -1,19 +1,50 @@
-// RecentWork: a server's recent request outcomes on all nodes together, in ten-second windows: the current window and
-// the minute before it. Pure.
+// RecentWork: the recent outcomes of a server or a backend on all nodes together, in ten-second windows: the current
+// window and the minute before it. Pure.
 
 import Gossip
 package import Proxy
 
-struct RecentWork: Sendable, Equatable {
-    static let window = Duration.seconds(10)
-    private static let windowsMax = 7
+/// Counts of requests that can be added up, and give an error rate.
+package protocol OutcomeCounts: Sendable, Equatable {
+    /// No requests. Sharing this value saves a large idle site many allocations.
+    static var idle: Self { get }
+    var requests: UInt64 { get }
+    var failed: UInt64 { get }
+    mutating func add(_ other: Self)
+}
+
+extension OutcomeCounts {
+    /// The minimum number of requests for a meaningful error rate.
+    static var tellingMin: UInt64 { 20 }
+
+    package init(sum parts: some Sequence<Self>) {
+        self = .idle
+        for part in parts where part != Self.idle { add(part) }
+    }
+
+    /// The error rate, 0 to 1; nil without requests.
+    package var failedShare: Double? { requests == 0 ? nil : min(1, Double(failed) / Double(requests)) }
+
+    /// The error rate to compare with a threshold, given these recent outcomes. If they are few, the last minute must
+    /// confirm them. The minute alone never counts, or a solved problem would return when traffic stops.
+    func confirmedShare(by minute: Self, requestsMin: UInt64 = tellingMin) -> Double {
+        if requests >= requestsMin { return failedShare ?? 0 }
+        return minute.requests >= requestsMin ? min(failedShare ?? 0, minute.failedShare ?? 0) : 0
+    }
+}
+
+typealias RecentWork = Recent<ServerOutcomes>
+
+struct Recent<Outcomes: OutcomeCounts>: Sendable, Equatable {
+    static var window: Duration { .seconds(10) }
+    private static var windowsMax: Int { 7 }
 
     /// The current window comes first.
-    private var windows = [ServerOutcomes()]
+    private var windows = [Outcomes.idle]
     private var since = Instant(nanoseconds: 0)
 
     /// Adds the outcomes that a node counted between two of its rows.
-    mutating func add(_ outcomes: ServerOutcomes, at instant: Instant) {
+    mutating func add(_ outcomes: Outcomes, at instant: Instant) {
         rotate(instant)
         windows[0].add(outcomes)
     }
@@ -22,19 +53,21 @@ struct RecentWork: Sendable, Equatable {
     mutating func rotate(_ now: Instant) {
         let passed = since.duration(to: now).nanoseconds / Self.window.nanoseconds
         guard passed > 0 else { return }
-        let fresh = Array(repeating: ServerOutcomes(), count: min(Int(passed), Self.windowsMax))
+        let fresh = Array(repeating: Outcomes.idle, count: min(Int(passed), Self.windowsMax))
         windows = Array((fresh + windows).prefix(Self.windowsMax))
         since = passed > Self.windowsMax ? now : since.advanced(by: Self.window * Int(passed))
     }
 
+    var isUnused: Bool { windows.allSatisfy { $0 == .idle } }
+
     /// The outcomes of the last ten to twenty seconds.
-    var now: ServerOutcomes { ServerOutcomes(sum: windows.prefix(2)) }
+    var now: Outcomes { Outcomes(sum: windows.prefix(2)) }
     /// The outcomes of the last sixty to seventy seconds.
-    var minute: ServerOutcomes { ServerOutcomes(sum: windows) }
+    var minute: Outcomes { Outcomes(sum: windows) }
 }
 
-/// The outcomes of the requests sent to one server, or to all servers of a backend.
-package struct ServerOutcomes: Sendable, Equatable {
+/// The outcomes of the attempts at one server, or at all servers of a backend.
+package struct ServerOutcomes: OutcomeCounts {
     package var requests: UInt64 = 0
     /// Requests that were retried on another server.
     package var retries: UInt64 = 0
@@ -46,25 +79,12 @@ package struct ServerOutcomes: Sendable, Equatable {
     package var retried5: UInt64 = 0
     package var latency = LatencyMetrics()
 
-    /// The outcomes of a server without requests. Sharing them saves a large idle site an allocation per server.
-    static let idle = ServerOutcomes()
+    package static let idle = ServerOutcomes()
 
     package init() {}
 
-    package init(sum parts: some Sequence<ServerOutcomes>) { for part in parts where part != Self.idle { add(part) } }
-
     /// The name of the window of `RecentWork.now`. Every error rate that people see covers this window.
     package static let windowName = "last 10–20s"
-
-    /// The error rate to compare with a threshold, given these recent outcomes. If they are few, the last minute must
-    /// confirm them. The minute alone never counts, or a solved problem would return when traffic stops.
-    package func confirmedShare(by minute: ServerOutcomes, requestsMin: UInt64 = tellingMin) -> Double {
-        if requests >= requestsMin { return failedShare ?? 0 }
-        return minute.requests >= requestsMin ? min(failedShare ?? 0, minute.failedShare ?? 0) : 0
-    }
-
-    /// The minimum number of requests for a meaningful error rate.
-    static let tellingMin: UInt64 = 20
 
     /// The difference between two rows from one node.
     init(_ now: ServerRow, since last: ServerRow) {
@@ -77,32 +97,18 @@ package struct ServerOutcomes: Sendable, Equatable {
         }
     }
 
-    mutating func add(_ other: ServerOutcomes) {
+    package mutating func add(_ other: ServerOutcomes) {
         (requests, retries) = (requests +| other.requests, retries +| other.retries)
         (errors, responses5) = (errors +| other.errors, responses5 +| other.responses5)
         retried5 = retried5 +| other.retried5
         latency.addCounts(of: other.latency)
     }
 
-    var failed: UInt64 { min(requests, errors +| responses5) }
-
-    /// The error rate, 0 to 1; nil without requests.
-    package var failedShare: Double? { requests == 0 ? nil : Double(failed) / Double(requests) }
+    package var failed: UInt64 { min(requests, errors +| responses5) }
 
     /// At least half of the requests fail, and there are enough of them to tell.
     package func isFailing(minute: ServerOutcomes) -> Bool {
         confirmedShare(by: minute, requestsMin: Self.tellingMin / 2) >= 0.5
-    }
-
-    /// The outcomes as clients see them: an attempt that was retried on another server doesn't count.
-    var asSeenByClients: ServerOutcomes {
-        var seen = self
-        seen.requests = requests -| min(requests, retries)
-        seen.errors = errors -| min(errors, retries -| retried5)
-        seen.responses5 = responses5 -| retried5
-        seen.retries = 0
-        seen.retried5 = 0
-        return seen
     }
 }
 

@@ -38,6 +38,7 @@ package struct ServerLedger: Sendable {
     /// This node's metrics of each of them, and their rows. A row is rebuilt only when its metrics change.
     private var counted: [ServerMetrics?] = []
     private var rows: [MetricRow] = []
+    private var meters: [String: OutcomeMeter] = [:]
     /// The row that the next bulletin begins with.
     private var nextRow = 0
     private var certificates = CachedCertificateFact()
@@ -54,11 +55,13 @@ package struct ServerLedger: Sendable {
     /// Records this node's own metrics.
     /// - Returns: this second's encoded bulletins. Servers are reported in rotation if they don't all fit.
     package mutating func close(_ second: ServerSecond, _ own: Metrics) -> [[UInt8]] {
-        lastMinute.record(own.frontends, own.backends, own.totals, now: second.now)
+        lastMinute.record(own.frontends, own.totals, now: second.now)
         let names = second.servers.backends.joined().map(\.name)
         if names != self.names || second.servers.names != backends {
             (self.names, backends) = (names, second.servers.names)
             metrics.keep(names + backends.map(Self.unservedRow))
+            metrics.keep(backends: backends)
+            meters = meters.filter { own.backends[$0.key] != nil }
             counted = Array(repeating: nil, count: names.count)
             rows = names.map(ServerRow().row)
         }
@@ -67,7 +70,10 @@ package struct ServerLedger: Sendable {
             guard latest != counted[index] else { continue }
             (counted[index], rows[index]) = (latest, ServerRow(latest ?? ServerMetrics()).row(of: name))
         }
-        let rows = rows + unservedRows(own, node: second.node)
+        metrics.forwardedBackends = Set(
+            second.configuration.frontends.lazy.filter(\.isForwardedByKernel).map(\.backendName))
+        // Outcomes come first: until a node has them, it estimates them from the other rows.
+        let rows = outcomeRows(own, second.configuration) + rows + unservedRows(own, node: second.node)
         recorder.close(second, rowCount: rows.count)
         record(rows, from: second.node, boot: second.boot, at: second.now)
         metrics.sample(now: second.now)
@@ -75,6 +81,14 @@ package struct ServerLedger: Sendable {
         let (payloads, count) = Bulletin.metrics(of: rows, from: nextRow % rows.count)
         nextRow = (nextRow + count) % rows.count
         return payloads
+    }
+
+    private mutating func outcomeRows(_ own: Metrics, _ configuration: Configuration) -> [MetricRow] {
+        configuration.backends.flatMap { backend -> [MetricRow] in
+            guard let counted = own.backends[backend.name]?.counted else { return [] }
+            return meters[backend.name, default: OutcomeMeter()].step(counted, hasHTTPCheck: backend.hasHTTPCheck)
+                .map { $0.row(of: backend.name) }
+        }
     }
 
     /// The name of the row with a backend's requests that found no server. No server has such a name, so older versions
@@ -112,7 +126,6 @@ package struct ServerLedger: Sendable {
         if certificates.isOld(configuration, agreed, now: now) {
             certificates = CachedCertificateFact(configuration, agreed, late: late, wallMs: wallMs, now: now)
             lastMinute.lostNames = configuration.lostNames
-            lastMinute.lackingAdaptive = Set(configuration.backends.filter(configuration.lacksAdaptive).map(\.name))
         }
         return certificates.fact
     }

@@ -32,7 +32,7 @@ extension BackendFact {
         let retried = server.lately.retried5
         guard !server.isDown, retried >= Self.retriedMin.count,
             Double(retried) >= Self.retriedMin.share * Double(server.lately.requests),
-            retried > present.asSeenByClients.failed
+            retried > clients.lately.failed
         else { return nil }
         return "retries hide errors of server \(name)/\(server.id): \(retried) of its responses in the "
             + "\(ServerOutcomes.windowName) had status 500 or above; check its log"

@@ -33,6 +33,11 @@ package struct BackendFact: Fact {
 
     package var name: String
     package var servers: [Server]
+    var clients = OutcomeSummary()
+    /// The id of `clients.nodeWithoutServer`.
+    var nodeWithoutServer: String?
+    /// A server has `maxConnections`.
+    var isLimited = false
     /// A frontend sends requests to this backend.
     var isUsed = true
     /// Labels define it, so its failure says nothing about this node.
@@ -56,7 +61,7 @@ package struct BackendFact: Fact {
     package var problems: [Problem] { findings.map(\.ofBackend) }
 
     private var findings: [Problem] {
-        var problems = errors + hiddenFaults
+        var problems = [clientProblem ?? failingServers, only4xxProblem].compactMap(\.self) + hiddenFaults
         if let panic {
             problems.append(Problem(.warning, Self.text(of: panic, backend: name), hasEvent: true))
         }
@@ -95,29 +100,15 @@ package struct BackendFact: Fact {
 
     // MARK: errors
 
-    private var errors: [Problem] {
-        if let unserved { return [Problem(.outage, unserved)] }
-        let seen = present.asSeenByClients
-        let share = seen.confirmedShare(by: ServerOutcomes(sum: servers.map(\.minute)).asSeenByClients)
-        if share >= Self.failedMin.warning {
-            let which = failing.isEmpty || failing.count == servers.count ? "" : " (\(shares))"
-            let failed =
-                "\(StatusText.share(seen.failedShare ?? 0)) of the requests failed in the \(ServerOutcomes.windowName)\(which)"
-            let level: Problem.Level = share >= Self.failedMin.outage ? .outage : .warning
-            return [Problem(level, Self.outage(of: name, "\(failed), \(cause)"))]
-        }
-        return failing.allSatisfy { $0.avoidance != nil }
-            ? []
-            : [
-                Problem(
-                    .warning,
-                    "backend \(name) has servers that fail requests: \(shares) in the \(ServerOutcomes.windowName), \(cause)"
-                )
-            ]
+    /// Servers whose failures reach few clients or none.
+    private var failingServers: Problem? {
+        if failing.allSatisfy({ $0.avoidance != nil }) { return nil }
+        let attempts = ServerOutcomes(sum: servers.map(\.lately))
+        let cause = serverCause(statusErrors: attempts.responses5, others: attempts.errors)
+        return Problem(
+            .warning,
+            "backend \(name) has servers that fail requests: \(shares) in the \(ServerOutcomes.windowName), \(cause)")
     }
-
-    /// The current outcomes of all servers together.
-    var present: ServerOutcomes { ServerOutcomes(sum: servers.map(\.lately)) }
 
     /// Why no server responds at all; nil if one responds, with any status.
     var unserved: String? {
@@ -131,18 +122,17 @@ package struct BackendFact: Fact {
         "clients of backend \(backend) get errors: \(why)"
     }
 
-    private var failing: [Server] { servers.filter { !$0.isDown && $0.lately.isFailing(minute: $0.minute) } }
+    var failing: [Server] { servers.filter { !$0.isDown && $0.lately.isFailing(minute: $0.minute) } }
 
     /// The failing servers with their error rates: `a 100% and b 93%`.
-    private var shares: String {
+    var shares: String {
         failing.map { "\($0.id) \(StatusText.share($0.lately.failedShare ?? 0))" }.listed(atMost: Self.namedMax)
     }
 
     /// How the requests fail, and the remedy.
-    private var cause: String {
-        let all = present
-        let most = all.responses5 > 0 && all.errors > 0 ? "most " : ""
-        let how = most + (all.responses5 >= all.errors ? "with status 500 and above" : "without a valid response")
+    func serverCause(statusErrors: UInt64, others: UInt64) -> String {
+        let most = statusErrors > 0 && others > 0 ? "most " : ""
+        let how = most + (statusErrors >= others ? "with status 500 and above" : "without a valid response")
         let bad = failing
         guard let first = bad.first, servers.count(where: { !$0.isDown }) > bad.count else {
             return "\(how); \(bad.isEmpty ? "" : "the health checks pass, so ")check the servers' logs"
@@ -153,9 +143,14 @@ package struct BackendFact: Fact {
 
     // MARK: response times
 
+    /// Every server holds a tenth of its requests beyond the histogram's range, so chance decides the medians.
+    private var hasLongPolls: Bool {
+        servers.allSatisfy { ($0.lately.latency.counts.last ?? 0) *| 10 >= $0.lately.latency.count }
+    }
+
     /// Servers that take much longer than the others of the backend, with both medians.
     var slow: [(id: String, median: String, others: String)] {
-        if avoidsSlowServers { return [] }
+        if avoidsSlowServers || hasLongPolls { return [] }
         let medians: [(id: String, seconds: Double)] = servers.compactMap { server in
             guard server.minute.latency.count >= Self.answersMin, let recent = server.lately.latency.percentile(0.5)
             else { return nil }
@@ -202,6 +197,11 @@ extension BackendFact {
                         minute: work?.minute ?? .idle, lately: work?.now ?? .idle)
                 })
             (fact.isUsed, fact.isDiscovered) = (used.contains(index), backend.isDiscovered)
+            fact.clients = metrics.outcomes(of: backend.name, now: now)
+            fact.nodeWithoutServer = fact.clients.nodeWithoutServer.flatMap {
+                configuration.nodes.dropFirst($0).first?.id
+            }
+            fact.isLimited = servers.backends[index].contains { $0.connectionsMax > 0 }
             fact.held = situation.held[backend.name] ?? []
             let isKnown = !situation.isCutOff || servers.backends[index].contains { $0.health != .unknown }
             fact.outage =

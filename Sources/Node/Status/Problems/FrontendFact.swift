@@ -10,8 +10,6 @@ struct FrontendFact: Fact {
         case rules
         /// Login services deny nearly all requests that need a login, or fail.
         case loginsDenied, loginsFailed
-        /// Nearly all requests still wait for a server, or ended without a response.
-        case unanswered
         /// Nearly all requests to this node are malformed or over a limit. Not counted per frontend.
         case malformed
         /// Limits per source close nearly all new connections to this node. Not counted per frontend.
@@ -45,9 +43,6 @@ struct FrontendFact: Fact {
             case .loginsFailed:
                 "the login service of frontend \(frontend) fails: it gave no decision on \(part); check `forwardAuth` and "
                     + "the service's log"
-            case .unanswered:
-                "clients of frontend \(frontend) get no response: no server has responded to \(part); check the servers, "
-                    + "and use an `http` health check to detect those that hang"
             case .sources:
                 "nearly all new connections are closed at once: perSource limits refused \(StatusText.part(failed, of: requests)); "
                     + "if clients come through a proxy or a CDN, add it to exemptSources"

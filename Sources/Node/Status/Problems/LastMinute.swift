@@ -14,7 +14,6 @@ package struct LastMinute: Sendable {
     private struct Sample {
         let at: Instant
         let frontends: [String: Tally<FrontendMetric>]
-        let backends: [String: BackendMetrics]
         let totals: Tally<WorkerMetric>
 
         func count(_ frontend: String, _ metrics: [FrontendMetric]) -> Int {
@@ -25,18 +24,15 @@ package struct LastMinute: Sendable {
     private var samples: [Sample] = []
     /// Host names that clients requested, and that no certificate covers any more.
     var lostNames: [String] = []
-    /// The backends for which the status recommends `adaptive`.
-    var lackingAdaptive: Set<String> = []
 
     mutating func record(
-        _ frontends: [String: Tally<FrontendMetric>], _ backends: [String: BackendMetrics],
-        _ totals: Tally<WorkerMetric> = Tally(), now: Instant
+        _ frontends: [String: Tally<FrontendMetric>], _ totals: Tally<WorkerMetric> = Tally(), now: Instant
     ) {
-        samples.append(Sample(at: now, frontends: frontends, backends: backends, totals: totals))
+        samples.append(Sample(at: now, frontends: frontends, totals: totals))
         samples.removeAll { $0.at.duration(to: now) > Self.span }
     }
 
-    package var facts: [any Fact] { (handshakes as [any Fact]) + (queues as [any Fact]) + (refusals as [any Fact]) }
+    package var facts: [any Fact] { (handshakes as [any Fact]) + (refusals as [any Fact]) }
 
     /// The first frontend that most clients can't connect to.
     var shutOut: String? { handshakes.first { !$0.problems.isEmpty }?.frontend }
@@ -82,18 +78,6 @@ package struct LastMinute: Sendable {
         }
     }
 
-    private var queues: [QueueFact] {
-        guard let first = samples.first, let last = samples.last else { return [] }
-        let near = samples.last { $0.at.duration(to: last.at) >= Self.nearSpan } ?? first
-        func refused(_ backend: BackendMetrics?) -> Int { backend.map { $0[.queueFull] + $0[.queueTimeouts] } ?? 0 }
-        return last.backends.filter { refused($0.value) > refused(near.backends[$0.key]) }.sorted { $0.key < $1.key }
-            .map {
-                QueueFact(
-                    backend: $0, refused: max(0, refused($1) - refused(first.backends[$0])),
-                    lacksAdaptive: lackingAdaptive.contains($0))
-            }
-    }
-
     private var refusals: [FrontendFact] {
         guard let last = samples.last else { return [] }
         let responses: [FrontendMetric] = [.responses1, .responses2, .responses3, .responses4, .responses5]
@@ -123,10 +107,6 @@ package struct LastMinute: Sendable {
                 facts.append(
                     nearlyAll(name, .rules, failed: { $0.count(name, ruled) }, all: { $0.count(name, responses) }))
             }
-            facts.append(
-                nearlyAll(
-                    name, .unanswered, failed: { $0.count(name, [.waiting, .abandoned]) },
-                    all: { $0.count(name, responses + [.waiting, .abandoned]) }))
         }
         return facts.compactMap(\.self)
     }
@@ -141,29 +121,5 @@ package struct LastMinute: Sendable {
         let (bad, requests) = (failed(last) - failed(first), all(last) - all(first))
         guard Double(bad) >= Double(requests) * FrontendFact.shareMin else { return nil }
         return FrontendFact(frontend: frontend, cause: cause, failed: bad, requests: requests)
-    }
-}
-
-/// Requests that were rejected because all servers were at `maxConnections`. No server's metrics include them.
-struct QueueFact: Fact {
-    private static let refusedMin = 20
-
-    var backend: String
-    /// The number rejected by this node in the last minute.
-    var refused: Int
-    var lacksAdaptive = false
-
-    let isOwn = true
-
-    var problems: [Problem] {
-        guard refused >= Self.refusedMin else { return [] }
-        return [
-            Problem(
-                .outage,
-                "clients of backend \(backend) get 503: \(refused) requests were rejected in the last minute because all servers "
-                    + "were at maxConnections; add servers, or raise the limit if they have spare capacity"
-                    + (lacksAdaptive ? "; with `adaptive: true`, more requests get a timely response" : "")
-            ).ofBackend
-        ]
     }
 }

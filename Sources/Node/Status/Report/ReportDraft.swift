@@ -66,6 +66,7 @@ package struct ReportDraft: Sendable {
         let voters = Set(configuration.nodes.lazy.filter(\.votesOnly).map(\.id))
         for index in whole.nodes.indices { whole.nodes[index].votesOnly = voters.contains(whole.nodes[index].id) }
         whole.traffic = traffic(metrics)
+        whole.work.trace.adoptErrors(of: work.outcomeTrace)
         let certified = whole.traffic.frontends.map { $0.certifiedNames ?? [] }
         for (index, hosts) in configuration.hosts(certified: certified) { whole.backends[index].hosts = hosts }
         whole.certificates = configuration.servedCertificates
@@ -81,6 +82,7 @@ package struct ReportDraft: Sendable {
         for (index, fact) in facts.enumerated() {
             whole.backends[index].record(slow: fact.slow.map(\.id))
             whole.backends[index].isAdaptive = configuration.isAdaptive(configuration.backends[index])
+            whole.backends[index].clients = fact.clients
             whole.backends[index].failsOpen = fact.failsOpen
             for (number, server) in fact.servers.enumerated() {
                 whole.backends[index].servers[number].avoidance = server.avoidance

@@ -50,25 +50,12 @@ extension StatusReport {
         package var trace = Trace()
 
         package subscript(position: NodeField) -> UInt64 { metrics[position] }
-
-        /// The error rate that clients saw in the last `seconds`; nil without requests.
-        package func failedShare(seconds: Double) -> Double? {
-            let samples = Int(seconds * 1000 / ClusterMetrics.samplePeriod.milliseconds)
-            let requests = trace.requests.suffix(samples).reduce(0, +)
-            return requests > 0 ? min(1, Double(trace.errors.suffix(samples).reduce(0, +) / requests)) : nil
-        }
     }
 }
 
 extension StatusReport {
-    /// The error rate of all recent requests. It is the sum of the backends' rates, so that one incident has one
-    /// number.
-    /// Older nodes count requests that reached no server only in their totals, which are used if there are no other errors.
-    package var failedShare: Double? {
-        let sum = ServerOutcomes(sum: backends.map(\.lately))
-        let isComplete = sum.failed > 0 && backends.allSatisfy { $0.serving > 0 || $0.servers.isEmpty }
-        return isComplete ? sum.failedShare : work.failedShare(seconds: 10)
-    }
+    /// The recent outcomes of all backends together.
+    package var outcomes: ClientOutcomes { ClientOutcomes(sum: backends.map(\.clients.lately)) }
 
     /// The cluster has no second node that could take over.
     package var lacksRedundancy: Bool { nodes.count { !$0.votesOnly } == 1 }
@@ -146,16 +133,11 @@ extension StatusReport.Backend {
         }
     }
 
-    /// The backend's outcomes in the last ten to twenty seconds, as clients saw them.
-    package var lately: ServerOutcomes { outcomes(\.work.lately, unserved: unservedLately) }
-
-    /// The backend's outcomes in the last minute, as clients saw them.
-    package var minute: ServerOutcomes { outcomes(\.work.minute, unserved: unservedInMinute) }
-
-    private func outcomes(_ window: (StatusReport.Server) -> ServerOutcomes, unserved: UInt64) -> ServerOutcomes {
-        var sum = ServerOutcomes(sum: servers.map(window)).asSeenByClients
-        (sum.requests, sum.errors) = (sum.requests +| unserved, sum.errors +| unserved)
-        return sum
+    /// The recent outcomes in the status of an older version, which reports only attempts.
+    var estimatedOutcomes: ClientOutcomes {
+        var outcomes = ClientOutcomes(estimatedFrom: ServerOutcomes(sum: servers.map(\.work.lately)))
+        outcomes[.failed] = outcomes[.failed] +| unservedLately
+        return outcomes
     }
 }
 

@@ -138,8 +138,9 @@ package struct StatusReport: Sendable, Equatable {
 
     package struct Peer: Sendable, Equatable {
         /// The reasons why a node can be unfit to lead: a VIP's interface has no link, the node can't serve clients for
-        /// another reason, it can't reach the gateway or most servers, or it fails a leadership check.
-        static let faults = ["link", "clients", "gateway", "servers", "checks", "flows"]
+        /// another reason, it can't reach the gateway or most servers, it fails a leadership check, lacks the kernel's
+        /// flows, misses a backend, or loses packets.
+        static let faults = ["link", "clients", "gateway", "servers", "checks", "flows", "backends", "loss"]
 
         package var id: String
         /// The URL of the node's status page.
@@ -207,6 +208,8 @@ package struct StatusReport: Sendable, Equatable {
         /// The requests that found no server, on all nodes together: in the last ten to twenty seconds, and the last minute.
         var unservedLately: UInt64 = 0
         var unservedInMinute: UInt64 = 0
+        /// What clients got, on all nodes together.
+        package var clients = OutcomeSummary()
         /// Panic mode: so few servers are up that health is ignored, and all ready servers get requests.
         package var panic: Bool
         /// How long a server takes to reach its full weight after coming up; nil: no slow start.

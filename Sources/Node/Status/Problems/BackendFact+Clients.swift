@@ -1,0 +1,82 @@
+// BackendFact+Clients: the problem of a backend whose clients aren't served. The outcomes of their requests decide
+// whether there is one. Servers, queues and health checks only explain it.
+
+import NodeSupport
+import Proxy
+
+extension BackendFact {
+    /// With few clients, or slow failures, the error rate takes too long to rise.
+    private static let failuresInRowMin: UInt64 = 8
+
+    var clientProblem: Problem? {
+        if let unserved { return Problem(.outage, unserved) }
+        guard let level = clientLevel else { return nil }
+        let lately = clients.lately
+        if lately[.unanswered] +| lately[.overdue] > lately[.failed] {
+            return Problem(level, "clients of backend \(name) get no response: \(waits); \(overloadAdvice)")
+        }
+        let extent =
+            clients.failuresInRow >= Self.failuresInRowMin && clients.confirmedShare < Self.failedMin.warning
+            ? "the last \(clients.failuresInRow) requests failed"
+            : "\(StatusText.share(lately.failedShare ?? 0)) of the requests failed in the \(ServerOutcomes.windowName)"
+        let which = failing.isEmpty || failing.count == servers.count ? "" : " (\(shares))"
+        return Problem(level, Self.outage(of: name, "\(extent)\(which), \(failureCause)"))
+    }
+
+    var only4xxProblem: Problem? {
+        guard clients.only4xx == .confirmed else { return nil }
+        return Problem(
+            .warning,
+            "clients of backend \(name) get only 4xx responses: its servers responded with 2xx or 3xx before; check the "
+                + "last deploy or configuration change, and the access log")
+    }
+
+    private var clientLevel: Problem.Level? {
+        let share = clients.confirmedShare
+        let overdue = clients.lately[.overdue]
+        let many = ClientOutcomes.tellingMin
+        // A backend that has served nothing yet may have only long polls.
+        let hasStopped = overdue >= many && clients.minute[.served] >= many
+        if share >= Self.failedMin.outage || hasStopped { return .outage }
+        let overflows =
+            clients.minute[.queueErrors] >= many && clients.lately[.queueErrors] > 0 && !clients.hasRecovered
+        let keepsFailing = clients.failuresInRow >= Self.failuresInRowMin
+        return share >= Self.failedMin.warning || overdue > 0 || overflows || keepsFailing ? .warning : nil
+    }
+
+    private var waits: String {
+        let lately = clients.lately
+        let share = StatusText.share(lately.failedShare ?? 0)
+        let gaveUp = "\(share) of the requests failed in the \(ServerOutcomes.windowName), as clients gave up waiting"
+        let waiting = "\(lately[.overdue]) requests are still waiting"
+        if lately[.overdue] == 0 { return gaveUp }
+        return lately[.unanswered] == 0 ? waiting : "\(gaveUp), and \(waiting)"
+    }
+
+    private var overloadAdvice: String {
+        let remedy = isLimited ? "" : ", or set `maxConnections` to the requests that one can handle at a time"
+        return
+            "servers are overloaded or hang, so check their logs; if they are overloaded, add servers\(remedy)\(timelyAdvice)"
+    }
+
+    private var timelyAdvice: String {
+        lacksAdaptive ? "; with `adaptive: true`, more requests get a timely response" : ""
+    }
+
+    /// The commonest way in which requests fail, and the remedy.
+    private var failureCause: String {
+        let lately = clients.lately
+        let withoutServer = lately[.queueErrors] +| lately[.noServer]
+        let atServers = lately[.failed] -| withoutServer
+        if atServers >= withoutServer {
+            return serverCause(statusErrors: lately[.serverErrors], others: atServers -| lately[.serverErrors])
+        }
+        if lately[.noServer] > lately[.queueErrors], let nodeWithoutServer {
+            return
+                "because node \(nodeWithoutServer) had no usable server; check the servers, and that node's network path to them"
+        }
+        guard isLimited else { return "because no server became available in time; check the servers" }
+        return
+            "because all servers were at maxConnections; add servers, or raise the limit if they have spare capacity\(timelyAdvice)"
+    }
+}
