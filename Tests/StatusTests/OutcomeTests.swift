@@ -51,6 +51,19 @@ private final class Site {
         #expect(site.levels == [])
     }
 
+    @Test func theOwnersNetworkExplainsFailuresButNotTheServersOwnErrors() {
+        let missed = Site()
+        missed.fact.missedByOwner = "n2"
+        missed.run(10, [.failed: 50])
+        #expect(missed.text.hasSuffix("because node n2 doesn't reach the servers"))
+        let lossy = Site()
+        lossy.fact.lossyOwner = "n2"
+        lossy.run(10, served: 20, [.abandoned: 30, .gaveUp: 30])
+        #expect(lossy.text.hasSuffix("probably because node n2 loses packets"))
+        lossy.run(20, [.failed: 50, .serverErrors: 50])
+        #expect(lossy.text.hasSuffix("check the servers' logs"))
+    }
+
     @Test func aFullQueueIsACauseOfTheSameProblem() {
         let site = Site()
         site.fact.isLimited = true

@@ -83,6 +83,7 @@ enum Readers {
         "Node/Status/Metrics/PeerEvents": "events of peers",
         "Node/Status/Metrics/MetricRows": "metrics of peers",
         "Node/Status/Metrics/OverviewReport": "metrics of peers",
+        "Node/Status/Metrics/PathReport": "packet loss of peers",
         "Node/Status/Metrics/ProbeReport": "probe results of peers",
         "Node/Status/Metrics/UsageReport": "sessions of peers",
         "Node/AdminAPI/AdminFields": "requests to the status port",

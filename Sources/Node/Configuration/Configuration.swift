@@ -31,8 +31,8 @@ package struct Configuration: Sendable, Equatable {
     package var source = ConfigurationSource()
     package var frontends: [Frontend] = []
     package var backends: [Backend] = []
-    /// The default of the backends: see `isAdaptive(_:)`.
-    var adaptive = false
+    /// A leader that loses packets hands over. Also the default of the backends: see `isAdaptive(_:)`.
+    package var adaptive = false
     package var docker: DockerSection?
     /// The sites of containers, which are also in `backends`, `orderedSites` and the frontends' routes.
     package var discovery = Discovery()
@@ -112,7 +112,7 @@ extension Configuration {
             onChange: .canary)
         Key(
             "adaptive", \.adaptive, .flag,
-            "Adaptive balancing: avoids servers that fail, hang or lag although they pass their health checks, and retries GET and HEAD requests that meet one.",
+            "Adaptive balancing: avoids servers that fail, hang or lag although they pass their health checks, and retries GET and HEAD requests that meet one. A leader that loses packets hands over.",
             onChange: .canary)
         Key(
             "docker", optionalObject: \.docker, DockerSection.keyTable,

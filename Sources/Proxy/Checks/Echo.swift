@@ -20,6 +20,9 @@ public struct EchoForm: Equatable, Sendable {
 }
 
 public struct Echo: Equatable, Sendable {
+    /// The length of `bytes`.
+    public static let byteCount = 16
+
     public let form: EchoForm
     public let sequence: UInt16
     public let token: UInt64

@@ -109,6 +109,14 @@ public enum System {
         return getsockopt(descriptor, SOL_SOCKET, SO_ERROR, &value, &size) < 0 ? clinux_errno() : value
     }
 
+    /// The largest packet that a connected socket can send whole, as far as the kernel knows.
+    public static func pathMTU(_ descriptor: Int32, isIPv6: Bool) -> Int? {
+        var value: Int32 = 0
+        var size = socklen_t(MemoryLayout<Int32>.size)
+        let level = Int32(isIPv6 ? IPPROTO_IPV6 : IPPROTO_IP)
+        return getsockopt(descriptor, level, isIPv6 ? IPV6_MTU : IP_MTU, &value, &size) < 0 ? nil : Int(value)
+    }
+
     public static func bind(_ descriptor: Int32, _ address: SocketAddress) throws(SystemError) {
         let outcome = address.withSockaddr { Glibc.bind(descriptor, $0, $1) }
         if outcome < 0 { throw SystemError(call: "bind", code: clinux_errno()) }

@@ -108,6 +108,9 @@ enum MetricFuzz {
             case .outages(let texts): peerProblems = texts.map { Problem(.outage, $0) }
             case .problems(let problems, _, _): peerProblems = problems
             case .probes(let report): try require(report.doubtedPorts.count <= payload.count, "ports from nowhere")
+            case .paths(let report):
+                let faults = PathVerdict.faults(in: report.readings, references: [report.readings])
+                try require(faults.isEmpty, "a node is worse than itself")
             case .flows(.delta(let delta)):
                 var replica = FlowReplica()
                 replica.receive(delta)

@@ -28,6 +28,8 @@ final class GossipSocket {
     /// Datagrams sent to each member, and authentic ones received.
     private(set) var sent: [UInt64]
     private(set) var received: [UInt64]
+    /// `received` when each member's latest totals arrived. More may be read before those are handled.
+    private(set) var receivedUntilTotals: [MemberID: UInt64] = [:]
     /// The last datagram that was rejected because of a misconfiguration at either end, and when (boot clock).
     private(set) var refusal: (reason: DropReason, atNanoseconds: UInt64)?
     private(set) var faults: GossipFaults
@@ -195,6 +197,9 @@ final class GossipSocket {
     private func keepBulletin(_ payload: [UInt8], _ sender: MemberID, _ boot: UInt64) {
         if let bulletin = Bulletin.decode(payload) {
             bulletins.append((bulletin, sender, boot))
+            if case .metrics(let rows) = bulletin, rows.contains(where: \.name.isEmpty) {
+                receivedUntilTotals[sender] = received[sender.index]
+            }
         } else {
             undecodable += 1
         }

@@ -1,12 +1,19 @@
 // Fitness: tells the core whether this node could serve clients as the VIP's owner, and explains why nodes are unfit.
 
 import Gossip
+import NodeConfiguration
 import NodeStatus
 
 final class Fitness: Component {
+    /// The longest span of the status's error rates.
+    private static let errorWindow = Duration.seconds(20)
+
     private var reported: (answersClients: Bool, reachesGateway: Bool, usesRevision: Bool)?
+    /// When each member was last seen with the VIP.
+    private var ownedAt: [MemberID: Instant] = [:]
 
     override func step(_ event: NodeEvent, _ view: NodeView) {
+        if case .secondElapsed = event, let owner = view.owner { ownedAt[owner] = view.now }
         guard case .tick = event else { return }
         let answers = view.workers.acceptClients && view.ports.areReachable && view.kernel.isFit
         let state = (answers, view.reachesGateway, usesRevision: view.revisionProblem == nil)
@@ -23,6 +30,8 @@ final class Fitness: Component {
             let condition = member == view.me ? view.core.condition : peers.first { $0.member == member }?.condition
             let reasons = (condition?.unfit ?? []).map { $0 == "clients" && view.lacksFlows(member) ? "flows" : $0 }
             node.unfit = view.linkFaults(of: member) == 0 ? reasons : ["link"] + reasons.filter { $0 != "clients" }
+            if !view.missedBackends(of: member).isEmpty { node.unfit.append("backends") }
+            if view.lossyMembers.contains(member) { node.unfit.append("loss") }
             node.gate = view.configuration.vips.isEmpty ? nil : condition?.hasGate
         }
     }
@@ -39,9 +48,11 @@ final class Fitness: Component {
             let linkProblem = condition.unfit.isEmpty ? nil : view.linkProblem(of: member)
             // `PortFact` says more about blocked ports, `KernelFact` about forwarding, and `ChecksFact` about checks.
             let isExplained = view.hasBlockedPorts(member) || view.wasUnfitToForward(member)
-            let unfit = condition.unfit.filter {
+            var unfit = condition.unfit.filter {
                 $0 != "checks" && ($0 != "clients" || linkProblem != nil || !isExplained)
             }
+            let missed = view.missedBackends(of: member)
+            if !missed.isEmpty { unfit.removeAll { $0 == "servers" } }
             var fact = FitnessFact(id: view.name(member), fencing: view.configuration.fencing, unfit: unfit)
             fact.gateProblem = member == view.me ? view.gateProblem : nil
             // The local fence needs a moment to try the gate; until then the state is unknown.
@@ -50,7 +61,36 @@ final class Fitness: Component {
             (fact.gateway, fact.reachesNone) = (view.configuration.leadership.gateway, condition.reach == 0)
             (fact.linkProblem, fact.isOffLink) = (linkProblem, condition.isOffLink && !areAllOffLink)
             situation.facts.append(fact)
+            addCauses(of: member, to: &situation, view)
+            if missed.isEmpty { continue }
+            let outlook = view.outlook(of: member, with: .missedBackend)
+            situation.facts.append(MissedBackendsFact(node: view.name(member), backends: missed, outlook: outlook))
         }
+    }
+
+    /// The network of a recent owner explains clients' failures, for which the status would otherwise blame servers.
+    private func addCauses(of member: MemberID, to situation: inout Situation, _ view: NodeView) {
+        guard let last = ownedAt[member], last.duration(to: view.now) < Self.errorWindow else { return }
+        if view.lossyMembers.contains(member) { situation.lossyOwner = view.name(member) }
+        for backend in view.core.missedBackends(of: member, now: view.now) {
+            situation.missedByOwner[backend] = view.name(member)
+        }
+    }
+}
+
+extension NodeView {
+    /// Empty for a node that reaches no server at all, which is a problem of its own.
+    fileprivate func missedBackends(of member: MemberID) -> [String] {
+        let missed = core.missedBackends(of: member, now: now)
+        return missed.isEmpty || core.reportedCondition(of: member)?.reach == 0 ? [] : missed
+    }
+
+    func outlook(of member: MemberID, with fault: NetworkFault) -> VIPOutlook {
+        guard owner == member else { return .unaffected }
+        if fault == .packetLoss, !configuration.adaptive { return .needsAdaptive }
+        if !core.allowsMove(for: fault) { return .movedTooOften }
+        let hasBetter = members.contains { isAlive($0) && core.isFitter($0, than: member, now: now) }
+        return hasBetter ? .unaffected : .noBetterNode
     }
 }
 

@@ -41,7 +41,7 @@ struct Drain: Sendable {
     /// Idle connections are closed this long after the start of a drain before a move, because busy clients have closed
     /// theirs by then. In other drains they are closed this long before the time limit, while packets still reach this
     /// node.
-    private static let idleGrace: Duration = .milliseconds(500)
+    static let idleGrace: Duration = .milliseconds(500)
     /// For the resets to leave while this node can still send from the VIP.
     private static let resetGrace: Duration = .milliseconds(50)
 

@@ -13,6 +13,8 @@ struct FormerOwnerState {
 final class FormerOwner: Component {
     /// Connections outlast a fault of this node that is shorter than this, such as a link that flaps.
     private static let faultTimeout = Duration.seconds(3)
+    /// Packet loss that the traffic has caused is over this long after a move.
+    private static let lossTimeout = Duration.seconds(20)
     /// The gate of an older version forgets its node's connections after an hour of forwarding, and breaks them.
     private static let olderOwnerTimeout = Duration.seconds(50 * 60)
 
@@ -23,6 +25,7 @@ final class FormerOwner: Component {
     private var clients: VIPConnections
     @Output private var state: FormerOwnerState
     private var movedAt = Instant(nanoseconds: 0)
+    private var idleClosedAt = Instant(nanoseconds: 0)
     private var tickedAt = Instant(nanoseconds: 0)
     /// Since when this node has been unable to serve its connections.
     private var failingSince: Instant?
@@ -64,6 +67,7 @@ final class FormerOwner: Component {
         let timeout = view.configuration.timeouts.drain
         let isServing = view.links.areUp && view.core.hasGate && view.workers.areResponsive && !isOwnerOffLink(view)
         failingSince = isServing ? nil : failingSince ?? view.now
+        closeIdleIfFaulty(view)
         if drain.deadline == nil, let reason = limitReason(view) {
             record(.drain, "\(reason): its remaining connections end within timeouts.drain")
             drain.limit(to: view.now.advanced(by: timeout))
@@ -77,6 +81,15 @@ final class FormerOwner: Component {
         if drain.isFinished { feed(.drained) }
     }
 
+    /// An idle client would learn of the move only with its next request, which this node's network fault would fail.
+    private func closeIdleIfFaulty(_ view: NodeView) {
+        guard idleClosedAt < movedAt, movedAt.duration(to: view.now) >= Drain.idleGrace else { return }
+        let missesBackend = !view.core.missedBackends(of: view.me, now: view.now).isEmpty
+        guard missesBackend || view.lossyMembers.contains(view.me) else { return }
+        idleClosedAt = view.now
+        dataPlane.closeIdle()
+    }
+
     /// Why this node can't keep its connections for as long as they last.
     private func limitReason(_ view: NodeView) -> String? {
         if let failingSince, failingSince.duration(to: view.now) >= Self.faultTimeout {
@@ -85,6 +98,9 @@ final class FormerOwner: Component {
                 : "this node can't serve clients"
         }
         if view.checks.result == .failing { return "this node fails a leadership check" }
+        if view.core.isLossy(view.me), movedAt.duration(to: view.now) >= Self.lossTimeout {
+            return "this node loses packets"
+        }
         if !view.roster.votes(view.me) { return "this node is leaving the cluster" }
         guard movedAt.duration(to: view.now) >= Self.olderOwnerTimeout, let owner = view.owner, owner != view.me,
             !view.peers(with: .sharesFlows).contains(owner)

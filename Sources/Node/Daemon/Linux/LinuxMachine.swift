@@ -159,6 +159,10 @@ final class LinuxMachine: Machine {
 
     func openSynSocket(isIPv6: Bool) throws(SystemError) -> any SynDriver { try SynSocket(isIPv6: isIPv6) }
 
+    func openEchoes(to host: SocketAddress, from source: SocketAddress?) -> (any EchoDriver)? {
+        PathEchoes(to: host, from: source)
+    }
+
     func probeGateway(_ address: SocketAddress?, from source: SocketAddress?) throws(SystemError) {
         if let previous = gateway.take() {
             inputs.reactor.unregister(previous.descriptor)

@@ -21,6 +21,7 @@ private func makeFeatures(_ start: NodeStart, _ drivers: Drivers, _ outputs: Out
         FenceControl(machine, outputs.gateProblem),
         Gateway(machine, outputs.reachesGateway),
         PortProbing(drivers, outputs.ports),
+        PacketLoss(drivers, outputs.lossyMembers),
         Platforms(tasks, outputs.platforms),
 
         HandoverRequests(),

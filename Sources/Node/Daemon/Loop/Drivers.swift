@@ -170,6 +170,12 @@ protocol SynDriver {
     func close()
 }
 
+protocol EchoDriver: AnyObject {
+    func send(small: Int, large: Int)
+    /// The result of the last `send`.
+    func collect() -> PathRound
+}
+
 /// The kernel's network state, and the drivers that exist only for some configurations.
 protocol Machine: AnyObject {
     /// Changes when the machine reboots.
@@ -182,6 +188,8 @@ protocol Machine: AnyObject {
     func startForwarder(_ settings: KernelForwarder.Settings, plan: ForwardingPlan) throws(SystemError)
     func forgetForwarder()
     func openSynSocket(isIPv6: Bool) throws(SystemError) -> any SynDriver
+    /// nil if this process may not send ICMP echoes, or has no route.
+    func openEchoes(to host: SocketAddress, from source: SocketAddress?) -> (any EchoDriver)?
     /// Closes the previous probe, and opens one unless `gateway` is nil.
     func probeGateway(_ gateway: SocketAddress?, from source: SocketAddress?) throws(SystemError)
     /// nil while unknown.

@@ -88,6 +88,8 @@ indirect enum NodeEvent {
     /// This node's own checks of these servers have a new result.
     case healthChanged([ProbeChange])
     case namesResolved
+    /// How many of the datagrams that a member sent in about a second have arrived.
+    case gossipCounted(from: MemberID, PathRound)
     /// - Parameter isRebuilt: servers may have been added or removed.
     case serversPublished(isRebuilt: Bool)
     case reloadFinished(problem: String?)

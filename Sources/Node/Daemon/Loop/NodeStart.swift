@@ -102,6 +102,13 @@ extension Configuration {
         LeadershipRules(
             fitnessHold: leadership.fitnessHold, preemptHold: leadership.preemptHold, priorities: nodes.map(\.priority),
             // Unused member ids must not count when the core asks whether all nodes only vote.
-            votesOnly: nodes.map { $0.votesOnly || $0.id.isEmpty })
+            votesOnly: nodes.map { $0.votesOnly || $0.id.isEmpty }, usedBackends: usedBackends)
+    }
+
+    private var usedBackends: [UsedBackend] {
+        backendsInUse.filter(backends.indices.contains).map {
+            // One node may notice a change an interval later than another, after a connection attempt that was pending.
+            UsedBackend(name: backends[$0].name, checkSkew: backends[$0].probe.interval * 2 + .seconds(1))
+        }
     }
 }

@@ -20,6 +20,7 @@ final class Outputs {
     let gateProblem = Output(String?.none)
     let platforms = Output([PlatformRouting?]())
     let ports = Output(PortState())
+    let lossyMembers = Output([MemberID]())
     let checks = Output(LeadershipCheckState())
     let move = Output(MoveState())
     let formerOwner = Output(FormerOwnerState())
@@ -75,6 +76,7 @@ struct NodeView {
     var gateProblem: String? { outputs.gateProblem.wrappedValue }
     var platforms: [PlatformRouting?] { outputs.platforms.wrappedValue }
     var ports: PortState { outputs.ports.wrappedValue }
+    var lossyMembers: [MemberID] { outputs.lossyMembers.wrappedValue }
     var checks: LeadershipCheckState { outputs.checks.wrappedValue }
     var move: MoveState { outputs.move.wrappedValue }
     var formerOwner: FormerOwnerState { outputs.formerOwner.wrappedValue }

@@ -80,7 +80,10 @@ final class Telemetry: Component {
             guard let row = rows.first(where: { $0.name.isEmpty }) else { return }
             state.metrics.record([row], from: sender.index, boot: boot, now: view.now)
             let totals = NodeRow(row)
-            losses[sender.index].record(sent: totals[.datagramsSent], received: gossip.received[sender.index])
+            losses[sender.index].record(sent: totals[.datagramsSent], received: gossip.receivedUntilTotals[sender] ?? 0)
+            if let (sent, received) = losses[sender.index].latest {
+                announce(.gossipCounted(from: sender, PathRound(sent: sent, received: received)))
+            }
             feed(.speaks(sender, boot: boot, version: max(WireVersion.oldest, Int(clamping: totals[.wireVersion]))))
         case .outages(let texts): state.problems[sender] = ([0: texts.map { Problem(.outage, $0) }], view.now)
         case .problems(let problems, let part, let count):

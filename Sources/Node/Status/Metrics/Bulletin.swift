@@ -51,6 +51,7 @@ package enum Bulletin: Equatable, Sendable {
     /// One of the `count` parts of the list of problems that only the sender can see.
     case problems([Problem], part: Int, count: Int)
     case probes(ProbeReport)
+    case paths(PathReport)
     /// The results of the sender's leadership checks.
     case checks([CheckReport])
     /// The sender's use of watched servers.
@@ -83,6 +84,7 @@ package enum Bulletin: Equatable, Sendable {
     private static let mirrorByte: UInt8 = 0x89
     private static let checksByte: UInt8 = 0x8a
     private static let usageByte: UInt8 = 0x8b
+    private static let pathsByte: UInt8 = 0x8c
 
     /// nil when the bytes aren't exactly one well-formed bulletin.
     package static func decode(_ bytes: [UInt8]) -> Bulletin? {
@@ -93,6 +95,7 @@ package enum Bulletin: Equatable, Sendable {
         if kind == eventsByte { bulletin = .events(reader.rows { PeerEvent(from: &$0) }) }
         if kind == outagesByte { bulletin = .outages(reader.rows { $0.string(limit: Limit.textBytes) }) }
         if kind == probesByte { bulletin = .probes(ProbeReport(from: &reader)) }
+        if kind == pathsByte { bulletin = .paths(PathReport(from: &reader)) }
         if kind == checksByte { bulletin = .checks(reader.rows { CheckReport(from: &$0) }) }
         if kind == usageByte { bulletin = .usage(reader.rows { UsageReport(from: &$0) }) }
         if kind == flowsByte { bulletin = .flows(FlowMessage(from: &reader)) }
@@ -115,6 +118,7 @@ package enum Bulletin: Equatable, Sendable {
             Self.ticketsByte.followed(by: [message.publicKey, ByteWriter.block(message.sealed)])
         case .events(let items): Self.eventsByte.followed(by: items.map(\.bytes))
         case .probes(let report): Self.probesByte.followed(by: [report.bytes])
+        case .paths(let report): Self.pathsByte.followed(by: [report.bytes])
         case .checks(let reports):
             Self.checksByte.followed(by: reports.map { $0.bytes(limit: (Limit.bytes - 1) / reports.count) })
         case .usage(let reports): Self.usageByte.followed(by: reports.map(\.bytes))

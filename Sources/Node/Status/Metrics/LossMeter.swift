@@ -8,6 +8,8 @@ package struct LossMeter: Sendable, Equatable {
     private struct Sample: Sendable, Equatable {
         var sent: UInt64
         var received: UInt64
+
+        var deficit: Int { Int(clamping: sent) - Int(clamping: received) }
     }
 
     private var samples: [Sample] = []
@@ -20,6 +22,15 @@ package struct LossMeter: Sendable, Equatable {
         if let last = samples.last, sent < last.sent { samples = [] }
         samples.append(Sample(sent: sent, received: received))
         if samples.count > Self.samplesMax { samples.removeFirst() }
+    }
+
+    /// The datagrams between the last two reports; nil until there are two.
+    package var latest: (sent: Int, received: Int)? {
+        guard let last = samples.last, let before = samples.dropLast().last else { return nil }
+        let sent = Int(clamping: last.sent - before.sent)
+        // A datagram that overtakes a report lowers the deficit only for a moment, so only a new maximum is a loss.
+        let lost = last.deficit - (samples.dropLast().map(\.deficit).max() ?? 0)
+        return (sent, sent - min(sent, max(0, lost)))
     }
 
     /// The fraction of datagrams lost, 0 to 1; nil until it is known.

@@ -59,6 +59,8 @@ package enum NodeField: Int, RowField, CaseIterable {
     case machineBoot, vacatedIndex, isStopping
     /// Digests of the DNS credentials and of the gossip key that conceals them; 0 from a node that doesn't use any.
     case dnsCredentials, dnsCredentialsKey
+    /// 1 from a node that accepts `Bulletin.paths`.
+    case measuresPaths
 
     package static let count = allCases.count
 

@@ -59,7 +59,7 @@ package struct ProbeReport: Equatable, Sendable {
 }
 
 extension ByteWriter {
-    fileprivate mutating func address(_ address: SocketAddress) {
+    mutating func address(_ address: SocketAddress) {
         fixed64(address.high)
         fixed64(address.low)
         varint(UInt64(truncatingIfNeeded: address.port))
@@ -68,7 +68,7 @@ extension ByteWriter {
 }
 
 extension ByteReader {
-    fileprivate mutating func address() -> SocketAddress {
+    mutating func address() -> SocketAddress {
         SocketAddress(high: fixed64(), low: fixed64(), port: UInt16(truncatingIfNeeded: varint()), isIPv6: flag())
     }
 }

@@ -13,14 +13,15 @@ extension BackendFact {
         guard let level = clientLevel else { return nil }
         let lately = clients.lately
         if lately[.unanswered] +| lately[.overdue] > lately[.failed] {
-            return Problem(level, "clients of backend \(name) get no response: \(waits); \(overloadAdvice)")
+            let why = networkCause.map { ", \($0)" } ?? "; \(overloadAdvice)"
+            return Problem(level, "clients of backend \(name) get no response: \(waits)\(why)")
         }
         let extent =
             clients.failuresInRow >= Self.failuresInRowMin && clients.confirmedShare < Self.failedMin.warning
             ? "the last \(clients.failuresInRow) requests failed"
             : "\(StatusText.share(lately.failedShare ?? 0)) of the requests failed in the \(ServerOutcomes.windowName)"
         let which = failing.isEmpty || failing.count == servers.count ? "" : " (\(shares))"
-        return Problem(level, Self.outage(of: name, "\(extent)\(which), \(failureCause)"))
+        return Problem(level, Self.outage(of: name, "\(extent)\(which), \(networkCause ?? failureCause)"))
     }
 
     var only4xxProblem: Problem? {
@@ -28,7 +29,16 @@ extension BackendFact {
         return Problem(
             .warning,
             "clients of backend \(name) get only 4xx responses: its servers responded with 2xx or 3xx before; check the "
-                + "last deploy or configuration change, and the access log")
+                + "last deploy or configuration change, and the access log. On a quiet site, the only client may be a scanner"
+        )
+    }
+
+    /// A node's fault that explains the failures. That fault is a problem of its own, with the remedy.
+    var networkCause: String? {
+        let areServerErrors = clients.lately[.serverErrors] > clients.lately.failed / 2
+        if areServerErrors { return nil }
+        return missedByOwner.map { "because node \($0) doesn't reach the servers" }
+            ?? lossyOwner.map { "probably because node \($0) loses packets" }
     }
 
     private var clientLevel: Problem.Level? {
@@ -73,7 +83,7 @@ extension BackendFact {
         }
         if lately[.noServer] > lately[.queueErrors], let nodeWithoutServer {
             return
-                "because node \(nodeWithoutServer) had no usable server; check the servers, and that node's network path to them"
+                "because node \(nodeWithoutServer) had no usable server; see the `server-down` events and its health checks"
         }
         guard isLimited else { return "because no server became available in time; check the servers" }
         return

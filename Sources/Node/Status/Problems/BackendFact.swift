@@ -36,6 +36,9 @@ package struct BackendFact: Fact {
     var clients = OutcomeSummary()
     /// The id of `clients.nodeWithoutServer`.
     var nodeWithoutServer: String?
+    /// See `Situation`.
+    var missedByOwner: String?
+    var lossyOwner: String?
     /// A server has `maxConnections`.
     var isLimited = false
     /// A frontend sends requests to this backend.
@@ -102,7 +105,7 @@ package struct BackendFact: Fact {
 
     /// Servers whose failures reach few clients or none.
     private var failingServers: Problem? {
-        if failing.allSatisfy({ $0.avoidance != nil }) { return nil }
+        if networkCause != nil || failing.allSatisfy({ $0.avoidance != nil }) { return nil }
         let attempts = ServerOutcomes(sum: servers.map(\.lately))
         let cause = serverCause(statusErrors: attempts.responses5, others: attempts.errors)
         return Problem(
@@ -114,7 +117,7 @@ package struct BackendFact: Fact {
     var unserved: String? {
         let all =
             "every request to its servers fails; check the servers' logs, and look for `refusal` and `shortage` in the nodes' logs"
-        let why = outage ?? (failsEverything ? all : nil)
+        let why = outage ?? (failsEverything ? networkCause.map { "every request fails, \($0)" } ?? all : nil)
         return why.map { Self.outage(of: name, $0) }
     }
 
@@ -201,6 +204,8 @@ extension BackendFact {
             fact.nodeWithoutServer = fact.clients.nodeWithoutServer.flatMap {
                 configuration.nodes.dropFirst($0).first?.id
             }
+            fact.missedByOwner = situation.missedByOwner[backend.name]
+            fact.lossyOwner = situation.lossyOwner
             fact.isLimited = servers.backends[index].contains { $0.connectionsMax > 0 }
             fact.held = situation.held[backend.name] ?? []
             let isKnown = !situation.isCutOff || servers.backends[index].contains { $0.health != .unknown }

@@ -13,6 +13,10 @@ package struct Situation: Sendable {
     package var held: [String: [String]] = [:]
     /// By backend name: why autoscaling is paused.
     package var scaling: [String: String] = [:]
+    /// By backend name: a current or recent owner of the VIP that reaches none of its servers, unlike another node.
+    package var missedByOwner: [String: String] = [:]
+    /// A current or recent owner of the VIP that loses packets.
+    package var lossyOwner: String?
     /// The nodes not yet seen running a version that shares certificates. Empty unless an order is pending.
     package var late: [String] = []
     /// This node has no quorum and serves no clients, so servers of unknown health don't indicate an outage.
@@ -37,7 +41,8 @@ package struct Situation: Sendable {
     private static let order: [any Fact.Type] = [
         VIPFact.self, PortFact.self, ProberFact.self, ChecksFact.self, CheckProbationFact.self, KernelFact.self,
         NodeFact.self, DriftFact.self, FileFact.self, RestartFact.self, AddressListFact.self, QuarantineFact.self,
-        NewcomerFact.self, ProcessorFact.self, PlatformFact.self, PeerFact.self, FitnessFact.self, DiskFact.self,
+        NewcomerFact.self, ProcessorFact.self, PlatformFact.self, PeerFact.self, FitnessFact.self,
+        MissedBackendsFact.self, LossyNodeFact.self, DiskFact.self,
         DuplicateNodeFact.self, AbsenceFact.self, StatusPortFact.self, SelectionFact.self, MembersFact.self,
         VIPProposalFact.self, AddressFact.self, CapacityFact.self,
     ]

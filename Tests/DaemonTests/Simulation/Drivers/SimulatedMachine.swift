@@ -51,6 +51,9 @@ final class SimulatedMachine: Machine {
         return SimulatedSynSocket(process)
     }
 
+    /// The simulated network filters ICMP, so only gossip shows packet loss.
+    func openEchoes(to host: SocketAddress, from source: SocketAddress?) -> (any EchoDriver)? { nil }
+
     func probeGateway(_ gateway: SocketAddress?, from source: SocketAddress?) throws(SystemError) {
         if let systemError { throw systemError }
         self.gateway = gateway

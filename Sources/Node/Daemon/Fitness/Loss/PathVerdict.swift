@@ -1,0 +1,54 @@
+// PathVerdict: decides whether this node loses packets on paths where other nodes lose none. Pure. See LOSS.md.
+
+import NodeStatus
+
+enum PathVerdict {
+    typealias Readings = [NetworkPath: PathReading]
+
+    /// A shorter fault, such as a switch that reconverges, isn't worth a handover.
+    static let faultyRoundsMin = 6
+    private static let lossMin = 0.03
+    /// A node that has measured this many rounds fewer may have missed a fault that all nodes had.
+    private static let roundsMissedMax = 3
+
+    /// - Parameter references: the readings of each other node.
+    static func faults(in own: Readings, references: [Readings]) -> [PathFault] {
+        PathFault.Symptom.allCases.compactMap { symptom in
+            let worse = own.filter { path, reading in
+                references.compactMap { $0[path] }.contains { shows(symptom, reading, unlike: $0, path.kind) }
+            }
+            // Loss between two nodes doesn't tell which of them has the fault.
+            let confirmed = worse.filter { path, _ in
+                !path.kind.endsAtNode || worse.keys.count { $0.kind == path.kind } >= 2
+            }
+            return confirmed.isEmpty ? nil : PathFault(symptom, paths: confirmed)
+        }
+    }
+
+    private static func shows(
+        _ symptom: PathFault.Symptom, _ own: PathReading, unlike other: PathReading, _ kind: NetworkPath.Kind
+    ) -> Bool {
+        guard other.rounds >= own.rounds - roundsMissedMax else { return false }
+        switch symptom {
+        case .largePackets:
+            let isComparable = other.largeBytes >= own.largeBytes
+            return isComparable && own.roundsWithoutLarge >= faultyRoundsMin && other.roundsWithoutLarge <= 1
+        case .randomLoss:
+            let isLossy = own.lossyRounds >= faultyRoundsMin && own.loss >= lossMin
+            // A path to a node needs a second one, so each may be less certain.
+            let isSignificant = zScore(own, other) >= (kind.endsAtNode ? 3 : 4.5)
+            return isLossy && other.loss * 3 < own.loss && isSignificant
+        }
+    }
+
+    /// The difference of the two loss rates, in standard deviations (the two-proportion z-test).
+    private static func zScore(_ own: PathReading, _ other: PathReading) -> Double {
+        let pooled = Double(own.lost + other.lost) / Double(own.sent + other.sent)
+        let variance = pooled * (1 - pooled) * (1 / Double(own.sent) + 1 / Double(other.sent))
+        return variance > 0 ? (own.loss - other.loss) / variance.squareRoot() : 0
+    }
+}
+
+extension NetworkPath.Kind {
+    fileprivate var endsAtNode: Bool { self != .server && self != .gateway }
+}

@@ -1,0 +1,104 @@
+// NetworkFact: a node whose network is worse than that of the others, because it misses backends or loses packets.
+
+import NodeSupport
+import Proxy
+
+/// What a node's network fault means for the VIP.
+package enum VIPOutlook: Sendable {
+    /// The node doesn't own the VIP, or is about to hand over.
+    case unaffected
+    case noBetterNode, movedTooOften, needsAdaptive
+
+    fileprivate var text: String {
+        switch self {
+        case .unaffected: ""
+        case .noBetterNode: "; it keeps the VIP, because no other node would serve clients better"
+        case .movedTooOften:
+            "; it keeps the VIP, which has moved twice for such a fault within an hour: the fault may follow the traffic. "
+                + "`triad handover` moves it anyway"
+        case .needsAdaptive: "; `triad handover` moves the VIP away, and `adaptive: true` does that automatically"
+        }
+    }
+}
+
+package struct MissedBackendsFact: Fact {
+    private static let namesMax = 5
+
+    let node: String
+    let backends: [String]
+    let outlook: VIPOutlook
+
+    package init(node: String, backends: [String], outlook: VIPOutlook) {
+        self.node = node
+        self.backends = backends
+        self.outlook = outlook
+    }
+
+    package var problems: [Problem] {
+        guard !backends.isEmpty else { return [] }
+        let names = backends.count > Self.namesMax ? backends.prefix(Self.namesMax) + ["others"] : backends
+        let what = "node \(node) reaches no server of backend\(backends.count > 1 ? "s" : "") \(names.listed)"
+        let why = "another node does, so check the routes, VLANs and firewalls between \(node) and those servers"
+        return [Problem(.warning, "\(what): \(why)\(outlook.text)")]
+    }
+}
+
+/// A way in which this node loses packets that other nodes don't lose.
+package struct PathFault: Equatable, Sendable {
+    package enum Symptom: Sendable, CaseIterable { case randomLoss, largePackets }
+
+    package let symptom: Symptom
+    package let paths: [NetworkPath: PathReading]
+
+    package init(_ symptom: Symptom, paths: [NetworkPath: PathReading]) {
+        self.symptom = symptom
+        self.paths = paths
+    }
+}
+
+package struct LossyNodeFact: Fact {
+    let node: String
+    let fault: PathFault
+    let outlook: VIPOutlook
+
+    package init(node: String, fault: PathFault, outlook: VIPOutlook) {
+        self.node = node
+        self.fault = fault
+        self.outlook = outlook
+    }
+
+    package var isOwn: Bool { true }
+
+    package var problems: [Problem] {
+        let readings = fault.paths.values
+        let text: String
+        switch fault.symptom {
+        case .randomLoss:
+            let percent = Int((readings.map(\.loss).max() ?? 0) * 100)
+            text =
+                "node \(node) loses packets: up to \(percent)% of its probes of \(destinations) are lost, unlike those of "
+                + "other nodes; check its cable, switch port and bandwidth (ip -s link)"
+        case .largePackets:
+            let bytes = readings.map(\.largeBytes).min() ?? 0
+            text =
+                "node \(node) loses large packets: its probes of \(destinations) get through only if they are small, not with "
+                + "\(bytes) bytes, unlike those of other nodes; check the MTU of its switch port"
+        }
+        return [Problem(.warning, text + outlook.text)]
+    }
+
+    private var destinations: String {
+        var names: [String] = []
+        for path in fault.paths.keys.sorted() {
+            let name =
+                switch path.kind {
+                case .node, .gossip: "the cluster's network"
+                case .clientSide: "the clients' network"
+                case .gateway: "the gateway"
+                case .server: "server \(path.host.host)"
+                }
+            if !names.contains(name) { names.append(name) }
+        }
+        return names.listed
+    }
+}

@@ -1,0 +1,92 @@
+"""A leader that misses a backend or loses packets is named, and hands over to a node without that fault."""
+
+import socket
+
+import pytest
+
+from harness import SERVERS, VIP, wait
+from harness.network import TIMEOUT
+
+pytestmark = pytest.mark.needs("nft")
+LOSS = "numgen random mod 100 < 10"
+
+
+def drop(cluster, node, *matches, interface="eth0"):
+    """Makes the switch drop these packets from and to the node, until `cluster.heal`."""
+    port = f'"{node.name}-{interface}"'
+    rules = "".join(f"{side} {port} {match} drop; " for side in ("iifname", "oifname") for match in matches)
+    cluster.switch.run("nft", f"table bridge cuts {{ chain cut {{ type filter hook forward priority 0; {rules}}}; }}").expect()
+
+
+def wait_for_report(cluster, *texts):
+    wait(f"all nodes to report {texts}", lambda: all(node.reports(*texts) for node in cluster.nodes))
+
+
+def unfit(node):
+    return {peer["id"]: peer["unfit"] for peer in node.status()["nodes"] if peer["unfit"]}
+
+
+def test_the_vip_moves_only_to_a_node_that_serves_more(cluster, ownership):
+    ports = {"shop": 8080, "pay": 8081}
+    for number, port in enumerate(ports.values(), 1):
+        cluster.start_api(number, port)
+    cluster.lengthen_lease()
+    cluster.start(
+        timeouts={"keepAlive": "10m"},
+        frontends=[{"name": name, "port": port - 8000, "backend": name} for name, port in ports.items()],
+        backends=[{"name": name, "servers": [f"{SERVERS}:{port}"]} for name, port in ports.items()],
+    )
+    first = cluster.owner()
+    second, third = cluster.standbys()
+    with cluster.client.entered():
+        idle = socket.create_connection((VIP, 81), TIMEOUT)
+    idle.sendall(b"HEAD / HTTP/1.1\r\nHost: pay\r\n\r\n")
+    assert idle.recv(4096).startswith(b"HTTP/1.1 200")
+    drop(cluster, second, "tcp dport 8080")
+    drop(cluster, first, "tcp dport 8081")
+    assert ownership.owner(besides=first) is third
+    with idle:
+        assert idle.recv(1) == b"", "an idle client is sent to the new owner before its next request"
+    wait("both sites", lambda: all(cluster.serves(f"{VIP}:{port}") for port in (80, 81)))
+    wait_for_report(cluster, f"node {first} reaches no server of backend pay")
+    wait_for_report(cluster, f"node {second} reaches no server of backend shop")
+
+    drop(cluster, third, "tcp dport 8081")
+    wait_for_report(cluster, f"node {third} reaches no server of backend pay", "it keeps the VIP")
+    assert cluster.owner() is third
+    assert cluster.serves()
+
+
+@pytest.mark.parametrize(
+    ("matches", "text"),
+    [
+        pytest.param([f"ip saddr {SERVERS} {LOSS}", f"ip daddr {SERVERS} {LOSS}"], f"server {SERVERS}", id="servers"),
+        pytest.param(["meta l4proto icmp", "meta l4proto udp numgen random mod 100 < 20"], "cluster's network", id="gossip"),
+        pytest.param(["meta length > 1400"], "MTU", id="large frames"),
+    ],
+)
+def test_a_lossy_leader_hands_over(cluster, ownership, matches, text):
+    cluster.start_api()
+    cluster.lengthen_lease()
+    cluster.start(adaptive=True)
+    lossy = cluster.owner()
+    drop(cluster, lossy, *matches)
+    successor = ownership.owner(besides=lossy)
+    wait_for_report(cluster, f"node {lossy} loses", text)
+    wait("the lossy node alone to be unfit", lambda: unfit(successor) == {lossy.name: ["loss"]})
+    assert cluster.serves()
+
+
+def test_loss_on_the_clients_network_is_only_named_without_adaptive(cluster):
+    cluster.start_api()
+    cluster.lengthen_lease()
+    cluster.switch.ip("link add br1 type bridge", "link set br1 up")
+    for node in cluster.add_nodes():
+        cluster.plug(node, "eth1", f"{node.address.replace('.0.', '.2.')}/24", bridge="br1")
+    cluster.start(vip={"address": "10.80.2.100/32", "interface": "eth1"})
+    lossy = cluster.owner()
+    drop(cluster, lossy, LOSS, interface="eth1")
+    wait_for_report(cluster, f"node {lossy} loses packets", "clients' network", "`adaptive: true`")
+    cluster.heal()
+    wait("the problem to end", lambda: not any(unfit(node) or node.reports("loses") for node in cluster.nodes))
+    assert cluster.owner() is lossy
