@@ -328,7 +328,9 @@ def test_it_is_a_good_neighbour(cluster, net):
         assert node.process.stop() == 0
         wait(f"the tables of {node} to go", lambda node=node: node.run("nft", "list tables").out == "")
         assert settings_of(node) == untouched and not (node.folder / "data/forwarding").exists()
-        assert node.run("conntrack", "-L", "--dst-nat").out == ""
+        # Without a protocol, conntrack also lists the nodes' pings, which aren't translated.
+        for protocol in ("tcp", "udp"):
+            assert node.run("conntrack", "-L", "--dst-nat", "-p", protocol).out == ""
 
 
 def test_servers_on_another_network_see_the_vip_there(cluster, net):
