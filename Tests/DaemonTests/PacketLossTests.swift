@@ -15,7 +15,7 @@ import Testing
     private static let silent = PathRound(sent: 20, received: 0, largeSent: 4, largeReceived: 0, largeBytes: 1500)
 
     private func path(_ kind: NetworkPath.Kind, _ number: Int = 1) -> NetworkPath {
-        NetworkPath(kind, SocketAddress(address: "10.0.0.\(number)", port: 0)!)
+        NetworkPath(kind, SocketAddress(address: "10.0.0.\(number)", port: 0) ?? .nowhere)
     }
 
     private func reading(_ round: PathRound, count: Int = 10) -> PathReading {
