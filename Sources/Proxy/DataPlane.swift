@@ -39,10 +39,6 @@ public final class DataPlane: Sendable {
         var bans = AddressSet.empty
         var forwarded = ForwardedTraffic()
 
-        mutating func serverSlots() -> [BackendSlots] {
-            servers.entries(of: table ?? ServerTable(version: 0, backends: []), backends: slots.backendSlots)
-        }
-
         var names: LogNames {
             let (frontends, backends) = slots.names
             func bytes(_ names: [String]) -> [[UInt8]] { names.map { Array($0.utf8) } }
@@ -123,8 +119,9 @@ public final class DataPlane: Sendable {
                 }
             }
             try shared.slots.adopt(settings, workers: mailboxes.count, usage: usage)
+            resetReassigned(shared.slots)
             if let table, table.version > shared.table?.version ?? 0 { shared.table = table }
-            let backends = shared.serverSlots()
+            let backends = assignServers(&shared)
             limitConcurrency(backends.lazy.flatMap(\.servers))
             for frontend in shared.slots.frontendSlots {
                 concurrency.limits.limit(.frontend(frontend.slot), to: frontend.settings.connectionsMax ?? 0)
@@ -151,6 +148,33 @@ public final class DataPlane: Sendable {
         } catch {
             return error
         }
+    }
+
+    /// Keeps new frontends and backends from inheriting the history of their slots.
+    private func resetReassigned(_ slots: SlotRegistry) {
+        for slot in slots.reassignedFrontends {
+            for block in counters { block.reset(frontend: slot) }
+        }
+        for slot in slots.reassignedBackends {
+            for block in counters { block.reset(backend: slot) }
+            for table in [ratingTable, writeRatingTable] { table.ratings.reset(backend: slot) }
+        }
+        if !slots.reassignedBackends.isEmpty { sample.table.forget(backends: Set(slots.reassignedBackends)) }
+    }
+
+    /// Gives each server of the current table a slot, and resets the slots that former servers had.
+    private func assignServers(_ shared: inout Shared) -> [BackendSlots] {
+        let usage = ServerUsage(drainingBackends: shared.slots.drainingBackends(usage)) { [counters] slot in
+            counters.contains { $0.read(.sessions, slot: slot) > 0 || $0.read(.connections, slot: slot) > 0 }
+        }
+        let table = shared.table ?? ServerTable(version: 0, backends: [])
+        let backends = shared.servers.entries(of: table, backends: shared.slots.backendSlots, usage: usage)
+        for slot in shared.servers.reassigned {
+            for block in counters { block.reset(server: slot) }
+            concurrency.limits.succeeded(server: slot)
+            ratingTable.ratings.noteLastResort(slot, hasServed: false, nowMs: 0)
+        }
+        return backends
     }
 
     private var usage: SlotUsage {
@@ -204,7 +228,7 @@ public final class DataPlane: Sendable {
                 for mailbox in mailboxes { mailbox.post { $0.add(changes) } }
                 return
             }
-            let backends = shared.serverSlots()
+            let backends = assignServers(&shared)
             limitConcurrency(backends.lazy.flatMap(\.servers))
             log.setNames(shared.names)
             for mailbox in mailboxes { mailbox.post { $0.replace(backends) } }

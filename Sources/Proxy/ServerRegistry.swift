@@ -1,29 +1,50 @@
 // ServerRegistry: assigns a stable slot to every server id, so that metrics survive table changes and workers can refer
 // to servers by number. Owned by `DataPlane`, under its lock.
 
+/// The former servers that workers still use, whose slots must not be reassigned.
+struct ServerUsage {
+    /// The requests of a removed backend may try any of its last servers.
+    var drainingBackends: Set<Int> = []
+    /// Whether the server in a slot has requests or connections.
+    var isConnected: (Int) -> Bool = { _ in false }
+}
+
 struct ServerRegistry: Sendable {
     private(set) var slots: [String: Int] = [:]
     private(set) var ids: [String] = []
     /// The hash of each id.
     private var keys: [UInt64] = []
-    /// The version of the last table that named the slot.
-    private var lastNamed: [UInt64] = []
+    /// Counts the translated tables.
+    private var generation = 0
+    /// The generation of the last table that named the slot.
+    private var lastNamed: [Int] = []
+    /// The slot of each server's backend.
+    private var backendSlots: [Int] = []
+    /// The most servers that any table had.
+    private var peak = 0
+    /// The slots that the latest table took from former servers.
+    private(set) var reassigned: [Int] = []
 
     /// Translates a table; servers beyond `ProxyLimits.serversMax` are omitted.
     /// - Parameter backends: the backends of the current settings. Each gets an entry, even if the table does not list
     ///   it yet. Other backends in the table are ignored.
-    mutating func entries(of table: ServerTable, backends: [(name: String, slot: Int)]) -> [BackendSlots] {
+    mutating func entries(
+        of table: ServerTable, backends: [(name: String, slot: Int)], usage: ServerUsage = ServerUsage()
+    ) -> [BackendSlots] {
+        generation += 1
+        reassigned = []
         // Mark all known servers first, so that no slot that this table still uses is reassigned.
         for entry in table.backends.lazy.flatMap(\.servers) {
-            if let slot = slots[entry.id] { lastNamed[slot] = table.version }
+            if let slot = slots[entry.id] { lastNamed[slot] = generation }
         }
         let named = Dictionary(table.backends.map { ($0.name, $0.servers) }, uniquingKeysWith: { first, _ in first })
-        // Former servers keep their slots and counters, up to a number that depends on the size of the site.
-        let kept = min(max(Self.keptMin, 2 * named.values.reduce(0) { $0 + $1.count }), ProxyLimits.serversMax)
-        var gone: [Int]?
+        peak = max(peak, named.values.reduce(0) { $0 + $1.count })
+        var former: FormerSlots?
         return backends.map { backend in
-            let servers = named[backend.name, default: []].compactMap { server in
-                slot(of: server.id, version: table.version, kept: kept, &gone).map { slotted(server, $0) }
+            let servers = named[backend.name, default: []].compactMap { server -> ServerSlot? in
+                guard let slot = slots[server.id] ?? assign(server.id, &former, usage) else { return nil }
+                backendSlots[slot] = backend.slot
+                return slotted(server, slot)
             }
             return BackendSlots(slot: backend.slot, servers: servers)
         }
@@ -51,7 +72,6 @@ struct ServerRegistry: Sendable {
     }
 
     private static var changesMax: Int { 64 }
-    static var keptMin: Int { 4_096 }
 
     private func slotted(_ entry: ServerEntry, _ slot: Int) -> ServerSlot {
         ServerSlot(
@@ -63,30 +83,36 @@ struct ServerRegistry: Sendable {
             isCanary: entry.isCanary)
     }
 
-    /// - Parameters:
-    ///   - kept: the number of slots from which on those of former servers are reassigned.
-    ///   - gone: the slots that the table does not use, with the longest unused last. Computed on first need; nil until
-    ///     then.
-    private mutating func slot(of id: String, version: UInt64, kept: Int, _ gone: inout [Int]?) -> Int? {
-        if let slot = slots[id] { return slot }
-        if ids.count < kept {
-            slots[id] = ids.count
-            ids.append(id)
-            keys.append(StableHash.of(id.utf8))
-            lastNamed.append(version)
-            return ids.count - 1
+    private var isFull: Bool { ids.count == ProxyLimits.serversMax }
+
+    /// - Parameter former: computed on first need; nil until then.
+    private mutating func assign(_ id: String, _ former: inout FormerSlots?, _ usage: ServerUsage) -> Int? {
+        if former == nil {
+            former = FormerSlots(
+                lastNamed.indices.filter { lastNamed[$0] < generation }.map { (lastNamed[$0], $0) }, peak: peak)
         }
-        // Reuse the slot of the server that was removed first. Its counters continue under the new id.
-        if gone == nil {
-            gone = lastNamed.indices.filter { lastNamed[$0] < version }
-                .sorted { (lastNamed[$0], $0) > (lastNamed[$1], $1) }
+        // In a full table, a configured server takes precedence over a former one that is still in use.
+        let free = former?.take(isFull: isFull) { slot in
+            let isInUse = usage.drainingBackends.contains(backendSlots[slot]) || usage.isConnected(slot)
+            return isFull || !isInUse
         }
-        guard let oldest = gone?.popLast() else { return nil }
-        slots[ids[oldest]] = nil
-        slots[id] = oldest
-        ids[oldest] = id
-        keys[oldest] = StableHash.of(id.utf8)
-        lastNamed[oldest] = version
-        return oldest
+        if let free {
+            slots[ids[free]] = nil
+            slots[id] = free
+            ids[free] = id
+            keys[free] = StableHash.of(id.utf8)
+            lastNamed[free] = generation
+            reassigned.append(free)
+            return free
+        }
+        if isFull { return nil }
+        slots[id] = ids.count
+        ids.append(id)
+        keys.append(StableHash.of(id.utf8))
+        lastNamed.append(generation)
+        backendSlots.append(-1)
+        // The slots that were skipped are candidates now.
+        if isFull { former = nil }
+        return ids.count - 1
     }
 }

@@ -2,8 +2,8 @@
 // listening sockets. Owned by `DataPlane`, under its lock. Control thread only; workers receive `WorkerSettings`.
 //
 // A frontend is identified by its address and mode (its name is only a label), and a backend by its name. One that is
-// removed and added again gets its former slot. A slot is reassigned only when no unused slot is left and no worker can
-// have a connection or request that refers to it. So a slot number is never ambiguous.
+// removed and soon added again gets its former slot (see `FormerSlots`). A slot is reassigned only when no worker can have
+// a connection or request that refers to it. So a slot number is never ambiguous.
 
 /// Slots of frontends, of backends, and the sockets of the frontends.
 struct SlotRegistry {
@@ -43,6 +43,11 @@ struct SlotRegistry {
     private var backends: [Backend] = []
     /// The slots of the settings' frontends, in their order.
     private var order: [Int] = []
+    /// The most backends that any settings had.
+    private var backendsPeak = 0
+    /// The slots that the latest settings took from former frontends and backends.
+    private(set) var reassignedFrontends: [Int] = []
+    private(set) var reassignedBackends: [Int] = []
     private var timeouts = ProxyTimeouts()
     private var limits = ProxyLimits()
     private var accessLog: AccessLogSettings?
@@ -126,13 +131,19 @@ struct SlotRegistry {
     private mutating func assignBackends(
         _ settings: [BackendSettings], _ usage: SlotUsage
     ) throws(ProxyError) -> [Int] {
+        backendsPeak = max(backendsPeak, settings.count)
+        reassignedBackends = []
+        let names = Set(settings.map(\.name))
+        let inUse = drainingBackends(usage)
+        var former = FormerSlots(
+            backends.indices.filter { !names.contains(backends[$0].name) }
+                .compactMap { slot in backends[slot].goneSince.map { ($0, slot) } }, peak: backendsPeak)
         for slot in backends.indices where backends[slot].goneSince == nil { backends[slot].goneSince = generation }
         var known = Dictionary(
             backends.enumerated().map { ($1.name, $0) }, uniquingKeysWith: { first, _ in first })
-        var free: [Int]?
         var slots: [Int] = []
         for backend in settings {
-            let slot = if let former = known[backend.name] { former } else { try freeBackend(backend, &free, usage) }
+            let slot = if let own = known[backend.name] { own } else { try freeBackend(backend, &former, inUse) }
             known[backends[slot].name] = nil
             known[backend.name] = slot
             if backends[slot].goneSince == nil { throw ProxyError("two backends are named \(backend.name)") }
@@ -143,29 +154,38 @@ struct SlotRegistry {
         return slots
     }
 
-    /// - Parameter free: the slots that can be reassigned, in descending order. Computed on first need; nil until then.
     private mutating func freeBackend(
-        _ settings: BackendSettings, _ free: inout [Int]?, _ usage: SlotUsage
+        _ settings: BackendSettings, _ former: inout FormerSlots, _ inUse: Set<Int>
     ) throws(ProxyError) -> Int {
-        if backends.count < ProxyLimits.backendsMax {
-            backends.append(Backend(name: settings.name, settings: settings, goneSince: generation))
-            return backends.count - 1
+        let isFull = backends.count == ProxyLimits.backendsMax
+        if let slot = former.take(isFull: isFull, where: { !inUse.contains($0) }) {
+            reassignedBackends.append(slot)
+            return slot
         }
-        if free == nil {
-            // The connections of a removed frontend may still be routed to any backend that it referred to.
-            let isLinked = frontends.indices.contains { frontends[$0].goneSince != nil && !isFree($0, usage) }
-            free = backends.indices.reversed().filter { slot in
-                guard let since = backends[slot].goneSince, since < generation, !isLinked else { return false }
-                return usage.generation >= since && usage.backends(slot) == 0
-            }
-        }
-        while let last = free?.last, backends[last].goneSince == nil { free?.removeLast() }
-        guard let slot = free?.popLast() else {
+        if isFull {
             throw ProxyError(
                 "backend \(settings.name): \(ProxyLimits.backendsMax) backends are in use, including removed ones "
                     + "that still have requests; use fewer, or try again later")
         }
-        return slot
+        backends.append(Backend(name: settings.name, settings: settings, goneSince: generation))
+        return backends.count - 1
+    }
+
+    /// The slots of the removed backends that have requests, or can still get one.
+    func drainingBackends(_ usage: SlotUsage) -> Set<Int> {
+        // The connections of a removed frontend may be routed to any backend of its time, and from there to a login
+        // service.
+        let leaving = frontends.indices.filter { frontends[$0].goneSince != nil && !isFree($0, usage) }
+        let routed = Set(leaving.flatMap { frontends[$0].backendSlots })
+        let logins = routed.flatMap { slot in
+            backends[slot].settings.requestRules.flatMap(\.backends).map { backends[slot].backendSlots[$0] }
+        }
+        let reachable = routed.union(logins)
+        return Set(
+            backends.indices.filter { slot in
+                guard let since = backends[slot].goneSince else { return false }
+                return reachable.contains(slot) || usage.generation < since || usage.backends(slot) != 0
+            })
     }
 
     // MARK: frontends
@@ -173,6 +193,10 @@ struct SlotRegistry {
     private mutating func assignFrontends(
         _ settings: [FrontendSettings], backends slots: [Int], workers: Int, _ usage: SlotUsage
     ) throws(ProxyError) {
+        reassignedFrontends = []
+        // No peak is needed: a configuration has no more frontends than are always spared.
+        var removed = FormerSlots(
+            frontends.indices.compactMap { slot in frontends[slot].goneSince.map { ($0, slot) } }, peak: 0)
         for slot in order { frontends[slot].goneSince = generation }
         order = []
         var known = KnownSockets(frontends)
@@ -183,7 +207,7 @@ struct SlotRegistry {
                 throw ProxyError("frontend \(frontend.name): another frontend already uses \(frontend.address)")
             }
             let former = sameAddress.first { frontends[$0].key == key && frontends[$0].goneSince != nil }
-            let slot = if let former { former } else { try freeFrontend(frontend, usage) }
+            let slot = if let former { former } else { try freeFrontend(frontend, &removed, usage) }
             if former == nil { known.move(slot, from: frontends[slot].key.address, to: key.address) }
             // On failure, the new sockets close automatically, because nothing else refers to them.
             let sockets = try sockets(for: frontend, at: slot, workers: workers, &known)
@@ -195,21 +219,22 @@ struct SlotRegistry {
         for slot in frontends.indices where frontends[slot].goneSince != nil { frontends[slot].sockets = [] }
     }
 
-    private mutating func freeFrontend(_ settings: FrontendSettings, _ usage: SlotUsage) throws(ProxyError) -> Int {
-        let key = FrontendKey(address: settings.address, mode: settings.mode)
-        if frontends.count < ProxyLimits.frontendsMax {
-            frontends.append(Frontend(key: key, settings: settings, goneSince: generation))
-            return frontends.count - 1
+    private mutating func freeFrontend(
+        _ settings: FrontendSettings, _ former: inout FormerSlots, _ usage: SlotUsage
+    ) throws(ProxyError) -> Int {
+        let isFull = frontends.count == ProxyLimits.frontendsMax
+        if let slot = former.take(isFull: isFull, where: { isFree($0, usage) }) {
+            reassignedFrontends.append(slot)
+            return slot
         }
-        let free = frontends.indices.first { slot in
-            frontends[slot].goneSince.map { $0 < generation } ?? false && isFree(slot, usage)
-        }
-        guard let free else {
+        if isFull {
             throw ProxyError(
                 "frontend \(settings.name): \(ProxyLimits.frontendsMax) frontends are in use, including removed ones "
                     + "that still have connections; use fewer, or try again later")
         }
-        return free
+        let key = FrontendKey(address: settings.address, mode: settings.mode)
+        frontends.append(Frontend(key: key, settings: settings, goneSince: generation))
+        return frontends.count - 1
     }
 
     /// Whether no worker has a connection of this frontend or can get another one.

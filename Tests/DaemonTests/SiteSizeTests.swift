@@ -80,8 +80,8 @@ struct SiteSizeTests {
             return ServerTable(version: version, backends: [BackendServers(name: "a", servers: servers)])
         }
         var full = ServerRegistry()
-        _ = full.entries(of: table(ServerRegistry.keptMin, 1), backends: [("a", 0)])
-        try expectNoFaster(from: ServerRegistry.keptMin / 4) {
+        for version: UInt64 in 0...1 { _ = full.entries(of: table(4_096, version), backends: [("a", 0)]) }
+        try expectNoFaster(from: 1_024) {
             table($0, 2)
         } _: { table in
             var registry = full

@@ -147,6 +147,14 @@ struct Ratings {
 
     // MARK: backends
 
+    /// Forgets what was learned about a removed backend, which no worker may use any more.
+    func reset(backend: Int) {
+        let own = cell(backend: backend)
+        own.pointee.baseline = BackendBaseline()
+        own.pointee.medianMs.store(0, ordering: .relaxed)
+        own.pointee.keepsAlive.store(false, ordering: .relaxed)
+    }
+
     @inline(__always) func medianMs(of backend: Int) -> UInt64 {
         cell(backend: backend).pointee.medianMs.load(ordering: .relaxed)
     }

@@ -18,8 +18,11 @@ struct SampleRecord: BitwiseCopyable {
     var serverNameBytes: UInt16 = 0
     /// The status of Triad's own response; 0: the request was forwarded.
     var status: UInt16 = 0
-    /// A slot; -1: none.
+    /// A slot, or `formerBackend`; -1: none.
     var backend: Int16 = -1
+
+    /// Replaces a slot that was given to another backend.
+    static var formerBackend: Int16 { -2 }
 }
 
 /// Owns the memory of a `SampleTable`.
@@ -197,6 +200,15 @@ struct SampleTable {
         }
     }
 
+    /// Keeps the requests of former backends from being attributed to the backends that now have these slots.
+    func forget(backends slots: Set<Int>) {
+        state.pointee.withLock { state in
+            for index in 0..<Int(state.used) where slots.contains(Int(records[index].record.backend)) {
+                records[index].record.backend = SampleRecord.formerBackend
+            }
+        }
+    }
+
     // MARK: reading
 
     /// The example for a key of the level `host`, even an expired one.
@@ -242,6 +254,7 @@ struct SampleTable {
             request.head = head.utf8.split(separator: Bytes.lf).map { String(Substring($0)) }
             request.status = Int(record.status)
             if backends.indices.contains(Int(record.backend)) { request.backend = backends[Int(record.backend)] }
+            if record.backend == SampleRecord.formerBackend { request.backend = SampledRequest.formerBackend }
             var entry = SampleEntry(
                 request, weight: stored.weight, hits: stored.hits, firstMs: stored.firstMs, lastMs: stored.lastMs)
             guard let index = indexes[request] else {

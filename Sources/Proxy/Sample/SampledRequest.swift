@@ -49,6 +49,8 @@ public struct SampledRequest: Sendable, Hashable {
     public var status = 0
     /// The backend that the request was forwarded to; empty if there was none.
     public var backend = ""
+    /// Stands for a backend that was removed long ago. No backend can have this name.
+    static let formerBackend = "(removed)"
 
     public init(local: SocketAddress, client: SocketAddress, traits: Traits = []) {
         (self.local, sender, peer, self.traits) = (local, client, client, traits)

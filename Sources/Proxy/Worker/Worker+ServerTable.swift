@@ -85,8 +85,12 @@ extension Worker {
         if servers[entry.slot].cohort != entry.cohort { counters.forgetClients(slot: entry.slot) }
         servers[entry.slot].cohort = entry.cohort
         servers[entry.slot].isCanary = entry.isCanary
-        if hasMoved || servers[entry.slot].key != entry.key { resetRatings(of: entry.slot) }
-        if hasMoved || serverNames[entry.slot] != entry.names {
+        let isOtherServer = hasMoved || servers[entry.slot].key != entry.key
+        if isOtherServer {
+            resetRatings(of: entry.slot)
+            securedBackends[backend]?.client.forget(server: entry.slot)
+        }
+        if isOtherServer || serverNames[entry.slot] != entry.names {
             servers[entry.slot].address = entry.address
             serverNames[entry.slot] = entry.names
             servers[entry.slot].epoch &+= 1

@@ -31,6 +31,7 @@ extension Worker {
     private mutating func install(_ entry: BackendEntry, _ timeouts: ProxyTimeouts) {
         while backends.count <= entry.slot { addBackend(entry.settings) }
         retireLinks(of: entry.slot, unlessFitFor: entry.settings.rules)
+        backends[entry.slot].assign(to: entry.settings, nowMs: nowMs)
         backends[entry.slot].adopt(entry.settings, timeouts)
         tables.adopt(entry)
         secure(backend: entry.slot, entry.settings.tls)

@@ -114,6 +114,8 @@ extension BackendRules {
 
 /// A worker's state for one backend. A removed backend's state is kept until its requests have ended.
 struct BackendState {
+    /// The hash of the backend's name.
+    private var key: UInt64
     private(set) var rules: BackendRules
     var balancer: Balancer
     var ruleList = RuleList()
@@ -156,9 +158,20 @@ struct BackendState {
     var timeouts = ProxyTimeouts()
 
     init(_ settings: BackendSettings, nowMs: UInt64) {
+        key = StableHash.of(settings.name.utf8)
         rules = settings.rules
         balancer = Self.balancer(settings)
         budget = RetryBudget(settings.retries, nowMs: nowMs)
+    }
+
+    /// Discards what the worker has learned in this slot, if the slot was another backend's.
+    mutating func assign(to settings: BackendSettings, nowMs: UInt64) {
+        let newKey = StableHash.of(settings.name.utf8)
+        guard newKey != key else { return }
+        key = newKey
+        balancer = Self.balancer(settings)
+        budget = RetryBudget(settings.retries, nowMs: nowMs)
+        retryYield = RetryYield()
     }
 
     /// Creates a balancer with a random seed. With equal seeds, all workers would choose the same servers.
