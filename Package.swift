@@ -146,3 +146,19 @@ let package = Package(
     ] + nodeModules + unitTests,
     swiftLanguageModes: [.v6]
 )
+
+// SwiftPM recompiles a module only when the interface of a direct dependency changes. A module that uses a type of an
+// indirect one would keep that type's old layout, and corrupt its memory. So every dependency is made direct.
+func allDependencies(of target: Target, among targets: [Target]) -> Set<String> {
+    var names: Set<String> = []
+    for case .byNameItem(let name, _) in target.dependencies where names.insert(name).inserted {
+        guard let dependency = targets.first(where: { $0.name == name }) else { continue }
+        names.formUnion(allDependencies(of: dependency, among: targets))
+    }
+    return names
+}
+
+let dependencies = package.targets.map { allDependencies(of: $0, among: package.targets) }
+for (target, names) in zip(package.targets, dependencies) {
+    target.dependencies = names.sorted().map { .byName(name: $0) }
+}
