@@ -68,13 +68,16 @@ let nodeModules = [
 
 /// The unit tests of one module, which is the first that they name.
 func tests(_ name: String, on modules: [Target.Dependency], exclude: [String] = []) -> Target {
-    .testTarget(name: "\(name)Tests", dependencies: modules, exclude: exclude, swiftSettings: strict)
+    .testTarget(
+        name: "\(name)Tests", dependencies: modules, path: "Tests/Unit/\(name)", exclude: exclude, swiftSettings: strict
+    )
 }
 
 /// Code that several test targets share. It is a test target itself, so that a plain `swift build` leaves it out.
 func testSupport(_ folder: String, on modules: [Target.Dependency]) -> Target {
     .testTarget(
-        name: "\(folder)TestSupport", dependencies: modules, path: "Tests/TestSupport/\(folder)", swiftSettings: strict)
+        name: "\(folder)TestSupport", dependencies: modules, path: "Tests/Unit/TestSupport/\(folder)",
+        swiftSettings: strict)
 }
 
 let unitTests = [
@@ -82,6 +85,9 @@ let unitTests = [
     testSupport("Fence", on: ["NodeFence", "CommonTestSupport"]),
     testSupport("Configuration", on: ["NodeConfiguration", "CommonTestSupport"]),
     testSupport("Status", on: ["NodeAdminServer", "ConfigurationTestSupport"]),
+    tests("Tidy", on: []),
+    tests("Gossip", on: ["Gossip", "Simulation"], exclude: ["Transcripts"]),
+    tests("Proxy", on: ["Proxy", "CommonTestSupport"], exclude: ["Fixtures"]),
     tests("ProxySystem", on: ["ProxySystem", "CommonTestSupport"]),
     tests("Support", on: ["NodeSupport", "ConfigurationTestSupport"]),
     tests("Netlink", on: ["NodeNetlink", "CommonTestSupport"]),
@@ -133,16 +139,9 @@ let package = Package(
         .executableTarget(
             name: "Simulator", dependencies: ["Simulation"], path: "Tests/Simulator", swiftSettings: strict),
         .testTarget(
-            name: "GossipTests", dependencies: ["Gossip", "Simulation"], exclude: ["Transcripts"],
-            swiftSettings: strict),
-        .testTarget(
-            name: "ProxyTests", dependencies: ["COpenSSL", "Proxy", "CommonTestSupport"], exclude: ["Fixtures"],
-            swiftSettings: strict),
-        .testTarget(
             name: "FuzzTests", dependencies: ["NodeCommands", "NodeDaemon", "NodeDockerAgent", "NodeImport"],
             path: "Tests/Fuzz",
             exclude: ["Driver", "corpus", "dictionaries", "run"], swiftSettings: strict),
-        .testTarget(name: "TidyTests", swiftSettings: strict),
     ] + nodeModules + unitTests,
     swiftLanguageModes: [.v6]
 )

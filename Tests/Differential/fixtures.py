@@ -1,4 +1,4 @@
-"""Reads the fixtures of the proxy's tests (Tests/ProxyTests/FixtureScript.swift says how they are written) as raw
+"""Reads the fixtures of the proxy's tests (Tests/Unit/Proxy/FixtureScript.swift says how they are written) as raw
 conversations: all that the client sends, and what a server is to get of it.
 """
 import glob
@@ -7,7 +7,7 @@ import random
 import re
 from dataclasses import dataclass, field
 
-FOLDER = os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "ProxyTests", "Fixtures")
+FOLDER = os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "Unit", "Proxy", "Fixtures")
 
 # Settings that change how triad's bytes look, and no message's beginning or end. Fixtures with other settings are played
 # by the fixture tests only.

@@ -1,4 +1,4 @@
-// ChangeBreakage: deliberate bugs in the state machines, by which Tests/RolloutTests/ChangeSimulation shows that it
+// ChangeBreakage: deliberate bugs in the state machines, by which Tests/Unit/Rollout/ChangeSimulation shows that it
 // finds such bugs.
 //
 // They can be switched on only where TRIAD_BREAKAGES is defined (debug builds).

@@ -34,7 +34,9 @@ import Testing
     }
 
     private static let source = URL(filePath: #filePath).deletingLastPathComponent().deletingLastPathComponent()
-        .deletingLastPathComponent().deletingLastPathComponent().appending(path: "Sources/COpenSSL/include").path
+        .deletingLastPathComponent().deletingLastPathComponent().deletingLastPathComponent().appending(
+            path: "Sources/COpenSSL/include"
+        ).path
 
     private static let canCompile =
         ["/usr/bin/gcc", "/usr/include/openssl/ssl.h"].allSatisfy(FileManager.default.fileExists)

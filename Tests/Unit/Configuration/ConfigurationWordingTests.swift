@@ -1,5 +1,5 @@
 // ConfigurationWordingTests: the one suite that knows the sentences of the configuration's reader. Its cases stand in
-// Tests/ConfigurationTests/Fixtures/messages.txt, whose first lines say how they are written.
+// Tests/Unit/Configuration/Fixtures/messages.txt, whose first lines say how they are written.
 
 import Foundation
 import Testing
@@ -10,7 +10,7 @@ import Testing
 @testable import NodeSupport
 
 @Suite struct ConfigurationWordingTests {
-    private static let fixture = "Tests/ConfigurationTests/Fixtures/messages.txt"
+    private static let fixture = "Tests/Unit/Configuration/Fixtures/messages.txt"
     private static let indent = "    "
 
     @Test func eachCaseGetsItsMessages() throws {

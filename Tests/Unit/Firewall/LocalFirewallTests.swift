@@ -18,7 +18,7 @@ import Testing
 
     /// What `nft list ruleset` printed beside the program of that name, with no port open but SSH's and what the tests name.
     private func recorded(_ program: String) throws -> String {
-        try Project.text("Tests/FirewallTests/Fixtures/\(program).nft")
+        try Project.text("Tests/Unit/Firewall/Fixtures/\(program).nft")
     }
 
     private func warnings(_ rules: String, _ endpoints: FirewallRules.Port...) -> [String] {

@@ -6,7 +6,7 @@ import Testing
 /// The package on disk, found from where this file was compiled.
 enum SourceTree {
     static let root = URL(filePath: #filePath).deletingLastPathComponent().deletingLastPathComponent()
-        .deletingLastPathComponent()
+        .deletingLastPathComponent().deletingLastPathComponent()
 
     /// Every Swift file under Sources and Tests, by path.
     static let files: [SourceFile] = ["Sources", "Tests"].flatMap(files(under:)).sorted { $0.path < $1.path }
@@ -41,7 +41,7 @@ struct TidyTests {
 
     @Test("the tree is found") func treeIsFound() {
         #expect(SourceTree.files.contains { $0.path == "Sources/Triad/Main.swift" && !$0.tokens.isEmpty })
-        #expect(SourceTree.files.contains { $0.path == "Tests/TidyTests/TidyTests.swift" })
+        #expect(SourceTree.files.contains { $0.path == "Tests/Unit/Tidy/TidyTests.swift" })
     }
 
     @Test("modules import what they may") func imports() { expectClean(Checks.imports) }
@@ -75,7 +75,7 @@ struct TidyTests {
             let file = SourceTree.files.first { $0.path == path }
             #expect(
                 file.map { !Checks.unsafeUses($0).isEmpty } ?? false,
-                "\(path) has no unsafe code or is gone: take it off the list in Tests/TidyTests/Rules.swift")
+                "\(path) has no unsafe code or is gone: take it off the list in Tests/Unit/Tidy/Rules.swift")
         }
     }
 
@@ -85,7 +85,7 @@ struct TidyTests {
 
     @Test("nothing is left for later in a comment") func unfinished() {
         // This folder has to name the words it refuses.
-        expectNone(SourceTree.files.filter { !$0.path.hasPrefix("Tests/TidyTests/") }.flatMap(Checks.unfinished))
+        expectNone(SourceTree.files.filter { !$0.path.hasPrefix("Tests/Unit/Tidy/") }.flatMap(Checks.unfinished))
     }
 
     @Test("nothing traps on a failure or nil") func traps() { expectClean(Checks.traps) }

@@ -1,4 +1,4 @@
-// ConfigurationTests: what a file comes to, and that its mistakes have places. Tests/ConfigurationTests/Fixtures/messages.txt has their words.
+// ConfigurationTests: what a file comes to, and that its mistakes have places. Tests/Unit/Configuration/Fixtures/messages.txt has their words.
 
 import Proxy
 import Testing

@@ -33,7 +33,7 @@ struct ChecksTests {
         #expect(lines(Checks.imports, "public import struct Foundation.Date") == [1])
         #expect(lines(Checks.imports, "@preconcurrency import Gossip", "Sources/Proxy/A.swift") == [1])
         #expect(lines(Checks.imports, "import Gossip\nimport Foundation", "Sources/Node/Daemon/A.swift") == [2])
-        #expect(lines(Checks.imports, "import Foundation", "Tests/DaemonTests/A.swift").isEmpty)
+        #expect(lines(Checks.imports, "import Foundation", "Tests/Unit/Daemon/A.swift").isEmpty)
         #expect(lines(Checks.imports, "let a = 1", "Sources/Other/A.swift") == [1])
     }
 
@@ -109,7 +109,7 @@ struct ChecksTests {
     @Test("traps") func traps() {
         #expect(lines(Checks.traps, "let a = try! f()\nlet b = c!\nlet d = e as! F\nf()!.g\nh[0]!") == [1, 2, 3, 4, 5])
         #expect(lines(Checks.traps, "if a != b, !c, a!=b { d(!e) }\n// f!\nlet g = \"h!\"").isEmpty)
-        #expect(lines(Checks.traps, "let b = c!", "Tests/DaemonTests/A.swift").isEmpty)
+        #expect(lines(Checks.traps, "let b = c!", "Tests/Unit/Daemon/A.swift").isEmpty)
     }
 
     @Test(

@@ -110,7 +110,7 @@ struct Example {
     /// What the data plane gets.
     func settings() throws -> ProxySettings { try load().proxySettings(workers: 1) }
 
-    /// For their places and keys; the sentences are in Tests/ConfigurationTests/Fixtures/messages.txt.
+    /// For their places and keys; the sentences are in Tests/Unit/Configuration/Fixtures/messages.txt.
     var problems: ConfigurationProblems? {
         if case .failure(let problems) = read() { problems } else { nil }
     }

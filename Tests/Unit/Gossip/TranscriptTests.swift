@@ -36,7 +36,7 @@ import Testing
         }
         Issue.record(
             """
-            Tests/GossipTests/Transcripts/\(name) comes out differently, \(difference)
+            Tests/Unit/Gossip/Transcripts/\(name) comes out differently, \(difference)
             If that is what it should do: TRIAD_REWRITE=1 swift test --filter TranscriptTests, then read the change.
             """)
     }

@@ -31,6 +31,7 @@ struct SourceFile {
     /// The folder below Sources or Tests; with the next one's name where that is a module of its own.
     var module: String {
         let folders = path.split(separator: "/").dropFirst().prefix(2)
+        if folders.first == "Unit", let name = folders.last { return "\(name)Tests" }
         return Rules.imports[folders.joined()] == nil ? String(folders.first ?? "") : folders.joined()
     }
     /// The folder below that; empty for a file that stands in the module's own.
@@ -71,7 +72,7 @@ enum Checks {
             let list = allowed.isEmpty ? "nothing" : "only " + allowed.joined(separator: ", ")
             return file.finding(
                 file.tokens[index].line,
-                "imports \(file.tokens[named].text), but \(file.module) may import \(list) (Tests/TidyTests/Rules.swift)"
+                "imports \(file.tokens[named].text), but \(file.module) may import \(list) (Tests/Unit/Tidy/Rules.swift)"
             )
         }
     }
@@ -128,7 +129,7 @@ enum Checks {
         return unsafeUses(file).map {
             file.finding(
                 $0.line,
-                "\($0.text): unsafe code; wrap it in a small file and list that in Tests/TidyTests/Rules.swift")
+                "\($0.text): unsafe code; wrap it in a small file and list that in Tests/Unit/Tidy/Rules.swift")
         }
     }
 

@@ -21,7 +21,7 @@ enum Layers {
                 else { return nil }
                 return file.finding(
                     token.line,
-                    "\(file.folder) uses \(token.text) of \(layers[home]), which stands above it (Tests/TidyTests/Rules.swift)"
+                    "\(file.folder) uses \(token.text) of \(layers[home]), which stands above it (Tests/Unit/Tidy/Rules.swift)"
                 )
             }
         }
