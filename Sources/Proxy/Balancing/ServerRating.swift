@@ -163,7 +163,9 @@ struct ServerRating: BitwiseCopyable {
             guard nowMs >= respondedMs + stallMs / 2, !stalls.isCommon else { return }
             addSilence(stalls.evidence, sentMs: sentMs)
             let othersRespond = backend.respondedMs > restriction.silentSinceMs
-            if silence >= Self.threshold, othersRespond { penalize(.silent, sentMs: sentMs, nowMs: nowMs) }
+            // An avoided server gets too few requests to collect the full evidence soon, and has shown its lag already.
+            let required = restriction.cause(nowMs: nowMs) == .slow ? Self.threshold / 2 : Self.threshold
+            if silence >= required, othersRespond { penalize(.silent, sentMs: sentMs, nowMs: nowMs) }
         case .timedOut:
             guard respondedMs <= sentMs, !stalls.isCommon else { return }
             addSilence(Self.threshold, sentMs: sentMs)

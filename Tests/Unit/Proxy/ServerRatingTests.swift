@@ -62,6 +62,14 @@ import Testing
         #expect(backend.causes == [.silent, nil, nil])
     }
 
+    @Test(arguments: 1...UInt64(10)) func aServerThatIsAvoidedAsSlowIsSoonFoundSilent(seed: UInt64) {
+        var backend = warmedUp(seed: seed)
+        backend.run(seconds: 20) { _, dice in dice < 10 ? .after(ms: 3_000) : nil }
+        backend.freeze(0)
+        backend.run(seconds: 3) { server, dice in server == 0 ? .never : dice < 10 ? .after(ms: 3_000) : nil }
+        #expect(backend.causes[0] == .silent)
+    }
+
     @Test func avoidanceEndsWithoutTraffic() {
         var backend = warmedUp()
         backend.run(seconds: 1) { server, _ in server == 0 ? .error : nil }
