@@ -6,7 +6,7 @@ import json
 import os
 import sys
 
-sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "..", "cluster"))
+sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "..", "cluster/lib"))
 from ports import free_port  # noqa: E402
 
 NETWORKS = {"triad": 81, "haproxy": 82, "nginx": 83}

@@ -7,7 +7,7 @@ from collections.abc import Callable
 from dataclasses import dataclass
 from pathlib import Path
 
-sys.path.insert(0, str(Path(__file__).resolve().parents[3] / "cluster"))
+sys.path.insert(0, str(Path(__file__).resolve().parents[3] / "cluster/lib"))
 free_port: Callable[[], int] = importlib.import_module("ports").free_port
 
 

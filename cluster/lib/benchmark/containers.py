@@ -21,11 +21,8 @@ from backend_rules import Bench
 from machine import Failure, Process, first_line
 from sites import Figures
 
-sys.path.append(str(Path(__file__).resolve().parents[2] / "Tests/System/harness"))
-from docker_api import DockerAPI
-
-# Its other modules would hide those of cluster/comparing.
-sys.path.pop()
+sys.path.append(str(Path(__file__).resolve().parents[3] / "Tests/System"))
+from harness.docker_api import DockerAPI
 
 SITES = 200
 # Below the ports that `free_port` chooses.
