@@ -38,7 +38,7 @@ struct Survey: Sendable {
 
     /// - Parameter changed: the containers to inspect again; nil makes no list, and only tries the awaited ports.
     mutating func run(subscribes: Bool, changed: Set<String>?, _ settings: AgentReply) {
-        if exchange(&defaults, with: settings.defaults) != defaults { summaries = [:] }
+        if assign(settings.defaults, to: &defaults) { summaries = [:] }
         do {
             if subscribes {
                 try engine.negotiate()

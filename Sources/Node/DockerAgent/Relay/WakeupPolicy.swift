@@ -3,6 +3,7 @@
 // latency to rare requests, so it applies while events are frequent.
 
 import Glibc
+import NodeSupport
 
 struct WakeupPolicy {
     private static let batch: Int32 = 3
@@ -21,7 +22,7 @@ struct WakeupPolicy {
         let isInTime = nowNs < periodEndNs
         guard events >= Self.eventsPerPeriod || !isInTime else { return }
         (events, periodEndNs) = (0, nowNs + Self.periodNs)
-        guard isAdjustable, exchange(&isBatching, with: isInTime) != isInTime else { return }
+        guard isAdjustable, assign(isInTime, to: &isBatching) else { return }
         _ = sched_setscheduler(0, isBatching ? Self.batch : SCHED_OTHER, [sched_param()])
     }
 }
