@@ -54,7 +54,10 @@ def test_a_ci_job(cluster, tmp_path):
     start(cluster)
     (tmp_path / "triad").symlink_to(cluster.binary)
     (tmp_path / "stop-servers").symlink_to(shutil.which("echo"))
-    script = f"cd {tmp_path}; PATH=$PWD:$PATH\n{JOB}"
+    # The cluster has only the first node of the list. Put a machine that is off before it.
+    job = JOB.replace("10.80.0.11,10.80.0.12", "10.80.0.12,10.80.0.11")
+    assert job != JOB
+    script = f"cd {tmp_path}; PATH=$PWD:$PATH\n{job}"
     result = cluster.client.run("sh", "-c", script, TRIAD_TOKEN=TOKEN, NEW_SERVERS=f"{at(8082)} {at(8083)}", COMMIT="4f2a")
     assert (result.code, result.out) == (0, f"{at(8081)}\n"), result
 

@@ -55,7 +55,9 @@ package struct AdminFields {
 
     /// - Throws: if the body has a field that nobody has read.
     package func finish() throws(AdminRequest.ParseError) {
-        if let extra = members.first { throw AdminRequest.ParseError(text: "unknown key \"\(extra.key.printable)\"") }
+        if let extra = members.first {
+            throw AdminRequest.ParseError(text: ResponseText.unknownField(extra.key.printable))
+        }
     }
 
     private mutating func remove(_ key: String) -> JSON5.Content? {

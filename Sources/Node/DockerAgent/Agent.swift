@@ -33,9 +33,9 @@ final class Agent {
     private let signals: Int32
     private let wake: SignaledState<Void>
     private let surveying: BackgroundTask<Survey>
-    private let reporting: BackgroundTask<(ClusterLink, Result<AgentReply, HTTPError>)>
+    private let reporting: BackgroundTask<Result<AgentReply, HTTPError>>
     private var survey: Survey
-    private var cluster: ClusterLink
+    private let cluster: ClusterLink
     private var host = HostState() { didSet { list = nil } }
     /// `host.list`; nil if the host has changed since it was last needed.
     private var list: [Container]?
@@ -67,10 +67,7 @@ final class Agent {
             readEvents(now)
             readRelay(now)
             if let finished = surveying.take() { finish(finished, now) }
-            if let (link, result) = reporting.take() {
-                cluster = link
-                try finish(result, now)
-            }
+            if let result = reporting.take() { try finish(result, now) }
             if let settings {
                 startSurvey(settings, now)
                 if hasList { updateRelay(settings, now) }
@@ -191,9 +188,7 @@ final class Agent {
         fresh.sequence += 1
         (report, schedule.report) = (fresh, now)
         reporting.start { [cluster, report] in
-            var link = cluster
-            let result = Result { () throws(HTTPError) in try link.send(report) }
-            return (link, result)
+            Result { () throws(HTTPError) in try cluster.send(report) }
         }
     }
 

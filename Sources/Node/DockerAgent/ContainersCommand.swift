@@ -28,9 +28,9 @@ package enum ContainersCommand {
             let request = AdminRequest.forgetContainers(name, hasConsent: arguments.has("yes"))
             return try AdminCommands.send(request, "containers", arguments)
         }
-        let client = try StatusCommand.client(arguments, timeoutMs: 20_000)
+        let cluster = try ClusterClient(arguments)
         do throws(HTTPError) {
-            let (report, _) = try StatusCommand.fetch(client)
+            let (report, _) = try StatusCommand.fetch(cluster, timeoutMs: 20_000)
             guard let containers = report.containers else {
                 throw HTTPError(
                     description:

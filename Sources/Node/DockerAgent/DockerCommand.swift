@@ -1,5 +1,6 @@
 // DockerCommand: `triad docker`, the agent on a Docker host, and its dry run.
 
+import NodeAdminAPI
 import NodeCommands
 import NodeConfiguration
 import NodeContainers
@@ -30,7 +31,7 @@ package enum DockerCommand {
         let (engine, cluster) = (try Engine(location ?? Engine.standard), try ClusterLink(arguments))
         System.raiseDescriptorLimit()
         do {
-            _ = try AdminCommands.token(arguments["token-file"])
+            try cluster.client.loadToken()
             guard arguments.has("check") else {
                 try Agent(engine, cluster).run()
                 return 0
@@ -48,7 +49,7 @@ package enum DockerCommand {
         -> [ContainerStatus]
     {
         if let path = arguments["config"] { return try check(engine, against: try Configuration.load(path).get()) }
-        var (cluster, report) = (cluster, AgentReport())
+        var report = AgentReport()
         report.isCheck = true
         let settings: AgentReply
         do { settings = try cluster.send(report) } catch {

@@ -82,9 +82,9 @@ enum Completion {
 
     /// nil if no node responds in time.
     private static func report(_ url: String?) -> StatusReport? {
-        let given = url ?? StatusCommand.urlOption.variable.flatMap { Environment.variable($0) } ?? LocalNode.url
-        guard let url = try? StatusURL(given) else { return nil }
-        return try? StatusCommand.fetch(HTTPClient(url: url, timeoutMs: timeoutMs)).0
+        let given = url ?? StatusCommand.urlOption.variable.flatMap { Environment.variable($0) }
+        guard let cluster = try? ClusterClient(given, probeMs: timeoutMs) else { return nil }
+        return try? StatusCommand.fetch(cluster, timeoutMs: timeoutMs, token: .never).0
     }
 }
 

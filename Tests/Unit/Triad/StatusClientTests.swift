@@ -21,6 +21,8 @@ import Testing
 /// A status port that runs beside the test until `stop`; it answers changes as a runtime would.
 private final class Port: Sendable {
     private let port = Mutex<UInt16>(0)
+    /// The changes that a raw port has received.
+    let posts = Count()
     private let stopped = Atomic(false)
     private let thread = Mutex<pthread_t?>(nil)
 
@@ -32,13 +34,14 @@ private final class Port: Sendable {
 
     /// - Parameter raw: answer every connection with these bytes and close, instead of running a status server;
     ///   empty: never answer.
+    /// - Parameter ready: with `raw`, the response to `/ready`.
     init(
-        _ access: StatusAccess = StatusAccess(token: "sesame"), raw: String? = nil,
+        _ access: StatusAccess = StatusAccess(token: "sesame"), raw: String? = nil, ready: String? = nil,
         until isTime: @escaping @Sendable () -> Bool = { true }
     ) throws {
         let work = Work { [self] in
             do {
-                if let raw { try serveRaw(raw, isTime) } else { try serve(access) }
+                if let raw { try serveRaw(raw, ready, isTime) } else { try serve(access) }
             } catch { Issue.record(error) }
         }
         var started = pthread_t()
@@ -93,7 +96,7 @@ private final class Port: Sendable {
         }
     }
 
-    private func serveRaw(_ raw: String, _ isTime: () -> Bool) throws {
+    private func serveRaw(_ raw: String, _ ready: String?, _ isTime: () -> Bool) throws {
         let listener = try System.socket(AF_INET, SOCK_STREAM.rawValue)
         defer { System.close(listener) }
         try System.bind(listener, Self.any)
@@ -107,7 +110,9 @@ private final class Port: Sendable {
             var bytes: [UInt8] = []
             _ = eventually { System.read(connection, onto: &bytes, atMost: 65_536) != .wouldBlock }
             _ = eventually(isTime)
-            _ = System.write(connection, Array(raw.utf8), from: 0)
+            if bytes.starts(with: "POST ".utf8) { posts.add() }
+            let response = bytes.starts(with: "GET /ready ".utf8) ? ready ?? raw : raw
+            _ = System.write(connection, Array(response.utf8), from: 0)
             System.shutdownWrite(connection)
             _ = eventually {
                 switch System.read(connection, onto: &bytes, atMost: 65_536) {
@@ -156,7 +161,7 @@ private final class Count: Sendable {
 
     @Test func aStatusIsFetched() throws {
         let port = try Port()
-        let (report, bytes) = try StatusCommand.fetch(try port.client())
+        let (report, bytes) = try StatusCommand.fetch(ClusterClient(port.url), timeoutMs: waitMsMax, token: .never)
         #expect(report.node == "n1")
         #expect(bytes == StatusReport.sample().json() + [10])
         port.stop()
@@ -236,9 +241,11 @@ private final class Count: Sendable {
 
     @Test func aPasswordTravelsInTheURL() throws {
         let port = try Port(StatusAccess(user: "u", password: "pass"))
-        #expect(throws: HTTPError.self) { try StatusCommand.fetch(try port.client()) }
+        #expect(throws: HTTPError.self) {
+            try StatusCommand.fetch(ClusterClient(port.url), timeoutMs: waitMsMax, token: .never)
+        }
         let url = port.url.replacing("http://", with: "http://u:pass@")
-        #expect(try StatusCommand.fetch(HTTPClient(url: StatusURL(url))).0.node == "n1")
+        #expect(try StatusCommand.fetch(ClusterClient(url)).0.node == "n1")
         port.stop()
     }
 
@@ -252,9 +259,9 @@ private final class Count: Sendable {
         ]
         for (raw, expected) in cases {
             let port = try Port(raw: raw)
-            let client = try port.client(timeoutMs: raw.isEmpty ? 300 : 10_000)
+            let cluster = try ClusterClient(port.url)
             do throws(HTTPError) {
-                _ = try StatusCommand.fetch(client)
+                _ = try StatusCommand.fetch(cluster, timeoutMs: raw.isEmpty ? 300 : 10_000, token: .never)
                 Issue.record("\(raw.debugDescription) was taken for a status")
             } catch {
                 #expect(error.description.contains(expected), "\(error)")
@@ -263,5 +270,90 @@ private final class Count: Sendable {
             }
             port.stop()
         }
+    }
+}
+
+@Suite struct ClusterClientTests {
+    private static let ok = "HTTP/1.1 200 OK\r\n\r\n{\"ok\": true}"
+    private static let unavailable = "HTTP/1.1 503 Service Unavailable\r\n\r\n"
+    private let change = AdminRequest.handover(to: nil)
+
+    private func client(_ ports: [Port], probeMs: Int = waitMsMax) throws -> ClusterClient {
+        try ClusterClient(ports.map(\.url).joined(separator: ","), probeMs: probeMs)
+    }
+
+    @Test(arguments: [
+        ("a,b:1, c d,", ["a", "b:1", "c", "d"]), ("http://u:p, w@a", ["http://u:p, w@a"]),
+        ("u:p@a,u:p,w@b", ["u:p@a", "u:p,w@b"]), ("a:1,http://u:p@b", ["a:1", "http://u:p@b"]),
+        ("a,https://b,http://c", ["https://a", "https://b", "http://c"]),
+    ])
+    func listsAreSplit(_ list: String, _ entries: [String]) { #expect(StatusURL.entries(of: list) == entries) }
+
+    @Test func oneNameMustResolveAndAllMustBeWellFormed() throws {
+        #expect(try StatusURL.list("gone,127.0.0.2", lookUp: { _ in nil }).map(\.text) == ["http://127.0.0.2"])
+        for list in ["", ",", "gone,lost", "127.0.0.2,127.0.0.3:x"] {
+            #expect(throws: UsageError.self) { try StatusURL.list(list, lookUp: { _ in nil }) }
+        }
+    }
+
+    @Test func aChangeGoesToTheNodeWithAQuorumEvenIfNoneIsReady() throws {
+        let isolated = StatusReport.unready(quorum: false, unreachable: nil, lacksServers: false, outage: nil) ?? ""
+        let ports = try ["garbage", Self.unavailable + isolated, Self.unavailable].map {
+            try Port(raw: Self.ok, ready: $0)
+        }
+        defer { for port in ports { port.stop() } }
+        #expect(try client(ports).send(change, timeoutMs: waitMsMax).status == 200)
+        #expect(ports.map(\.posts.value) == [0, 0, 1])
+    }
+
+    @Test func frozenNodesGetNoChangeAndAreAllNamed() throws {
+        let ports = [try Port(raw: ""), try Port(raw: "")]
+        defer { for port in ports { port.stop() } }
+        let error = try #require(throws: HTTPError.self) { try client(ports, probeMs: 50).send(change, timeoutMs: 50) }
+        #expect(!error.wasSent)
+        for port in ports { #expect(error.description.contains(port.url)) }
+    }
+
+    @Test(arguments: ["HTTP/1.1 200 OK\r\nContent-Le", unavailable])
+    func onlyASafeRequestIsRepeated(after failure: String) throws {
+        let ports = [try Port(raw: failure, ready: Self.ok), try Port(raw: Self.ok)]
+        defer { for port in ports { port.stop() } }
+        _ = try? client(ports).send(change, timeoutMs: waitMsMax)
+        #expect(ports.map(\.posts.value) == [1, 0])
+        let cluster = try client(ports)
+        for _ in 0..<2 { #expect(try cluster.send(.restore(machine: "n1"), timeoutMs: waitMsMax).status == 200) }
+        #expect(ports.map(\.posts.value) == [2, 2])
+    }
+
+    @Test func commandsForOneNodeNeverMoveOn() throws {
+        let ports = [try Port(raw: "garbage"), try Port(raw: Self.ok)]
+        defer { for port in ports { port.stop() } }
+        for words in [["reload"], ["retry", "api/api_1"], ["force-leader", "--node", "n1", "--i-accept-two-owners"]] {
+            #expect(Commands.run(words + ["--url", "\(ports[0].url),\(ports[1].url)"]) == 1)
+        }
+        #expect(ports.map(\.posts.value) == [3, 0])
+    }
+
+    @Test func learnedNodesKeepTLSAndItsName() throws {
+        let cluster = try ClusterClient("https://localhost")
+        cluster.learn([try StatusURL("http://127.0.0.2"), try StatusURL("https://127.0.0.3")])
+        #expect(cluster.urls.map(\.text) == ["https://localhost", "https://127.0.0.3"])
+        let names = try NodeTrust.known(for: cluster.urls[1], caFile: nil).compactMap(\.settings.name)
+        #expect(names == ["localhost", "127.0.0.3"])
+        let leader = try #require(SocketAddress("127.0.0.4:8084"))
+        cluster.learn(addresses: [leader])
+        cluster.prefer(leader)
+        #expect(cluster.urls.map(\.text) == ["https://127.0.0.4:8084", "https://localhost"])
+    }
+
+    @Test func anUnreadableCAFileTrustsNobody() {
+        #expect(throws: HTTPError.self) {
+            try NodeTrust.known(for: StatusURL("https://localhost"), caFile: "/nonexistent")
+        }
+    }
+
+    @Test func keysNeedEveryNodeToBePrivate() throws {
+        #expect(try ClusterClient("127.0.0.1,127.0.0.2").isPrivate)
+        #expect(try !ClusterClient("127.0.0.1,192.0.2.1").isPrivate)
     }
 }

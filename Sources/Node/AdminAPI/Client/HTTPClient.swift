@@ -1,4 +1,4 @@
-// HTTPClient: one request to a status port, for the commands.
+// HTTPClient: one request to one status port. Commands use it through `ClusterClient`.
 
 import Gossip
 package import NodeHTTPClient
@@ -52,7 +52,7 @@ package struct HTTPClient {
     private func send(_ path: String, _ body: [UInt8]?, authorization: String?) throws(HTTPError) -> HTTPAnswer {
         let deadline = System.deadline(afterMs: max(1, timeoutMs))
         var problem = HTTPError(description: "no address")
-        let ways = url.isSecure ? NodeTrust.known(for: url) : [nil]
+        let ways: [NodeTrust?] = url.isSecure ? try NodeTrust.known(for: url) : [nil]
         var call = HTTPCall(timeoutMs: timeoutMs, bodyBytesMax: HTTPAnswer.statusBytesMax, onSilence: onSilence)
         call.onSent = onSent
         let (target, fields) = ("\(url.prefix)\(path)", [("User-Agent", "triad"), ("Authorization", authorization)])
@@ -86,5 +86,5 @@ package struct HTTPClient {
 
 extension HTTPAnswer {
     /// The node runs an earlier version that lacks the route.
-    package var isUnknownAdminRoute: Bool { status == 404 && text.contains("no such change") }
+    package var isUnknownAdminRoute: Bool { status == 404 && text.contains(ResponseText.unknownRoute) }
 }

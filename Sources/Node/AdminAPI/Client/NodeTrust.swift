@@ -4,6 +4,7 @@
 // the cluster's configuration, a command therefore pins those certificates. Elsewhere the certificate must match the
 // URL.
 
+import NodeHTTPClient
 import NodeSupport
 import Proxy
 
@@ -15,15 +16,27 @@ struct NodeTrust {
     private var expected: [String]?
 
     /// The verification methods to try, in order.
-    static func known(for url: StatusURL) -> [NodeTrust?] {
-        var verified = TLSClientSettings(name: url.host)
-        if let file = Environment.variable("TRIAD_CA"), !file.isEmpty {
-            guard let caBundle = try? CABundle(file: file) else { return [NodeTrust(settings: verified)] }
-            verified.trust = .bundle(caBundle)
-            return [NodeTrust(expecting: caBundle.fingerprints), NodeTrust(settings: verified)]
+    static func known(for url: StatusURL, caFile: String? = Environment.variable("TRIAD_CA")) throws(HTTPError)
+        -> [NodeTrust]
+    {
+        func verified(by trust: TLSClientSettings.Trust) -> [NodeTrust] {
+            [url.host, url.ownHost].compactMap(\.self).map { name in
+                var settings = TLSClientSettings(name: name)
+                settings.trust = trust
+                return NodeTrust(settings: settings)
+            }
+        }
+        if let file = caFile, !file.isEmpty {
+            do {
+                let caBundle = try CABundle(file: file)
+                return [NodeTrust(expecting: caBundle.fingerprints)] + verified(by: .bundle(caBundle))
+            } catch {
+                // The system's CAs would accept more certificates than the user asked for.
+                throw HTTPError(description: "TRIAD_CA: \(error); name a file of PEM certificates, or unset it")
+            }
         }
         let own = LocalNode.certificates
-        return (own.isEmpty ? [] : [NodeTrust(expecting: own)]) + [NodeTrust(settings: verified)]
+        return (own.isEmpty ? [] : [NodeTrust(expecting: own)]) + verified(by: .system)
     }
 
     private init(settings: TLSClientSettings) { self.settings = settings }

@@ -10,6 +10,8 @@ package struct StatusURL: Sendable, Equatable {
     package var addresses: [SocketAddress]
     /// For the Host field.
     var authority: String
+    /// For a learned node, its address. Its certificate may match this instead of `host`.
+    var ownHost: String?
     /// Prepended to every path; empty unless the port is behind a reverse proxy that adds a prefix.
     package var prefix: String
     /// The port speaks HTTPS.

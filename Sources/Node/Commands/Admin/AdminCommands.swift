@@ -4,8 +4,7 @@
 
 import Gossip
 package import NodeAdminAPI
-import NodeConfiguration
-package import NodeHTTPClient
+import NodeHTTPClient
 package import NodeSupport
 import Proxy
 
@@ -33,7 +32,8 @@ package enum AdminCommands {
     private static let details = [
         "Works through any node. On success, the cluster has committed the change, which survives a restart of all nodes."
     ]
-    private static let singleNode = "Affects one node only: run it on that node, or pass that node's URL."
+    private static let singleNode =
+        "Affects one node only: run it on that node, or pass that node's URL. Of several URLs, only the first is used."
 
     static let weight = Subcommand(
         name: "weight", summary: "set a server's weight, from 0 (no new requests) to \(Limits.weightMax)",
@@ -130,22 +130,22 @@ package enum AdminCommands {
     package static func send(
         _ request: AdminRequest, _ name: String, _ arguments: Arguments
     ) throws(UsageError) -> Int32 {
-        let url = try StatusURL(arguments["url"] ?? LocalNode.url)
-        if let warning = lastServerWarning(request, url) {
+        let cluster = try ClusterClient(arguments, firstOnly: request.addressesOneNode)
+        if let warning = lastServerWarning(request, cluster) {
             guard Console.canAsk else {
                 Console.error("triad \(name): warning: \(warning)")
-                return try sendAtOnce(request, name, arguments, url)
+                return sendAtOnce(request, name, cluster)
             }
             guard Console.ask("\(warning). Continue? [y/N] ") else {
                 Console.error("triad \(name): nothing was changed")
                 return 1
             }
         }
-        return try sendAtOnce(request, name, arguments, url)
+        return sendAtOnce(request, name, cluster)
     }
 
     /// A warning if the request would take a backend's last usable server away; nil otherwise, or without a status.
-    private static func lastServerWarning(_ request: AdminRequest, _ url: StatusURL) -> String? {
+    private static func lastServerWarning(_ request: AdminRequest, _ cluster: ClusterClient) -> String? {
         let id: ServerID
         switch request {
         case .setAdmin(let server, .drain), .setAdmin(let server, .maint), .setWeight(let server, 0),
@@ -153,56 +153,29 @@ package enum AdminCommands {
             id = server
         default: return nil
         }
-        guard let report = try? StatusCommand.fetch(HTTPClient(url: url, timeoutMs: 3000)).0,
+        guard let report = try? StatusCommand.fetch(cluster, timeoutMs: 3000, token: .never).0,
             let backend = report.backends.first(where: { $0.name == id.backend }), backend.isLast(id.server)
         else { return nil }
         return "\(id) is the last usable server of backend \(id.backend): without it, clients get errors"
     }
 
-    private static func sendAtOnce(
-        _ request: AdminRequest, _ name: String, _ arguments: Arguments, _ url: StatusURL
-    ) throws(UsageError) -> Int32 {
-        guard let text = answer(to: request, name, arguments, url) else { return 1 }
+    static func sendAtOnce(_ request: AdminRequest, _ name: String, _ cluster: ClusterClient) -> Int32 {
+        guard let text = answer(to: request, name, cluster) else { return 1 }
         Console.out(Printable.lines(text))
         return 0
     }
 
     /// Sends the request and returns the node's message. On failure, prints the reason and returns nil.
-    package static func answer(to request: AdminRequest, _ name: String, _ arguments: Arguments, _ url: StatusURL)
+    package static func answer(to request: AdminRequest, _ name: String, _ cluster: ClusterClient)
         -> String?
     {
         do throws(HTTPError) {
-            let response = try AdminResponse(to: request, name, arguments, url)
+            let response = try AdminResponse(to: request, name, cluster)
             if response.isOK { return response.text }
             response.print()
         } catch {
             Console.error("triad \(name): \(error)")
         }
         return nil
-    }
-
-    /// The admin token from `file` if given, else from TRIAD_TOKEN, else from the local node's token file. Without a
-    /// token the result is nil, and the node decides whether one is needed.
-    package static func token(_ file: String?) throws(HTTPError) -> String? {
-        var text = Environment.variable("TRIAD_TOKEN") ?? ""
-        if file == nil, text.isEmpty, let bytes = try? Disk().read(LocalNode.tokenFile, limit: 4096) {
-            text = (try? SavedText.decode(bytes)) ?? ""
-        }
-        if let file {
-            do throws(DiskError) {
-                let bytes = try Disk().read(file, limit: 4096)
-                text = (try? SavedText.decode(bytes)) ?? String(decoding: bytes, as: UTF8.self)
-            } catch {
-                throw HTTPError(description: "--token-file \(error.path): \(error.reason.lowercased())")
-            }
-        }
-        let token = text.trimmed
-        guard token.utf8.allSatisfy({ $0 > 32 && $0 < 127 }) else {
-            throw HTTPError(
-                description: "the admin token contains spaces or other characters that aren't allowed in an HTTP header"
-            )
-        }
-        if token.isEmpty, let file { throw HTTPError(description: "--token-file \(file): the file is empty") }
-        return token.isEmpty ? nil : String(token)
     }
 }

@@ -1,4 +1,4 @@
-// AdminResponse: sends a command's request to a node's status port, and prints the response.
+// AdminResponse: sends a command's request to the cluster, and prints the response.
 
 package import NodeAdminAPI
 package import NodeHTTPClient
@@ -22,43 +22,42 @@ package struct AdminResponse {
 
     /// Sends the request and waits.
     /// - Parameter command: the command's name, for messages.
-    package init(to request: AdminRequest, _ command: String, _ arguments: Arguments, _ url: StatusURL)
-        throws(HTTPError)
-    {
-        // Longer than a node takes to report that the cluster doesn't respond.
-        var client = HTTPClient(url: url, timeoutMs: 20_000, token: try AdminCommands.token(arguments["token-file"]))
-        // Another node can tell the state of a deploy.
-        if case .deploy(let deploy) = request, deploy.action == .status { client.timeoutMs = 5_000 }
-        if case .handover = request {
-            client.timeoutMs = Self.moveTimeoutMs
-            client.onSilence = (5000, { Console.error(Self.moveNotice) })
+    package init(to request: AdminRequest, _ command: String, _ cluster: ClusterClient) throws(HTTPError) {
+        // The token may be rotated while a command waits.
+        try cluster.loadToken()
+        var isCancellable = false
+        if case .configuration(let change) = request { isCancellable = [.apply, .rollback].contains(change.verb) }
+        defer { if isCancellable { Interruption.reset() } }
+        let response = try cluster.send(request, timeoutMs: Self.timeoutMs(of: request)) { client in
+            if let notice = Self.notice(during: request) { client.onSilence = (5000, { Console.error(notice) }) }
+            if isCancellable { client.onSent = Interruption.cancelsRequest(on:) }
         }
-        if case .configuration(let change) = request {
-            client.timeoutMs = Int(ChangeRequest.timeoutNs / 1_000_000) + 5000
-            if change.verb == .apply {
-                client.onSilence = (5000, { Console.error(Self.changeNotice) })
-            }
-            if change.verb == .apply || change.verb == .rollback { client.onSent = Interruption.cancelsRequest(on:) }
-        }
-        defer { if client.onSent != nil { Interruption.reset() } }
-        let response = try client.send(request.path, body: request.body)
         json = JSONValue(JSON5.parse(response.body, bytesMax: HTTPAnswer.statusBytesMax).value)
         (status, body, self.command) = (response.status, response.text, command)
-        let said = json["text"].text ?? StatusText.firstLine(response.text)
-        if status == 401, client.token == nil {
-            text = "an admin token is needed: --token-file FILE or TRIAD_TOKEN"
-        } else if response.isUnknownAdminRoute {
-            text =
-                "the node runs an earlier version of Triad without this command. Upgrade it, or name another node with --url"
-        } else {
-            text = said
+        text = cluster.message(of: response)
+    }
+
+    private static func timeoutMs(of request: AdminRequest) -> Int {
+        switch request {
+        // Another node can tell the state of a deploy.
+        case .deploy(let deploy) where deploy.action == .status: 5_000
+        case .handover: moveTimeoutMs
+        case .configuration: Int(ChangeRequest.timeoutNs / 1_000_000) + 5000
+        // Longer than a node takes to report that the cluster doesn't respond.
+        default: 20_000
         }
     }
 
-    /// The nodes that the response offers in case `url` fails. A token that was sent over TLS goes nowhere without it.
-    func otherNodes(after url: StatusURL) -> [StatusURL] {
-        json["nodes"].elements.compactMap { try? StatusURL($0.text ?? "") }.filter { $0.isSecure || !url.isSecure }
+    private static func notice(during request: AdminRequest) -> String? {
+        switch request {
+        case .handover: moveNotice
+        case .configuration(let change) where change.verb == .apply: changeNotice
+        default: nil
+        }
     }
+
+    /// The nodes that a response about a deploy or an evacuation offers in case its sender fails.
+    var otherNodes: [StatusURL] { json["nodes"].elements.compactMap { try? StatusURL($0.text ?? "") } }
 
     /// - Returns: the command's exit code.
     @discardableResult package func print(asJSON: Bool = false) -> Int32 {

@@ -42,12 +42,11 @@ package enum BanCommands {
         name: "bans", summary: "list the banned clients, the latest first",
         options: AdminCommands.options + [.flag("json", "print the list as JSON")],
         run: { (arguments) throws(UsageError) in
-            var client = try StatusCommand.client(arguments, timeoutMs: 20_000)
+            let cluster = try ClusterClient(arguments)
             do throws(HTTPError) {
-                client.token = try AdminCommands.token(arguments["token-file"])
-                let response = try client.send("/bans")
+                let response = try cluster.get("/bans", timeoutMs: 20_000, token: .always)
                 guard response.status == 200 else {
-                    let older = "the node runs an earlier version of Triad without bans"
+                    let older = ClusterClient.earlierVersion(without: "bans")
                     throw HTTPError(
                         description: response.status == 404 ? older : StatusText.firstLine(response.text))
                 }
@@ -63,7 +62,7 @@ package enum BanCommands {
     private static func send(
         _ name: String, _ arguments: Arguments, _ action: () throws(AdminRequest.ParseError) -> BanChange.Action
     ) throws(UsageError) -> Int32 {
-        let url = try StatusURL(arguments["url"] ?? LocalNode.url)
+        let cluster = try ClusterClient(arguments)
         let words = arguments.required("ADDRESS[/N]").split(whereSeparator: \.isWhitespace).map(String.init)
         let whole: BanRequest
         do throws(AdminRequest.ParseError) {
@@ -77,12 +76,9 @@ package enum BanCommands {
             let part = BanRequest(
                 whole.action, Array(whole.networks[start...].prefix(Limits.bansPerChangeMax)), owner: whole.owner)
             do throws(HTTPError) {
-                let response = try AdminResponse(to: .bans(part), name, arguments, url)
-                if response.text.contains("unknown key \"owner\"") {
-                    throw HTTPError(
-                        description:
-                            "the node runs an earlier version of Triad without --owner; upgrade it, or name another node with --url"
-                    )
+                let response = try AdminResponse(to: .bans(part), name, cluster)
+                if response.text == ResponseText.unknownField("owner") {
+                    throw HTTPError(description: ClusterClient.earlierVersion(without: "--owner"))
                 }
                 code = max(code, response.print())
                 if !response.isOK, response.status != 409 { break }

@@ -41,9 +41,9 @@ package enum CertificatesCommand {
     }
 
     private static func list(_ arguments: Arguments) throws(UsageError) -> Int32 {
-        let client = try StatusCommand.client(arguments)
+        let cluster = try ClusterClient(arguments)
         do throws(HTTPError) {
-            let (_, bytes) = try StatusCommand.fetch(client)
+            let (_, bytes) = try StatusCommand.fetch(cluster)
             let status = JSONValue(
                 JSON5.parse(bytes, bytesMax: HTTPAnswer.statusBytesMax, valuesMax: HTTPAnswer.statusBytesMax).value)
             let table = StatusTable(width: Terminal.size?.columns, usesColour: Terminal.hasColour)
@@ -56,8 +56,8 @@ package enum CertificatesCommand {
     }
 
     private static func add(_ file: String, _ arguments: Arguments) throws(UsageError) -> Int32 {
-        let url = try StatusURL(arguments["url"] ?? LocalNode.url)
-        guard url.isPrivate else {
+        let cluster = try ClusterClient(arguments)
+        guard cluster.isPrivate else {
             Console.error(
                 "triad certificates: the private key would cross the network in clear text; run this on a node, or set "
                     + "status: { tls: true }")
@@ -70,6 +70,6 @@ package enum CertificatesCommand {
             Console.error("triad certificates: \(error)")
             return 1
         }
-        return try send(.add(pem: certificate.pem), arguments)
+        return AdminCommands.sendAtOnce(.certificate(.add(pem: certificate.pem)), "certificates", cluster)
     }
 }

@@ -45,8 +45,7 @@ package struct DeployCommand {
 
     private let arguments: Arguments
     private var request: DeployRequest
-    /// The first is asked next.
-    private var urls: [StatusURL]
+    private let cluster: ClusterClient
     private var deploy: DeployStatus?
     private var warning: String?
     private var inUse: [String]?
@@ -65,16 +64,19 @@ package struct DeployCommand {
                 options: names.compactMapValues { arguments[$0] }, label: { "--\(names[$0] ?? $0)" })
         } catch { throw UsageError(error.text) }
         request.key = String(UInt64.random(in: 0 ... .max), radix: 16)
-        (self.arguments, urls) = (arguments, [try StatusURL(arguments["url"] ?? LocalNode.url)])
+        self.arguments = arguments
+        cluster = try ClusterClient(arguments)
     }
 
     private mutating func run() -> Int32 {
-        var (giveUpAt, mayHaveArrived, lastProblem) = (System.deadline(afterMs: Self.outageMs), false, "")
+        var giveUpAt = System.deadline(afterMs: Self.outageMs)
+        var mayHaveArrived = false
+        var isInOutage = false
         while true {
             var problem: String?
             do {
                 let next = deploy == nil ? request : DeployRequest(.status, of: request.backend)
-                let response = try AdminResponse(to: .deploy(next), "deploy", arguments, urls[0])
+                let response = try AdminResponse(to: .deploy(next), "deploy", cluster)
                 if let code = follow(response, &problem) { return code }
             } catch {
                 guard mayHaveArrived || error.wasSent else { return end("refused", error.description) }
@@ -84,10 +86,11 @@ package struct DeployCommand {
             if let problem {
                 if request.action == .status { return end("unknown", problem) }
                 guard System.bootNanoseconds() < giveUpAt else { return end(unknown: problem) }
-                if exchange(&lastProblem, with: problem).isEmpty { Console.error("\(problem); still trying") }
-                urls.append(urls.removeFirst())
+                if assign(true, to: &isInOutage) { Console.error("\(problem); still trying") }
+                cluster.moveOn()
             } else {
-                (giveUpAt, lastProblem) = (System.deadline(afterMs: Self.outageMs), "")
+                giveUpAt = System.deadline(afterMs: Self.outageMs)
+                isInOutage = false
             }
             usleep(200_000)
         }
@@ -103,14 +106,16 @@ package struct DeployCommand {
             deploy = status
             return end(status?.phase.rawValue ?? "none", response.text, isOK: true)
         }
-        guard let status, status.id >= deploy?.id ?? 0 else {
-            problem = response.isOK ? "\(urls[0].text) doesn't know the deploy" : response.text
+        let followedID = deploy?.id ?? 0
+        guard let status, status.id >= followedID else {
+            problem = response.isOK ? "\(cluster.current.text) doesn't know the deploy" : response.text
             return nil
         }
         if let deploy, deploy.id != status.id { return end(unknown: "a later deploy has replaced this one") }
-        if deploy == nil { urls += response.otherNodes(after: urls[0]) }
-        let isNew = exchange(&deploy, with: status)?.text != status.text
-        if exchange(&warning, with: response.json["warning"].text) != warning, let warning {
+        if deploy == nil { cluster.learn(response.otherNodes) }
+        let isNew = deploy?.text != status.text
+        deploy = status
+        if assign(response.json["warning"].text, to: &warning), let warning {
             Console.error("warning: \(warning)")
         }
         if status.phase.isFinal || status.phase == .halted {

@@ -44,7 +44,7 @@ package enum EvacuateCommands {
 
     private static let restore = Subcommand(
         name: "restore", summary: "put an evacuated machine back into service", positionals: machine,
-        options: [.value("wait", "DURATION", "keep trying this long while --url is unreachable or has no quorum")]
+        options: [.value("wait", "DURATION", "keep trying this long while no node with a quorum responds")]
             + AdminCommands.options,
         details: [
             "Servers that an operator has drained stay drained. The command also succeeds if the machine is in service."
@@ -89,25 +89,24 @@ package enum EvacuateCommands {
 private struct Attempts {
     let waitEnd: Instant
     private let command: String
-    private let arguments: Arguments
-    /// The first is asked next.
-    private var urls: [StatusURL]
+    private let cluster: ClusterClient
     private var reported = ""
 
     init(_ command: String, _ arguments: Arguments) throws(UsageError) {
-        (self.command, self.arguments, urls) = (command, arguments, [try StatusURL(arguments["url"] ?? LocalNode.url)])
+        self.command = command
+        cluster = try ClusterClient(arguments)
         waitEnd = Instant.now.advanced(by: try arguments.duration("wait", in: .zero ... .seconds(7 * 86_400)) ?? .zero)
         // Waiting wouldn't fix the token's file.
-        do { _ = try AdminCommands.token(arguments["token-file"]) } catch { throw UsageError(error.description) }
+        do { try cluster.loadToken() } catch { throw UsageError(error.description) }
     }
 
-    /// Repeats the request while the node is down or can't decide. At `end`, prints the reason and returns nil.
+    /// Repeats the request while no node can decide. At `end`, prints the reason and returns nil.
     mutating func send(_ request: AdminRequest, until end: Instant) -> AdminResponse? {
         while true {
             let problem: String
             do throws(HTTPError) {
-                let response = try AdminResponse(to: request, command, arguments, urls[0])
-                if urls.count == 1 { urls += response.otherNodes(after: urls[0]) }
+                let response = try AdminResponse(to: request, command, cluster)
+                cluster.learn(response.otherNodes)
                 if response.status < 500 { return response }
                 problem = response.text
             } catch { problem = error.description }
@@ -115,7 +114,6 @@ private struct Attempts {
                 Console.error("triad \(command): \(Printable.lines(problem))")
                 return nil
             }
-            urls.append(urls.removeFirst())
             pause(because: problem)
         }
     }
@@ -126,6 +124,6 @@ private struct Attempts {
     }
 
     mutating func report(_ text: String) {
-        if exchange(&reported, with: text) != text { Console.error(Printable.lines(text)) }
+        if assign(text, to: &reported) { Console.error(Printable.lines(text)) }
     }
 }

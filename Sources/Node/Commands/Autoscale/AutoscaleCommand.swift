@@ -29,9 +29,8 @@ package enum AutoscaleCommand {
             "maint are ignored. A server in drain is stopped once it has drained, or set to ready if it is needed.",
         ],
         run: { (arguments) throws(UsageError) in
-            var urls: [StatusURL] = []
-            let given = arguments["URL"] ?? Environment.variable("TRIAD_URL") ?? LocalNode.url
-            for text in given.split(separator: " ") { urls.append(try StatusURL(String(text))) }
+            let urls = arguments["URL"] ?? Environment.variable("TRIAD_URL")
+            let cluster = try ClusterClient(urls, tokenFile: arguments["token-file"])
             var options = ScalingPlan.Options()
             options.drainTimeout = try span("drain-timeout", arguments) ?? options.drainTimeout
             options.startTimeout = try span("start-timeout", arguments) ?? options.startTimeout
@@ -40,9 +39,9 @@ package enum AutoscaleCommand {
                 throw UsageError("--exec \(path): expected the path of an executable file, such as ./instance")
             }
             do throws(HTTPError) {
-                let token = try AdminCommands.token(arguments["token-file"])
+                try cluster.loadToken()
                 var executor = ScalingExecutor(
-                    urls: urls, token: token, path: path, only: arguments["backend"], options: options,
+                    cluster: cluster, path: path, only: arguments["backend"], options: options,
                     isOnce: arguments.has("once"))
                 return executor.run()
             } catch {
@@ -76,8 +75,7 @@ struct ScalingExecutor {
     let only: String?
     let options: ScalingPlan.Options
     let isOnce: Bool
-    private let token: String?
-    private var urls: [StatusURL]
+    private let cluster: ClusterClient
     private var plans: [String: ScalingPlan] = [:]
     private var children: [Child] = []
     /// The last message, kept to suppress repetitions.
@@ -86,10 +84,9 @@ struct ScalingExecutor {
     private var failedPolls = 0
 
     init(
-        urls: [StatusURL], token: String?, path: String, only: String?, options: ScalingPlan.Options, isOnce: Bool
+        cluster: ClusterClient, path: String, only: String?, options: ScalingPlan.Options, isOnce: Bool
     ) {
-        self.urls = urls
-        self.token = token
+        self.cluster = cluster
         self.path = path
         self.only = only
         self.options = options
@@ -157,35 +154,27 @@ struct ScalingExecutor {
 
     // MARK: Requests
 
-    /// Fetches the status from the first node that responds and has a quorum. That node is tried first next time.
+    /// Fetches the status from a node that has a quorum.
     private mutating func ask() -> StatusReport? {
-        var problems: [String] = []
-        for (position, url) in urls.enumerated() {
-            do throws(HTTPError) {
-                let report = try StatusCommand.fetch(HTTPClient(url: url, timeoutMs: 2000)).0
-                guard report.quorum else {
-                    problems.append("\(url.text): no quorum")
-                    continue
-                }
-                urls.swapAt(0, position)
-                if said.hasPrefix("no node") { say("\(url.text) is reachable again") }
-                return report
-            } catch {
-                problems.append("\(error)")
-            }
+        do throws(HTTPError) {
+            let report = try StatusCommand.fetch(cluster, timeoutMs: 2000, token: .never).0
+            guard report.quorum else { throw HTTPError(description: "\(cluster.current.text): no quorum") }
+            if failedPolls > 0 { say("\(cluster.current.text) is reachable again") }
+            return report
+        } catch {
+            if failedPolls == 0 { say("no node with a quorum is reachable, so scaling is paused: \(error)") }
+            cluster.moveOn()
+            return nil
         }
-        say("no node with a quorum is reachable, so scaling is paused: \(problems.joined(separator: "; "))")
-        return nil
     }
 
     private mutating func change(_ request: AdminRequest, _ step: ScalingPlan.Step, _ backend: StatusReport.Backend) {
         var problem = ""
         do throws(HTTPError) {
-            let answer = try HTTPClient(url: urls[0], timeoutMs: 8000, token: token)
-                .send(request.path, body: request.body)
+            let answer = try cluster.send(request, timeoutMs: 8000)
             let json = JSON5.parse(answer.body).value
             if !(200..<300).contains(answer.status) || json?["ok"].flag != true {
-                problem = json?["text"].text ?? StatusText.firstLine(answer.text)
+                problem = cluster.message(of: answer)
             }
         } catch {
             problem = "\(error)"

@@ -33,7 +33,7 @@ enum ApplyCommands {
         ],
         run: { (arguments) throws(UsageError) in
             guard let order = try Order(file: arguments, "plan") else { return 1 }
-            return try order.send(.plan, arguments)?.print(asJSON: arguments.has("json")) ?? 1
+            return order.send(.plan, arguments)?.print(asJSON: arguments.has("json")) ?? 1
         })
 
     static let apply = Subcommand(
@@ -51,8 +51,8 @@ enum ApplyCommands {
         ],
         run: { (arguments) throws(UsageError) in
             guard var order = try Order(file: arguments, "apply") else { return 1 }
-            if !arguments.has("at-once"), !arguments.has("json"), try !review(&order, arguments) { return 1 }
-            return try order.send(.apply, arguments)?.print(asJSON: arguments.has("json")) ?? 1
+            if !arguments.has("at-once"), !arguments.has("json"), !review(&order, arguments) { return 1 }
+            return order.send(.apply, arguments)?.print(asJSON: arguments.has("json")) ?? 1
         })
 
     static let rollback = Subcommand(
@@ -66,7 +66,7 @@ enum ApplyCommands {
         run: { (arguments) throws(UsageError) in
             var order = try Order(arguments, "rollback")
             order.revision = try arguments.integer("N", in: ChangeCommands.numbers)
-            return try order.send(.rollback, arguments)?.print(asJSON: arguments.has("json")) ?? 1
+            return order.send(.rollback, arguments)?.print(asJSON: arguments.has("json")) ?? 1
         })
 
     /// The warning about a plan from a node whose version doesn't compare keys; nil for other responses.
@@ -78,17 +78,15 @@ enum ApplyCommands {
 
     /// Shows the plan, and prompts if it needs the operator's consent.
     /// - Returns: false if the command ends here.
-    private static func review(_ order: inout Order, _ arguments: Arguments) throws(UsageError) -> Bool {
-        guard let response = try order.send(.plan, arguments) else { return false }
+    private static func review(_ order: inout Order, _ arguments: Arguments) -> Bool {
+        guard let response = order.send(.plan, arguments) else { return false }
         if response.status == 404 || response.status == 413 {
             Console.error("triad apply: no plan, because the node runs an earlier version of Triad")
             return true
         }
         guard response.isOK else {
             response.print()
-            if response.text.contains(System.explain(ENOENT)), response.text.contains("can't read"),
-                !arguments.has("with-files")
-            {
+            if !arguments.has("with-files"), mentionsLocalFile(response, order, arguments) {
                 Console.error("--with-files sends the files in the configuration's directory to all nodes")
             }
             return false
@@ -108,9 +106,19 @@ enum ApplyCommands {
         return order.acceptsPlan
     }
 
+    /// Whether the refusal names, with the system's error for a missing file, one that `--with-files` would send.
+    private static func mentionsLocalFile(_ response: AdminResponse, _ order: Order, _ arguments: Arguments) -> Bool {
+        guard let text = order.file?.text, response.text.contains(System.explain(ENOENT)),
+            let files = try? CarriedFiles.collect(namedBy: text, file: arguments.required("FILE"))
+        else { return false }
+        // The configuration may name only the file's directory.
+        return files.contains { file in response.text.contains(file.path.prefix { $0 != "/" }) }
+    }
+
     /// The body of a request, which `ChangeOrder` parses.
     private struct Order {
         let command: String
+        let cluster: ClusterClient
         var file: (name: String, text: String, others: [CarriedFile])?
         var revision: Int?
         var ifRevision: Int?
@@ -119,6 +127,7 @@ enum ApplyCommands {
 
         init(_ arguments: Arguments, _ command: String) throws(UsageError) {
             (self.command, acceptsPlan) = (command, arguments.has("yes"))
+            cluster = try ClusterClient(arguments)
             ifRevision = try arguments.integer("if-revision", in: 0...ChangeCommands.numbers.upperBound)
             guard let text = arguments["confirm"] else { return }
             guard let span = Quantity.duration(text), (Duration.seconds(1)...Duration.seconds(86_400)).contains(span)
@@ -129,9 +138,9 @@ enum ApplyCommands {
         /// nil: the files can't be read, and the reason was printed.
         init?(file arguments: Arguments, _ command: String) throws(UsageError) {
             try self.init(arguments, command)
-            let (path, url) = (arguments.required("FILE"), try StatusURL(arguments["url"] ?? LocalNode.url))
+            let path = arguments.required("FILE")
             do {
-                if arguments.has("with-files"), !url.isPrivate {
+                if arguments.has("with-files"), !cluster.isPrivate {
                     let remedy = "run this on a node, or set `status: { tls: true }`"
                     throw ChangeError(description: "files with keys would cross the network in clear text; \(remedy)")
                 }
@@ -144,7 +153,7 @@ enum ApplyCommands {
             }
         }
 
-        func send(_ verb: ChangeRequest.Verb, _ arguments: Arguments) throws(UsageError) -> AdminResponse? {
+        func send(_ verb: ChangeRequest.Verb, _ arguments: Arguments) -> AdminResponse? {
             var writer = JSONWriter()
             writer.object { writer in
                 if let file {
@@ -164,10 +173,9 @@ enum ApplyCommands {
                 writer.field("precedesApply", command == "apply")
                 writer.field("cancelOnDisconnect", true)
             }
-            let url = try StatusURL(arguments["url"] ?? LocalNode.url)
             do {
                 let response = try AdminResponse(
-                    to: .configuration(ChangeRequest(verb: verb, body: writer.bytes)), command, arguments, url)
+                    to: .configuration(ChangeRequest(verb: verb, body: writer.bytes)), command, cluster)
                 if verb == .plan || arguments.has("json"), let notice = ApplyCommands.notice(about: response.json) {
                     Console.error("triad \(command): \(notice)")
                 }

@@ -86,7 +86,7 @@ package enum ChangeCommands {
         var writer = JSONWriter()
         writer.object { writer in if let revision { writer.field("revision", revision) } }
         let request = AdminRequest.configuration(ChangeRequest(verb: .show, body: writer.bytes))
-        return AdminCommands.answer(to: request, name, arguments, try StatusURL(arguments["url"] ?? LocalNode.url))
+        return AdminCommands.answer(to: request, name, try ClusterClient(arguments))
     }
 
     static func name(_ file: String) -> String { file == "-" ? "standard input" : file }

@@ -23,11 +23,14 @@ enum RestartCommand {
         run: { (arguments) throws(UsageError) in try run(arguments) })
 
     private static func run(_ arguments: Arguments) throws(UsageError) -> Int32 {
-        let url = try StatusURL(arguments["url"] ?? LocalNode.url)
-        guard let before = report(url, arguments) else {
-            Console.error("triad restart: can't get the cluster's status from \(url.text); see `triad status`")
+        let cluster = try ClusterClient(arguments)
+        let before: StatusReport
+        do { before = try report(cluster) } catch {
+            Console.error("triad restart: can't get the cluster's status: \(error)")
             return 1
         }
+        // The order of the restarts, and the wait for each, depend on which node receives the requests.
+        cluster.pin()
         let known = before.nodes.map(\.id)
         let wanted = arguments["NODE"].map { $0.split(separator: " ").map(String.init) } ?? known
         if let stranger = wanted.first(where: { !known.contains($0) }) {
@@ -49,9 +52,9 @@ enum RestartCommand {
             if isTried { Console.error("restarting \(node); its canary takes up to a minute, and Ctrl-C cancels") }
             let request = AdminRequest.configuration(ChangeRequest(verb: .restart, body: writer.bytes))
             let begunNs = System.bootNanoseconds()
-            guard let text = AdminCommands.answer(to: request, "restart", arguments, url) else { return 1 }
+            guard let text = AdminCommands.answer(to: request, "restart", cluster) else { return 1 }
             Console.out(Printable.lines(text))
-            if node == before.node, !isBack(url, arguments, since: begunNs) {
+            if node == before.node, !isBack(cluster, since: begunNs) {
                 Console.error(
                     "triad restart: \(node) isn't back after \(Quantity.text(.milliseconds(Limit.returnMs))); see its journal"
                 )
@@ -75,18 +78,17 @@ enum RestartCommand {
         static let settlingUs: UInt32 = 2_000_000
     }
 
-    private static func report(_ url: StatusURL, _ arguments: Arguments) -> StatusReport? {
-        let token = try? AdminCommands.token(arguments["token-file"])
-        return try? StatusCommand.fetch(HTTPClient(url: url, timeoutMs: 5_000, token: token)).0
+    private static func report(_ cluster: ClusterClient) throws -> StatusReport {
+        try StatusCommand.fetch(cluster, token: .always).0
     }
 
     /// Waits until the node that received the request has restarted and caught up with the others.
-    private static func isBack(_ url: StatusURL, _ arguments: Arguments, since begunNs: UInt64) -> Bool {
+    private static func isBack(_ cluster: ClusterClient, since begunNs: UInt64) -> Bool {
         let endNs = begunNs +| Limit.returnMs *| 1_000_000
         while System.bootNanoseconds() < endNs {
             usleep(Limit.pollUs)
             let passed = Double(System.bootNanoseconds() -| begunNs) / 1e9
-            guard let now = report(url, arguments), now.uptimeSeconds < passed, now.quorum,
+            guard let now = try? report(cluster), now.uptimeSeconds < passed, now.quorum,
                 now.nodes.allSatisfy({ $0.index <= now.state.index })
             else { continue }
             usleep(Limit.settlingUs)

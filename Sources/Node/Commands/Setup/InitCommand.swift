@@ -189,8 +189,8 @@ package enum InviteCommand {
         ],
         run: { (arguments) throws(UsageError) in
             let request = AdminRequest.configuration(ChangeRequest(verb: .invite))
-            let url = try StatusURL(arguments["url"] ?? LocalNode.url)
-            guard let code = AdminCommands.answer(to: request, "invite", arguments, url) else { return 1 }
+            let cluster = try ClusterClient(arguments)
+            guard let code = AdminCommands.answer(to: request, "invite", cluster) else { return 1 }
             print(code)
             return 0
         })

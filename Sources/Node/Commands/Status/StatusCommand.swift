@@ -1,4 +1,4 @@
-// StatusCommand: `triad status`, and the URL option, HTTP client and status request that other commands share.
+// StatusCommand: `triad status`, and the URL option and status request that other commands share.
 
 package import NodeAdminAPI
 package import NodeHTTPClient
@@ -8,7 +8,8 @@ import Proxy
 
 package enum StatusCommand {
     package static let urlOption = Subcommand.Option.value(
-        "url", "URL", "connect to this status port, on any node (\(StatusURL.standard))", variable: "TRIAD_URL")
+        "url", "URL", "connect to any node's status port; A,B,C tries several (\(StatusURL.standard))",
+        variable: "TRIAD_URL")
 
     package static let command = Subcommand(
         name: "status", summary: "show one node's view of the cluster",
@@ -20,21 +21,12 @@ package enum StatusCommand {
             "VIEWS shows each node's own health check result, in node order: + up, - down, ~ drain, ? unknown.",
         ],
         run: { (arguments) throws(UsageError) in
-            return run(try client(arguments), asJSON: arguments.has("json"))
+            return run(try ClusterClient(arguments), asJSON: arguments.has("json"))
         })
 
-    /// A client for reading. It sends the admin token only to a loopback address, or if `--token-file` is given.
-    package static func client(_ arguments: Arguments, timeoutMs: Int = 5000) throws(UsageError) -> HTTPClient {
-        let url = try StatusURL(arguments["url"] ?? LocalNode.url)
-        let isOwn = url.authorization == nil && url.addresses.allSatisfy(\.isLoopback)
-        let file = arguments["token-file"]
-        return HTTPClient(
-            url: url, timeoutMs: timeoutMs, token: isOwn || file != nil ? try? AdminCommands.token(file) : nil)
-    }
-
-    private static func run(_ client: HTTPClient, asJSON: Bool) -> Int32 {
+    private static func run(_ cluster: ClusterClient, asJSON: Bool) -> Int32 {
         do throws(HTTPError) {
-            let (report, bytes) = try fetch(client)
+            let (report, bytes) = try fetch(cluster)
             if asJSON {
                 Console.raw(Printable.lines(String(decoding: bytes, as: UTF8.self)))
             } else {
@@ -49,17 +41,20 @@ package enum StatusCommand {
     }
 
     /// The report of a node, and the JSON it came from.
-    package static func fetch(_ client: HTTPClient) throws(HTTPError) -> (StatusReport, [UInt8]) {
-        let answer = try client.send("/status")
+    package static func fetch(
+        _ cluster: ClusterClient, timeoutMs: Int = 5000, token: ClusterClient.TokenUse = .ifLocalOrNamed
+    ) throws(HTTPError) -> (StatusReport, [UInt8]) {
+        let answer = try cluster.get("/status", timeoutMs: timeoutMs, token: token)
         guard answer.status == 200 else {
             let hint =
                 answer.status == 401 ? " (put the user and password in the URL: http://USER:PASSWORD@ADDRESS:PORT)" : ""
             throw HTTPError(
-                description: "\(client.url.text) answered \(answer.status): \(StatusText.firstLine(answer.text))\(hint)"
+                description:
+                    "\(cluster.current.text) answered \(answer.status): \(StatusText.firstLine(answer.text))\(hint)"
             )
         }
         guard let report = StatusReport(json: answer.body) else {
-            throw HTTPError(description: "the response from \(client.url.text) isn't a node's status")
+            throw HTTPError(description: "the response from \(cluster.current.text) isn't a node's status")
         }
         return (report, answer.body)
     }

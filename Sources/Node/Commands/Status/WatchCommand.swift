@@ -1,5 +1,5 @@
 // WatchCommand: `triad watch`, the live status table. On a terminal it redraws in place, on the alternate screen. In a
-// pipe or with TERM=dumb it prints one block per update. If the node stops responding, the command shows that and keeps
+// pipe or with TERM=dumb it prints one block per update. If no node responds, the command shows that and keeps
 // polling; it fails at once only if the first request fails.
 
 import CLinux
@@ -19,15 +19,17 @@ package enum WatchCommand {
         ],
         details: ["In a pipe, each update is a block that begins with a line `--- TIME`."],
         run: { (arguments) throws(UsageError) in
-            let client = try StatusCommand.client(arguments, timeoutMs: 2000)
+            let cluster = try ClusterClient(arguments)
             let intervalMs = try arguments.integer("interval", in: 100...3_600_000) ?? 1000
             let looks = try arguments.integer("count", in: 1...1_000_000_000)
-            return run(client, intervalMs: intervalMs, looks: looks)
+            return run(cluster, intervalMs: intervalMs, looks: looks)
         })
 
-    private static func run(_ client: HTTPClient, intervalMs: Int, looks: Int?) -> Int32 {
+    private static let timeoutMs = 2000
+
+    private static func run(_ cluster: ClusterClient, intervalMs: Int, looks: Int?) -> Int32 {
         var last: StatusReport
-        do throws(HTTPError) { last = try StatusCommand.fetch(client).0 } catch {
+        do throws(HTTPError) { last = try StatusCommand.fetch(cluster, timeoutMs: timeoutMs).0 } catch {
             Console.error("triad watch: \(error)")
             return 1
         }
@@ -51,7 +53,7 @@ package enum WatchCommand {
                 guard !redraws || draw(last, problem, redraws) else { return 0 }
             }
             do throws(HTTPError) {
-                last = try StatusCommand.fetch(client).0
+                last = try StatusCommand.fetch(cluster, timeoutMs: timeoutMs).0
                 seenMs = System.wallMilliseconds()
                 problem = nil
             } catch {

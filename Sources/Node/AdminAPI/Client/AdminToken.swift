@@ -1,0 +1,33 @@
+// AdminToken: finds the token that a command presents to the nodes.
+
+import NodeConfiguration
+import NodeHTTPClient
+import NodeSupport
+import Proxy
+
+enum AdminToken {
+    /// The admin token from `file` if given, else from TRIAD_TOKEN, else from the local node's token file. Without a
+    /// token the result is nil, and the node decides whether one is needed.
+    static func read(_ file: String?) throws(HTTPError) -> String? {
+        var text = Environment.variable("TRIAD_TOKEN") ?? ""
+        if file == nil, text.isEmpty, let bytes = try? Disk().read(LocalNode.tokenFile, limit: 4096) {
+            text = (try? SavedText.decode(bytes)) ?? ""
+        }
+        if let file {
+            do throws(DiskError) {
+                let bytes = try Disk().read(file, limit: 4096)
+                text = (try? SavedText.decode(bytes)) ?? String(decoding: bytes, as: UTF8.self)
+            } catch {
+                throw HTTPError(description: "--token-file \(error.path): \(error.reason.lowercased())")
+            }
+        }
+        let token = text.trimmed
+        guard token.utf8.allSatisfy({ $0 > 32 && $0 < 127 }) else {
+            throw HTTPError(
+                description: "the admin token contains spaces or other characters that aren't allowed in an HTTP header"
+            )
+        }
+        if token.isEmpty, let file { throw HTTPError(description: "--token-file \(file): the file is empty") }
+        return token.isEmpty ? nil : String(token)
+    }
+}
