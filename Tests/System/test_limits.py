@@ -91,9 +91,11 @@ def test_many_sites_are_applied_and_replicated(cluster, size):
 @pytest.mark.parametrize("lease", ["long", pytest.param("default", marks=pytest.mark.slow)])
 def test_reading_everything_about_4096_servers_does_not_disturb_the_owner(cluster, ownership, lease):
     def read_five_times(path):
-        output = cluster.client.run("curl", "-sSf", "--fail-early", *[f"http://{owner.address}:8084/{path}"] * 5).expect()
+        output = cluster.client.run("curl", "-sS", "--fail-early", *[f"http://{owner.address}:8084/{path}"] * 5).expect()
+        # Reports yield the CPU to clients and heartbeats, so only the slow test asserts that each one is in time.
+        late = output.count("the answer took too long") if lease == "long" else 0
         # The page shows only the first servers.
-        assert output.count("s4095" if path else "api_1") >= 5, path
+        assert output.count("s4095" if path else "api_1") >= max(5 - late, 1), path
 
     if lease == "long":
         cluster.lengthen_lease()
