@@ -21,7 +21,7 @@ final class Bans: Component {
         (self.dataPlane, task) = (dataPlane, BackgroundTask("bans", on: tasks))
     }
 
-    override var deadline: Instant? { pausedUntil }
+    override func deadline(now: Instant) -> Instant? { pausedUntil }
 
     override func step(_ event: NodeEvent, _ view: NodeView) {
         switch event {
@@ -40,7 +40,8 @@ final class Bans: Component {
     private func publish(_ view: NodeView) {
         // Each set makes the workers check all connections, so a large table is published less often.
         if let count = task.take() { pausedUntil = view.now.advanced(by: .microseconds(count * 4)) }
-        guard !task.isPending, view.now >= pausedUntil ?? view.now else { return }
+        let isPaused = pausedUntil.map { view.now < $0 } ?? false
+        guard !task.isPending, !isPaused else { return }
         pausedUntil = nil
         let (table, timeMs) = (view.core.table.bans, view.core.banTime(now: view.now))
         let state = (table.digest, timeMs < table.nextEndMs && !view.core.isBehindStoredLog ? 0 : timeMs / 1_000)
@@ -117,8 +118,9 @@ final class Bans: Component {
 
     /// Why the cluster can't store bans. A node that has just started announces its version in a moment.
     private func versionError(_ view: NodeView) -> String? {
-        let nodes = view.members(before: WireVersion.bans).compactMap { member -> String? in
-            if view.core.wireVersion(of: member) != nil { return "\(view.name(member)) runs an earlier version" }
+        let support = view.support(for: WireVersion.bans)
+        let nodes = support.lacking.compactMap { member -> String? in
+            if support.older.contains(member) { return "\(view.name(member)) runs an earlier version" }
             return view.isAlive(member) ? nil : "\(view.name(member)) is unreachable and hasn't reported its version"
         }
         return nodes.isEmpty ? nil : "all nodes must support bans, but \(nodes.listed); upgrade, start or remove it"

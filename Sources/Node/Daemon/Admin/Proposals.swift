@@ -13,11 +13,10 @@ final class Proposals: Component {
         case .propose(let command, let proposer): propose(command, proposer, view)
         case .request(let request, let ticket): changeServer(request, ticket, view)
         case .core(.answer(let request, let outcome)):
-            switch (waiting.removeValue(forKey: request) ?? .nobody, outcome) {
+            let proposer = waiting.removeValue(forKey: request) ?? .nobody
+            switch (proposer, outcome) {
             case (.nobody, _): break
-            case (.deploy(let backend, let ticket), _): announce(.deployDecided(backend: backend, ticket, outcome))
-            case (.documents, _): announce(.documentStepDecided(outcome))
-            case (.request(let ticket), _): announce(.proposalDecided(ticket, outcome))
+            case (.deploy, _), (.documents, _), (.request, _): announce(.decided(proposer, outcome))
             case (.client(let ticket, let code, let text), .done): respond(ticket, code, text)
             case (.client(let ticket, _, _), .refused(let reason)): respond(ticket, 409, reason)
             case (.client(let ticket, _, _), .unacknowledged(let reason)): respond(ticket, 503, reason)

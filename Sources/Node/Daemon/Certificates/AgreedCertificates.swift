@@ -57,7 +57,7 @@ final class AgreedCertificates: Component {
             situation.facts.append(
                 DNSCredentialsFact(node: view.name(view.me), error: error, others: differing.map(view.name)))
         }
-        let late = view.members(before: WireVersion.documents)
+        let late = view.support(for: WireVersion.documents).lacking
         if !late.isEmpty, !view.configuration.orderedSites.isEmpty { situation.late = late.map(view.name) }
     }
 

@@ -2,13 +2,14 @@
 
 import NodeAdminAPI
 import NodeStatus
+import NodeSupport
 
 final class Elections: Component {
     private var counters = StatusReport.Elections()
     private var led = false
 
     override func step(_ event: NodeEvent, _ view: NodeView) {
-        if !exchange(&led, with: view.leads), led { counters.won += 1 }
+        if assign(view.leads, to: &led), view.leads { counters.won += 1 }
         switch event {
         case .request(.forceLeader(let node), let ticket): force(node, ticket, view)
         case .fence(.dropped(_, _, .expired)) where view.leads: counters.leaseLapses += 1

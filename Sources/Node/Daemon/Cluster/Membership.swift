@@ -36,15 +36,15 @@ final class Membership: Component {
     override func step(_ event: NodeEvent, _ view: NodeView) {
         switch event {
         case .started, .gossipMoved: listen(view)
-        case .core(.membersChanged): applyRoster(view)
+        case .core(.membersChanged): applyRoster(isNew: true, view)
         case .configurationChanged(.file):
             // No datagram is lost as long as each node has the keys that the others sign with.
-            if exchange(&keys, with: view.configuration.gossip.keys) != keys {
+            if assign(view.configuration.gossip.keys, to: &keys) {
                 gossip.use(keys: keys)
                 record(.reload, "gossip is signed with the first of \(keys.count) keys now")
             }
             nodes = view.file.nodes + (view.file.nodes.contains { $0.id == view.node.id } ? [] : [view.node])
-            applyRoster(view)
+            applyRoster(isNew: false, view)
             feed(.wanted(view.file.wanted))
         case .secondElapsed:
             if !state.errors.isEmpty { listen(view) }
@@ -59,9 +59,9 @@ final class Membership: Component {
         }
     }
 
-    private func applyRoster(_ view: NodeView) {
+    private func applyRoster(isNew: Bool, _ view: NodeView) {
         gossip.setMembers(nodes.gossipAddresses(view.roster), view.configuration.naming(view.roster))
-        listen(view, isNew: true)
+        listen(view, isNew: isNew)
     }
 
     private func listen(_ view: NodeView, isNew: Bool = false) {

@@ -74,9 +74,7 @@ final class ContainerReports: Component {
             view.configuration, view.core.table.documents.published, keys: view.documentKeys, known: view.containers)
         (job.me, job.leader, job.leads, job.wallMs) = (view.me, view.leader, view.maintainsDocuments, view.wallMs)
         job.stamps = heard.mapValues(\.stamp)
-        job.outdated = view.otherMembers.filter {
-            view.isAlive($0) && view.isKnown($0, toPrecede: WireVersion.containers)
-        }.map(view.name)
+        job.outdated = view.support(for: WireVersion.containers).older.filter(view.isAlive).map(view.name)
         self.ticket = ticket
         if !task.start({ [job] in job.run(work) }), let ticket { emit(.respond(ticket, .busy)) }
     }

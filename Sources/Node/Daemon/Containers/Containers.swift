@@ -31,7 +31,7 @@ final class Containers: Component {
         // A reload may change the gossip keys, which decrypt the documents.
         case .started, .core(.documentsChanged), .configurationChanged(.file):
             isStale = view.configuration.docker != nil || !inventory.isEmpty
-        case .configurationChanged(.certificates) where view.configuration.docker != nil: recordChanges(view)
+        case .configurationChanged(.containers) where view.configuration.docker != nil: recordChanges(view)
         case .tick:
             if let (fresh, isNew) = task.take() {
                 announce(.discard(exchange(&inventory, with: fresh)))

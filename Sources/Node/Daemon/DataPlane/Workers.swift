@@ -44,7 +44,7 @@ final class Workers: Component {
         case .tick, .acquiringVIP:
             // HTTP clients are asked to reconnect for as long as new connections go to another node.
             let isLeft = view.canaryPath.serving.map { $0.drain != nil } ?? (view.formerOwner.drain != nil)
-            if exchange(&isDraining, with: isLeft || view.move.isDraining || view.turnsClientsAway) != isDraining {
+            if assign(isLeft || view.move.isDraining || view.turnsClientsAway, to: &isDraining) {
                 dataPlane.setDraining(isDraining)
             }
         case .secondElapsed:
@@ -99,7 +99,9 @@ final class Workers: Component {
     private func checkListeners() {
         let (before, closed) = (state.closedFrontends, dataPlane.stalledFrontends())
         state.closedFrontends = closed
-        if exchange(&reopenings, with: dataPlane.reopenings) < reopenings {
+        let formerReopenings = reopenings
+        reopenings = dataPlane.reopenings
+        if reopenings > formerReopenings {
             let text = "another program closed a frontend's listening socket (as ss -K does); it is open again"
             record(.listener, text, level: .warning)
         }
@@ -128,7 +130,7 @@ final class Workers: Component {
             let span = Quantity.text(.seconds(Self.calmSeconds))
             if calm == nil { record(.accept, "connections have been accepted without a pause for \(span)") }
         }
-        guard exchange(&logError, with: dataPlane.logProblem) != logError else { return }
+        guard assign(dataPlane.logProblem, to: &logError) else { return }
         let text = logError.map { "lines are lost: \($0)" } ?? "lines are written again"
         record(.accessLog, text, level: logError == nil ? .info : .warning)
     }

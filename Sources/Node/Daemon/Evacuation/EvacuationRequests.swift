@@ -1,5 +1,17 @@
 // EvacuationRequests: responds to `triad evacuate` and `triad restore`. It proposes grants, and checks once more before
 // it says that a machine may go down. `Evacuations` does the rest, whether or not the command still runs.
+//
+// The phases of one call. The command's first call asks for a grant, and its later calls follow that grant.
+//
+//                 no grant yet, and it is safe              committed
+//   reviewing ─────────────────────────────────▶ granting ─────────────▶ responds "draining"
+//     │  │        a hazard for the whole call               committed
+//     │  └─────────────────────────────────────▶ withdrawing ──────────▶ responds "refused"
+//     ▼
+//   responds "refused", "safe" (a dry run), "draining", "out", "restored", or 503 without a quorum
+//
+// A refused proposal returns to `reviewing` during the first three `holdTime`s, and responds "refused" after that. An
+// unacknowledged one responds 503.
 
 import Gossip
 import NodeAdminAPI
@@ -16,15 +28,18 @@ final class EvacuationRequests: Component {
     private static let transitTime = Duration.milliseconds(50)
     private static let reasonsMax = 8
 
+    private enum Phase: Equatable {
+        case reviewing, granting
+        case withdrawing(response: String)
+    }
+
     private struct Call {
         let ticket: AdminTicket
         let request: EvacuationRequest
         /// The record that a grant would write.
         var record: Evacuation
         let arrivedAt: Instant
-        var isProposing = false
-        /// The response, if the proposal withdraws the grant.
-        var withdrawal: String?
+        var phase = Phase.reviewing
         /// The machine was dispensable at some time during the call, so a hazard may be a brief one.
         var wasSafe = false
     }
@@ -37,7 +52,7 @@ final class EvacuationRequests: Component {
 
     init(_ scout: any ScoutDriver) { self.scout = scout }
 
-    override var deadline: Instant? { calls.isEmpty ? nil : reviewAt }
+    override func deadline(now: Instant) -> Instant? { calls.isEmpty ? nil : reviewAt }
 
     override func step(_ event: NodeEvent, _ view: NodeView) {
         switch event {
@@ -52,14 +67,14 @@ final class EvacuationRequests: Component {
             calls.append(Call(ticket: ticket, request: request, record: record, arrivedAt: view.now))
         case .request(.restore(let machine), let ticket):
             if let record = find(machine, ticket, view) { restore(record, ticket, view) }
-        case .proposalDecided(let ticket, let outcome):
+        case .decided(.request(let ticket), let outcome):
             calls = calls.compactMap { $0.ticket == ticket ? resume($0, after: outcome, view) : $0 }
         case .core(.tableChanged):
             rechecks = rechecks.filter { grant, _ in view.core.table.evacuations.records.contains { $0.grant == grant }
             }
         case .tick where !calls.isEmpty && view.now >= reviewAt:
             reviewAt = view.now.advanced(by: Self.interval)
-            calls = calls.compactMap { $0.isProposing ? $0 : review($0, view) }
+            calls = calls.compactMap { $0.phase == .reviewing ? review($0, view) : $0 }
         default: break
         }
     }
@@ -102,7 +117,10 @@ final class EvacuationRequests: Component {
             "\(machine) has no evacuation of its own now, but stays out with \($0.machine); run `triad restore \($0.machine)`"
         }
         if view.core.wireVersion < WireVersion.evacuations {
-            let isBehind = view.peers.contains { $0.isAlive && $0.applied ?? .max > view.core.appliedIndex }
+            let isBehind = view.peers.contains { peer in
+                let mayBeAhead = peer.applied.map { $0 > view.core.appliedIndex } ?? true
+                return peer.isAlive && mayBeAhead
+            }
             return respond(
                 ticket, isBehind ? 503 : 200, isBehind ? "\(view.node.id) is catching up" : "\(machine) is in service")
         }
@@ -125,24 +143,29 @@ final class EvacuationRequests: Component {
         call.record = view.core.table.evacuations[name] ?? view.servers.list.machines.evacuation(of: name)
         let age = call.arrivedAt.duration(to: view.now)
         let isDue = age >= max(Self.holdTime, min(view.configuration.gossip.heartbeat * 6, .seconds(8)))
-        guard view.hasQuorum, view.core.appliedIndex >= call.request.grant ?? 0 else {
+        let hasAppliedGrant = call.request.grant.map { view.core.appliedIndex >= $0 } ?? true
+        guard view.hasQuorum, hasAppliedGrant else {
             if isDue {
                 respond(call.ticket, 503, view.hasQuorum ? "\(view.node.id) is catching up" : lackOfQuorum(view))
             }
             return isDue ? nil : call
         }
         // A node that has just crashed still counts as alive, so each must be heard after the request.
-        let present =
-            view.peers.filter { $0.isAlive && $0.lastAlive ?? age < age - Self.transitTime }.map(\.member) + [view.me]
+        let heardSinceRequest = view.peers.filter { peer in
+            guard peer.isAlive, let silence = peer.lastAlive else { return false }
+            return silence < age - Self.transitTime
+        }
+        let present = heardSinceRequest.map(\.member) + [view.me]
         let unsettled = view.members.filter {
             view.isAlive($0)
                 && (!present.contains($0) || view.freshMetrics(of: $0) == nil
-                    || view.core.wireVersion(of: $0) ?? 0 < WireVersion.evacuations)
+                    || !view.isKnown($0, toSupport: WireVersion.evacuations))
         }
         guard isDue || unsettled.isEmpty else { return call }
         let machine = MachineContents(call.record, view)
         if let grant = call.request.grant { return follow(call, grant, machine, present, isDue: isDue, view) }
-        let hazards = view.hazards(without: machine, present: present, accepting: call.request.accepts)
+        let hazards = EvacuationSafety(view).hazards(
+            without: machine, present: present, accepting: call.request.accepts)
         let reasons = hazards.isEmpty ? [obstacle(to: call, machine, view)].compactMap(\.self) : hazards
         if !reasons.isEmpty { return finish(call, .refused, refusal(call, reasons)) }
         if call.request.isDryRun {
@@ -150,12 +173,13 @@ final class EvacuationRequests: Component {
             let effect = parts.isEmpty ? "" : ": that takes out \(parts.listed(atMost: Self.reasonsMax))"
             return finish(call, .safe, "\(call.record.machine) can be evacuated now\(effect)")
         }
+        call.phase = .granting
         return propose(.grant(record(for: call, machine, view), basis: view.core.table.evacuationBasis), for: call)
     }
 
     /// Why a grant has to wait although the cluster could do without the machine.
     private func obstacle(to call: Call, _ machine: MachineContents, _ view: NodeView) -> String? {
-        let old = view.members(before: WireVersion.evacuations).map(view.name)
+        let old = view.support(for: WireVersion.evacuations).lacking.map(view.name)
         if !old.isEmpty { return "every node needs a version with `triad evacuate`; upgrade or start \(old.listed)" }
         if let member = machine.nodes.first(where: { view.isAlive($0) && view.metrics(of: $0) == nil }) {
             return "\(view.name(member)) has sent no metrics yet"
@@ -166,7 +190,7 @@ final class EvacuationRequests: Component {
             else { continue }
             return other.machine == call.record.machine ? refusal : "\(other.machine) is out: \(refusal)"
         }
-        return view.change(affecting: machine)
+        return EvacuationSafety(view).change(affecting: machine)
     }
 
     private func record(for call: Call, _ machine: MachineContents, _ view: NodeView) -> Evacuation {
@@ -188,10 +212,11 @@ final class EvacuationRequests: Component {
         guard let record = view.core.table.evacuations[name], record.firstGrant <= grant else {
             return finish(call, .restored, "\(name) was restored meanwhile, and must not go down")
         }
-        let hazards = view.hazards(without: machine, present: present, accepting: call.request.accepts)
+        let hazards = EvacuationSafety(view).hazards(
+            without: machine, present: present, accepting: call.request.accepts)
         call.wasSafe = call.wasSafe || hazards.isEmpty
         if record.phase == .out, hazards.isEmpty, view.leader.map(machine.nodes.contains) == false,
-            view.hazards(
+            EvacuationSafety(view).hazards(
                 without: machine, present: present, accepting: call.request.accepts,
                 recheck: recheck(record, machine, view)
             ).isEmpty
@@ -205,12 +230,12 @@ final class EvacuationRequests: Component {
         }
         guard isDue else { return call }
         if call.wasSafe {
-            let obstacle = view.drainObstacle(of: record, machine) ?? "the remaining servers to pass a health check"
+            let obstacle = machine.drainObstacle(of: record, view) ?? "the remaining servers to pass a health check"
             return finish(call, .draining, "waiting for \(obstacle)", grant: grant)
         }
         // After a second grant, another command may have been told that the machine may go down.
         guard record.firstGrant == record.grant else { return finish(call, .refused, refusal(call, hazards)) }
-        call.withdrawal = refusal(call, hazards, isWithdrawn: true)
+        call.phase = .withdrawing(response: refusal(call, hazards, isWithdrawn: true))
         return propose(.end(machine: name, grant: record.grant, reason: "the cluster needs it again"), for: call)
     }
 
@@ -226,20 +251,18 @@ final class EvacuationRequests: Component {
         return rechecks[record.grant]
     }
 
-    private func propose(_ change: EvacuationChange, for before: Call) -> Call {
-        var call = before
-        call.isProposing = true
+    private func propose(_ change: EvacuationChange, for call: Call) -> Call {
         announce(.propose(.evacuation(change), .request(call.ticket)))
         return call
     }
 
     private func resume(_ before: Call, after outcome: Outcome, _ view: NodeView) -> Call? {
         var call = before
-        let (name, withdrawal) = (call.record.machine, call.withdrawal.take())
-        call.isProposing = false
+        let name = call.record.machine
+        call.phase = .reviewing
         switch outcome {
         case .done:
-            if let withdrawal { return finish(call, .refused, withdrawal) }
+            if case .withdrawing(let response) = before.phase { return finish(call, .refused, response) }
             let note = call.record.note.isEmpty ? "" : " for `\(call.record.note)`"
             let state = call.record.grant > 0 ? "was already evacuated\(note)" : "is being evacuated"
             let response = EvacuationRequest.Result.draining.response(

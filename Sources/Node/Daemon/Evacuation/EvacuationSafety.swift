@@ -26,11 +26,10 @@ struct MachineContents {
     var isUnknown: Bool { !isConfigured && servers.isEmpty }
 }
 
-extension NodeView {
-    func isEvacuated(_ member: MemberID) -> Bool { core.isEvacuated(member) }
+struct EvacuationSafety {
+    private let view: NodeView
 
-    /// Without a VIP, only `/ready` keeps clients away from an evacuated node.
-    var turnsClientsAway: Bool { configuration.vips.isEmpty && isEvacuated(me) }
+    init(_ view: NodeView) { self.view = view }
 
     /// The harm that the loss of the machine would do, after the absent nodes that contribute to it; empty if there is none.
     /// - Parameter present: the members that are known to run.
@@ -40,18 +39,18 @@ extension NodeView {
     )
         -> [String]
     {
-        let others = members.filter { !machine.nodes.contains($0) }
+        let others = view.members.filter { !machine.nodes.contains($0) }
         let absences = others.map { absence(of: $0, isPresent: present.contains($0)) }
         let remaining = zip(others, absences).filter { $1 == nil }.map(\.0)
         let affected = Set(machine.servers.map(\.id.backend))
         // The health checks take seconds to notice that a node's whole machine has failed.
-        let lost = Set(others.filter { !present.contains($0) }.compactMap(host))
+        let lost = Set(others.filter { !present.contains($0) }.compactMap(view.host))
         func doubt(_ server: ActiveServer) -> String? {
             if lost.contains(server.address.at(0)) { return "on an unreachable node" }
             return recheck?.awaits(server.name) == true ? "being checked" : nil
         }
         var hazards = machine.nodes.isEmpty ? [] : [clusterHazard(remaining: remaining)].compactMap(\.self)
-        for (index, backend) in configuration.backends.enumerated() where affected.contains(backend.name) {
+        for (index, backend) in view.configuration.backends.enumerated() where affected.contains(backend.name) {
             if let hazard = hazard(
                 to: index, without: machine.hosts, doubt: doubt, isAccepted: isAccepted(backend.name))
             {
@@ -63,73 +62,78 @@ extension NodeView {
 
     /// A change in progress that could make `hazards` wrong by the time the machine is down.
     func change(affecting machine: MachineContents) -> String? {
-        if roster.isChanging { return "the cluster's members are changing" }
-        if let server = machine.servers.first(where: { core.table.deploys[$0.id.backend]?.isRunning == true }) {
+        if view.roster.isChanging { return "the cluster's members are changing" }
+        if let server = machine.servers.first(where: { view.core.table.deploys[$0.id.backend]?.isRunning == true }) {
             return "a deploy of \(server.id.backend) is in progress"
         }
-        if changeView.pending != nil || changeView.unconfirmed != nil || !servers.held.byBackend.isEmpty {
+        if view.changeView.pending != nil || view.changeView.unconfirmed != nil || !view.servers.held.byBackend.isEmpty
+        {
             return "a configuration change is in progress or unconfirmed"
         }
         return differingNodes.isEmpty
-            ? nil : "the configuration of \(differingNodes.listed) has other nodes or backends than that of \(node.id)"
+            ? nil
+            : "the configuration of \(differingNodes.listed) has other nodes or backends than that of \(view.node.id)"
     }
 
     /// The live peers that may disagree about what is on a machine.
     var differingNodes: [String] {
-        peers.filter { peer in
+        view.peers.filter { peer in
             peer.isAlive
-                && configuration.sectionsDiffering(from: peer.sections).contains { $0 == .nodes || $0 == .backends }
-        }.map { name($0.member) }
+                && view.configuration.sectionsDiffering(from: peer.sections).contains {
+                    $0 == .nodes || $0 == .backends
+                }
+        }.map { view.name($0.member) }
     }
 
     /// The live members that could serve clients as the leader. A missing gateway or link counts only if another node has it.
     var fitOwners: [MemberID] {
-        let known = possibleOwners.compactMap { member in condition(of: member).map { (member, $0) } }
+        let known = view.possibleOwners.compactMap { member in condition(of: member).map { (member, $0) } }
         let hasGateway = known.contains { $0.1.reachesGateway }
         // A leader doesn't report whether it is on the VIP's link.
-        let hasLink = known.contains { !$0.1.isOffLink && ($0.0 == me || $0.0 != leader) }
+        let hasLink = known.contains { !$0.1.isOffLink && ($0.0 == view.me || $0.0 != view.leader) }
         return known.filter { member, condition in
-            roster.votes(member) && condition.serves && !condition.lacksRevision
+            view.roster.votes(member) && condition.serves && !condition.lacksRevision
                 && (condition.reachesGateway || !hasGateway) && !(condition.isOffLink && hasLink)
         }.map(\.0)
     }
 
     private func condition(of member: MemberID) -> Summary.Condition? {
-        member == me ? core.condition : peers.first { $0.member == member }?.condition
+        member == view.me ? view.core.condition : view.peers.first { $0.member == member }?.condition
     }
 
     /// Why the cluster can't count on a member.
     private func absence(of member: MemberID, isPresent: Bool) -> String? {
-        let id = name(member)
-        if let machine = host(of: member).flatMap({ servers.list.evacuatedHosts[$0] }) {
-            let note = core.table.evacuations[machine]?.note ?? ""
+        let id = view.name(member)
+        if let machine = view.host(of: member).flatMap({ view.servers.list.evacuatedHosts[$0] }) {
+            let note = view.core.table.evacuations[machine]?.note ?? ""
             return "\(id) is out" + (machine == id ? "" : " with \(machine)") + (note.isEmpty ? "" : " for `\(note)`")
                 + (isPresent ? "" : " and unreachable")
         }
         if !isPresent { return "\(id) is unreachable" }
-        if freshMetrics(of: member)?[.isStopping] == 1 { return "\(id) is stopping" }
+        if view.freshMetrics(of: member)?[.isStopping] == 1 { return "\(id) is stopping" }
         if condition(of: member)?.canWrite == false { return "\(id) can't write to its disk" }
-        return core.isRecovering(member) ? "\(id) is still syncing its state" : nil
+        return view.core.isRecovering(member) ? "\(id) is still syncing its state" : nil
     }
 
     private func clusterHazard(remaining: [MemberID]) -> String? {
-        guard roster.isMajority(remaining.contains) else {
-            let voters = StatusText.count(roster.voters.count, "node")
-            return "\(remaining.count(where: roster.votes)) of \(voters) would be left, which is no quorum"
+        guard view.roster.isMajority(remaining.contains) else {
+            let voters = StatusText.count(view.roster.voters.count, "node")
+            return "\(remaining.count(where: view.roster.votes)) of \(voters) would be left, which is no quorum"
         }
         let owners = fitOwners.filter(remaining.contains)
         if owners.isEmpty { return "no other node is fit to serve clients (`triad status` says why)" }
         let isConnected = owners.contains { owner in
-            roster.isMajority { remaining.contains($0) && hearEachOther(owner, $0) }
+            view.roster.isMajority { remaining.contains($0) && view.hearEachOther(owner, $0) }
         }
-        return isConnected ? nil : "\(remaining.map(name).listed) don't reach each other, so they would have no quorum"
+        return isConnected
+            ? nil : "\(remaining.map(view.name).listed) don't reach each other, so they would have no quorum"
     }
 
     private func hazard(
         to index: Int, without hosts: Set<SocketAddress>, doubt: (ActiveServer) -> String?, isAccepted: Bool
     ) -> String? {
-        let (backend, list) = (configuration.backends[index], servers.list)
-        if let selected = core.table.selections[backend.name], let address = SocketAddress(selected.address),
+        let (backend, list) = (view.configuration.backends[index], view.servers.list)
+        if let selected = view.core.table.selections[backend.name], let address = SocketAddress(selected.address),
             hosts.contains(address.at(0))
         {
             // With another usable server, the evacuation itself would move the writers.

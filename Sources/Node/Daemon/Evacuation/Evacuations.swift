@@ -32,7 +32,7 @@ final class Evacuations: Component {
         (dataPlane, scout, machineBoot) = (drivers.dataPlane, drivers.scout, drivers.machine.boot)
     }
 
-    override var deadline: Instant? { timers.isEmpty ? nil : reviewAt }
+    override func deadline(now: Instant) -> Instant? { timers.isEmpty ? nil : reviewAt }
 
     override func step(_ event: NodeEvent, _ view: NodeView) {
         guard !timers.isEmpty || !view.core.table.evacuations.isEmpty else { return }
@@ -63,7 +63,8 @@ final class Evacuations: Component {
         defer { timers[record.grant] = timer }
         let machine = MachineContents(record, view)
         if machine.nodes.contains(view.me) { vacate(isClosing: record.phase == .closing, view) }
-        timer.healthySince = returnObstacle(of: record, machine, view) == nil ? timer.healthySince ?? view.now : nil
+        let isHealthy = returnObstacle(of: record, machine, view) == nil
+        timer.healthySince = isHealthy ? timer.healthySince ?? view.now : nil
         guard view.core.hasAppliedOwnTerm, view.hasQuorum,
             timer.proposedAt.map({ $0.duration(to: view.now) >= .seconds(1) }) ?? true,
             let change = nextStep(of: record, machine, timer, view)
@@ -76,7 +77,7 @@ final class Evacuations: Component {
         -> EvacuationChange?
     {
         let (name, grant) = (record.machine, record.grant)
-        if record.isConfigured, machine.isUnknown, view.differingNodes.isEmpty {
+        if record.isConfigured, machine.isUnknown, EvacuationSafety(view).differingNodes.isEmpty {
             return .end(machine: name, grant: grant, reason: "it was removed from the configuration")
         }
         if let since = timer.healthySince, since.duration(to: view.now) >= Self.probation {
@@ -87,7 +88,7 @@ final class Evacuations: Component {
         guard unpinned.isEmpty else {
             return .pin(machine: name, grant: grant, addresses: Array(unpinned.prefix(Evacuation.pinsPerChangeMax)))
         }
-        if view.drainObstacle(of: record, machine) == nil {
+        if machine.drainObstacle(of: record, view) == nil {
             return .advance(machine: name, grant: grant, to: .out, closed: 0)
         }
         // The connections of a leader that no node can replace are the site's only ones.
@@ -96,12 +97,13 @@ final class Evacuations: Component {
         else { return nil }
         // Metrics from before the grant may lack the newest connections.
         if machine.nodes.compactMap(view.freshMetrics).contains(where: { $0[.stateIndex] < grant }) { return nil }
-        return .advance(machine: name, grant: grant, to: .closing, closed: view.connections(of: record, machine))
+        return .advance(machine: name, grant: grant, to: .closing, closed: machine.connections(of: record, view))
     }
 
     /// Gives up leadership, and at the drain timeout this node's clients.
     private func vacate(isClosing: Bool, _ view: NodeView) {
-        if view.leads, !view.move.isActive, view.fitOwners.contains(where: { !view.isEvacuated($0) }) {
+        if view.leads, !view.move.isActive, EvacuationSafety(view).fitOwners.contains(where: { !view.isEvacuated($0) })
+        {
             feed(.requestHandover(to: nil))
         }
         guard isClosing else { return }
@@ -128,7 +130,9 @@ final class Evacuations: Component {
             let id = view.name(member)
             guard view.isAlive(member), let row = view.freshMetrics(of: member) else { return "\(id) to come back" }
             if record.boots.contains(row[.machineBoot]) { return "a reboot of \(id), or \(command)" }
-            if row[.stateIndex] < record.grant || view.core.isRecovering(member) || view.differingNodes.contains(id) {
+            if row[.stateIndex] < record.grant || view.core.isRecovering(member)
+                || EvacuationSafety(view).differingNodes.contains(id)
+            {
                 return "\(id) to catch up"
             }
         }
@@ -171,39 +175,37 @@ final class Evacuations: Component {
             report.waitsFor =
                 record.phase == .out
                 ? returnObstacle(of: record, machine, view) ?? "it to stay healthy for \(Quantity.text(Self.probation))"
-                : view.drainObstacle(of: record, machine) ?? "the leader"
+                : machine.drainObstacle(of: record, view) ?? "the leader"
             return report
         }
     }
 }
 
-extension NodeView {
-    /// The machine with this address is expected to be down, so that is no problem.
-    func isInMaintenance(_ host: SocketAddress?) -> Bool {
-        let record = host.flatMap { servers.list.evacuatedHosts[$0] }.flatMap { core.table.evacuations[$0] }
-        return record.map { !StatusReport.EvacuatedMachine($0, wallMs: wallMs).isOverdue } ?? false
-    }
-
+extension MachineContents {
     /// What the drain waits for; nil if it is complete.
-    func drainObstacle(of record: Evacuation, _ machine: MachineContents) -> String? {
-        guard let leader, !machine.nodes.contains(leader), configuration.vips.isEmpty || owner == leader else {
+    func drainObstacle(of record: Evacuation, _ view: NodeView) -> String? {
+        guard let leader = view.leader, !nodes.contains(leader), view.configuration.vips.isEmpty || view.owner == leader
+        else {
             return "another node to take over"
         }
-        if leads, !machine.nodes.isEmpty, platforms.contains(where: { $0 != nil && $0?.destination != .here }) {
-            return "the cloud to route the VIP to \(node.id)"
+        if view.leads, !nodes.isEmpty, view.platforms.contains(where: { $0 != nil && $0?.destination != .here }) {
+            return "the cloud to route the VIP to \(view.node.id)"
         }
-        let usage = usage(of: record.grant)
-        let busy = machine.nodes.filter { isAlive($0) && freshMetrics(of: $0)?[.vacatedIndex] ?? 0 < record.grant }
+        let usage = view.usage(of: record.grant)
+        let busy = nodes.filter { member in
+            let vacatedIndex = view.freshMetrics(of: member)?[.vacatedIndex] ?? 0
+            return view.isAlive(member) && vacatedIndex < record.grant
+        }
         if usage.isDrained, busy.isEmpty { return nil }
-        let (open, awaited) = (connections(of: record, machine), Set(usage.awaited + busy.map(name)).sorted())
+        let (open, awaited) = (connections(of: record, view), Set(usage.awaited + busy.map(view.name)).sorted())
         if open > 0 { return "\(StatusText.count(open, "connection")) to end" }
         return awaited.isEmpty ? "a quorum" : "\(awaited.listed) to confirm the drain"
     }
 
     /// A lower bound, because one connection may use both the machine's node and one of its servers.
-    fileprivate func connections(of record: Evacuation, _ machine: MachineContents) -> UInt64 {
-        let field: NodeField = configuration.vips.isEmpty ? .connections : .vipConnections
-        let clients = machine.nodes.reduce(0) { $0 + (freshMetrics(of: $1)?[field] ?? 0) }
-        return max(clients, UInt64(clamping: usage(of: record.grant).sessions))
+    fileprivate func connections(of record: Evacuation, _ view: NodeView) -> UInt64 {
+        let field: NodeField = view.configuration.vips.isEmpty ? .connections : .vipConnections
+        let clients = nodes.reduce(0) { $0 + (view.freshMetrics(of: $1)?[field] ?? 0) }
+        return max(clients, UInt64(clamping: view.usage(of: record.grant).sessions))
     }
 }

@@ -6,6 +6,7 @@ import Gossip
 import NodeConfiguration
 import NodeScout
 import NodeStatus
+import NodeSupport
 
 struct LeadershipCheckState {
     /// The result that the core knows.
@@ -33,7 +34,7 @@ final class LeadershipChecks: Component {
             configure(view)
             changed = nil
             evaluate(view)
-        case .configurationChanged(.members): configure(view)
+        case .configurationChanged(.members), .fileAdopted: configure(view)
         case .tick where !checks.isEmpty || state.result != .noChecks: evaluate(view)
         case .secondElapsed: share(view)
         case .core(.runChecks): scout.recheckMachine()
@@ -69,7 +70,7 @@ final class LeadershipChecks: Component {
         }
         if reports.map(\.state) != before.map(\.state) { share(view) }
         let result = result(now: view.now)
-        if exchange(&state.result, with: result) != result { feed(.checked(result)) }
+        if assign(result, to: &state.result) { feed(.checked(result)) }
     }
 
     private func report(of check: Configuration.LeadershipCheck) -> CheckReport {
@@ -95,7 +96,7 @@ final class LeadershipChecks: Component {
 
     private func share(_ view: NodeView) {
         if state.own.isEmpty { return }
-        let readers = view.otherMembers.filter { view.core.wireVersion(of: $0) ?? 0 >= WireVersion.checks }
+        let readers = view.otherMembers.filter { view.isKnown($0, toSupport: WireVersion.checks) }
         send(.checks(state.own), to: readers)
     }
 
@@ -112,8 +113,6 @@ final class LeadershipChecks: Component {
 }
 
 extension NodeView {
-    var possibleOwners: [MemberID] { members.filter { isAlive($0) && !isWitness($0) } }
-
     func failedCheck(of member: MemberID) -> CheckReport? { checkReports(of: member).first { $0.state == .failing } }
 
     /// Empty if the node has no checks or is unreachable.

@@ -6,6 +6,7 @@
 
 import Gossip
 import NodeStatus
+import NodeSupport
 import Proxy
 
 struct LinkState {
@@ -31,7 +32,7 @@ final class Links: Component {
 
     init(_ machine: any Machine, _ output: Output<LinkState>) { (self.machine, _state) = (machine, output) }
 
-    override var deadline: Instant? { probationEnd }
+    override func deadline(now: Instant) -> Instant? { probationEnd }
 
     override func step(_ event: NodeEvent, _ view: NodeView) {
         switch event {
@@ -90,7 +91,7 @@ final class Links: Component {
             // Cloud networks drop packets that one machine forwards for another.
             return view.configuration.hasPlatform || !state.interfaces.allSatisfy { $0 == link(to: host) }
         }
-        if exchange(&state.offLink, with: offLink) != offLink { feed(.offLink(offLink)) }
+        if assign(offLink, to: &state.offLink) { feed(.offLink(offLink)) }
         checkVIPSubnets(view)
     }
 
@@ -131,7 +132,8 @@ final class Links: Component {
                 "this machine has the address of node \(other.id) (\(other.address)) but runs as node \(view.node.id), so no node "
                 + "can reach it: set TRIAD_NODE=\(other.id) (in /etc/default/triad, or --node) and restart it"
         }
-        if exchange(&state.addressError, with: error) == nil { record(.network, error, level: .error) }
+        if state.addressError == nil { record(.network, error, level: .error) }
+        state.addressError = error
     }
 }
 

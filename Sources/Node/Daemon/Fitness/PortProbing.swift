@@ -45,7 +45,9 @@ final class PortProbing: Component {
         (machine, firewall, _state) = (drivers.machine, FirewallWatch(drivers), output)
     }
 
-    override var deadline: Instant? { sockets.isEmpty && received.isEmpty && verdict.facts.isEmpty ? nil : nextRound }
+    override func deadline(now: Instant) -> Instant? {
+        sockets.isEmpty && received.isEmpty && verdict.facts.isEmpty ? nil : nextRound
+    }
 
     override func step(_ event: NodeEvent, _ view: NodeView) {
         switch event {
@@ -55,7 +57,8 @@ final class PortProbing: Component {
         case .problemsFound(let findings): verdict.record(busy: findings.busy, now: view.now)
         case .bulletin(.probes(let report), _, _) where report.isReset: reset(now: view.now)
         case .bulletin(.probes(let report), let sender, _) where view.now >= resetUntil:
-            if report.wanted != received[sender]?.report.wanted ?? [] { nextSecond = view.now }
+            let before = received[sender]?.report.wanted ?? []
+            if report.wanted != before { nextSecond = view.now }
             received[sender] = report.isEmpty ? nil : (report, view.now)
         case .stopping(isRestart: true, _) where !received.isEmpty || !sent.isEmpty:
             // In a rolling restart, the nodes that remember a port in doubt would report it to the restarted ones.
@@ -87,7 +90,8 @@ final class PortProbing: Component {
         for socket in sockets.values {
             for (target, isOpen) in socket.answers() { probes.record(target, isOpen: isOpen) }
         }
-        let hasMoved = exchange(&subject, with: (view.owner, view.core.term)) != subject
+        let hasMoved = subject != (view.owner, view.core.term)
+        subject = (view.owner, view.core.term)
         let isSecond = now >= nextSecond
         if isSecond { nextSecond = now.advanced(by: .seconds(1)) }
         if hasMoved { probes.restart(targets.map(\.address)) }

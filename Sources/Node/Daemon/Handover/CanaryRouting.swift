@@ -8,6 +8,7 @@ import Gossip
 import NodeFence
 import NodeRollout
 import NodeStatus
+import NodeSupport
 
 final class CanaryRouting: Component {
     private enum Timing {
@@ -29,18 +30,16 @@ final class CanaryRouting: Component {
     private var session: CanarySession?
     /// The last order to the fence.
     private var sent = (order: SplitOrder(), at: Instant(nanoseconds: 0))
-    private var tickedAt = Instant(nanoseconds: 0)
 
     init(_ drivers: Drivers, _ output: Output<CanaryPath>) {
         (machine, dataPlane, clients, _path) = (drivers.machine, drivers.dataPlane, VIPConnections(drivers), output)
     }
 
-    override var deadline: Instant? { path.deadline(now: tickedAt) }
+    override func deadline(now: Instant) -> Instant? { path.deadline(now: now) }
 
     override func step(_ event: NodeEvent, _ view: NodeView) {
         switch event {
         case .tick:
-            tickedAt = view.now
             updateAccepting(view)
             updateSplit(view)
         case .canary(let demand, _): apply(demand, view)
@@ -59,7 +58,7 @@ final class CanaryRouting: Component {
     }
 
     private func apply(_ demand: CanaryDemand, _ view: NodeView) {
-        if exchange(&session, with: demand.session) != session { (path.wantsToAccept, path.wantedSplit) = (false, nil) }
+        if assign(demand.session, to: &session) { (path.wantsToAccept, path.wantedSplit) = (false, nil) }
         guard let session else { return }
         path.wantsToAccept = demand.accepts
         guard let (node, ports) = demand.split else { return }

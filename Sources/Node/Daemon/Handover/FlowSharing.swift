@@ -58,7 +58,7 @@ final class FlowSharing: Component {
         )
     }
 
-    override var deadline: Instant? { isBusy ? nextStep : nil }
+    override func deadline(now: Instant) -> Instant? { isBusy ? nextStep : nil }
 
     override func step(_ event: NodeEvent, _ view: NodeView) {
         switch event {

@@ -26,7 +26,6 @@ final class FormerOwner: Component {
     @Output private var state: FormerOwnerState
     private var movedAt = Instant(nanoseconds: 0)
     private var idleClosedAt = Instant(nanoseconds: 0)
-    private var tickedAt = Instant(nanoseconds: 0)
     /// Since when this node has been unable to serve its connections.
     private var failingSince: Instant?
     /// nil unless this node fails a leadership check.
@@ -39,12 +38,13 @@ final class FormerOwner: Component {
     }
 
     /// The end of the last connection is not an event, so the drain polls.
-    override var deadline: Instant? { state.drain.map { $0.deadline ?? tickedAt.advanced(by: .milliseconds(250)) } }
+    override func deadline(now: Instant) -> Instant? {
+        state.drain.map { $0.deadline ?? now.advanced(by: .milliseconds(250)) }
+    }
 
     override func step(_ event: NodeEvent, _ view: NodeView) {
         switch event {
         case .tick:
-            tickedAt = view.now
             routeOutbound(view)
             resetServices(view)
             if let drain = state.drain { advance(drain, view) }
@@ -118,7 +118,7 @@ final class FormerOwner: Component {
             role = .serving(owner: view.leader.flatMap { view.configuration.nodes[$0.index].gossipAddress })
         }
         guard let error = outbound.update(role, vips: view.vips.addresses, now: view.now),
-            error != exchange(&loggedRoutingError, with: error)
+            assign(error, to: &loggedRoutingError)
         else { return }
         log(.warning, "programs on this node can't reach the VIP's owner while it drains or serves a canary: \(error)")
     }

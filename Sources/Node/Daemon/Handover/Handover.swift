@@ -59,21 +59,19 @@ final class Handover: Component {
     private var awaitsGateUntil: Instant?
     /// The order to drop the VIP, delayed until no client is connected or until `at`.
     private var pendingDrop: (order: UInt64, at: Instant)?
-    private var tickedAt = Instant(nanoseconds: 0)
 
     init(_ drivers: Drivers, _ output: Output<MoveState>) {
         (machine, dataPlane, unacked, _state) = (drivers.machine, drivers.dataPlane, UnackedBytes(drivers), output)
     }
 
     /// The end of the last connection is not an event, so a move polls.
-    override var deadline: Instant? {
-        pendingDrop == nil && phase == nil ? nil : tickedAt.advanced(by: .milliseconds(pendingDrop == nil ? 2 : 1))
+    override func deadline(now: Instant) -> Instant? {
+        pendingDrop == nil && phase == nil ? nil : now.advanced(by: .milliseconds(pendingDrop == nil ? 2 : 1))
     }
 
     override func step(_ event: NodeEvent, _ view: NodeView) {
         switch event {
         case .tick:
-            tickedAt = view.now
             unacked.collect(now: view.now)
             dropIfDue(now: view.now)
             if let phase { advance(phase, view) }
@@ -160,8 +158,9 @@ final class Handover: Component {
 
     private func advance(_ current: Phase, _ view: NodeView) {
         let now = view.now
+        let awaitsGate = awaitsGateUntil.map { now < $0 } ?? false
         switch current {
-        case .draining where !keepsFlows && now < awaitsGateUntil ?? now && canKeepFlows(view):
+        case .draining where !keepsFlows && awaitsGate && canKeepFlows(view):
             record(.drain, "the gate is available now: open connections continue on this node")
             (awaitsGateUntil, keepsFlows) = (nil, true)
             transferLeadership(view)

@@ -16,7 +16,7 @@ final class HandoverRequests: Component {
 
     private var requests: [Request] = []
 
-    override var deadline: Instant? { requests.lazy.map { min($0.repeatAt, $0.deadline) }.min() }
+    override func deadline(now: Instant) -> Instant? { requests.lazy.map { min($0.repeatAt, $0.deadline) }.min() }
 
     override func step(_ event: NodeEvent, _ view: NodeView) {
         switch event {
@@ -41,7 +41,8 @@ final class HandoverRequests: Component {
         let (leader, former) = (view.leader, view.name(request.from))
         if let leader, leader != request.from { request.hasMoved = true }
         if let leader, leader != request.from, view.configuration.vips.isEmpty || view.owner == leader {
-            respond(request.ticket, request.target ?? leader == leader ? 200 : 503, "\(view.name(leader)) leads now")
+            let isAsRequested = request.target == nil || request.target == leader
+            respond(request.ticket, isAsRequested ? 200 : 503, "\(view.name(leader)) leads now")
         } else if request.hasMoved, leader == request.from {
             // Another request would move the VIP back and forth until the deadline.
             let text = "\(former) leads again: the node that took over couldn't get the VIP; see its events"
@@ -84,7 +85,7 @@ final class HandoverRequests: Component {
     /// Why the handover would be undone at once, or would bring back an old configuration.
     private func futility(from leader: MemberID, to target: MemberID?, _ view: NodeView) -> String? {
         guard view.failedCheck(of: leader) == nil else { return nil }
-        let candidates = view.possibleOwners.filter { $0 != leader && $0 == target ?? $0 }
+        let candidates = view.possibleOwners.filter { $0 != leader && (target == nil || $0 == target) }
         let isLeaderCurrent = revisionProblem(of: leader, view) == nil
         let reasons = candidates.compactMap { member -> String? in
             if view.isEvacuated(member) { return "\(view.name(member)) can't take over: it is evacuated" }

@@ -102,11 +102,11 @@ final class LinuxMachine: Machine {
     }
 
     private func runTimers(now: Instant, _ report: (InputSource) -> Void) {
-        if now.nanoseconds >= scout.deadline ?? .max {
+        if let deadline = scout.deadline, now.nanoseconds >= deadline {
             scout.tick(now: now.nanoseconds, reactor: inputs.reactor)
             report(.scout)
         }
-        if now.nanoseconds >= statusPort.deadline ?? .max {
+        if let deadline = statusPort.deadline, now.nanoseconds >= deadline {
             statusPort.tick(now: now.nanoseconds, reactor: inputs.reactor)
             report(.statusConnection)
         }

@@ -17,7 +17,7 @@ class Component {
     final func nextEffect() -> NodeEffect? { effects.dequeue() }
 
     /// When the component needs a `tick` at the latest. It gets one at least once a second.
-    var deadline: Instant? { nil }
+    func deadline(now: Instant) -> Instant? { nil }
 
     /// Adds the facts from which problems are derived.
     func addFacts(to situation: inout Situation, _ view: NodeView) {}

@@ -50,7 +50,8 @@ final class ControlLoop {
             if now >= nextSecond { beginSecond() }
             guard schedule.beginFullTurn(now: now) else { break }
             deliverInOrder(.tick)
-            schedule.deadline = components.reduce(nextSecond) { min($0, $1.deadline ?? $0) }
+            let tickTime = view.now
+            schedule.deadline = components.reduce(nextSecond) { min($0, $1.deadline(now: tickTime) ?? $0) }
             if exit != nil { break }
         }
         endTurn()
@@ -142,7 +143,11 @@ final class ControlLoop {
 
     private func drain() {
         while !changedParts.isEmpty || !queue.isEmpty {
-            while let part = changedParts.popFirst() { deliver(.configurationChanged(part)) }
+            while let part = changedParts.popFirst() {
+                deliver(.configurationChanged(part))
+                // `Membership` and `VIPs` have updated the view in that step.
+                if part == .file { deliver(.fileAdopted) }
+            }
             if let effect = queue.dequeue() { carryOut(effect) }
         }
     }
@@ -190,13 +195,17 @@ final class ControlLoop {
         case .vips(let vips):
             view.configuration.vips = vips
             return .vips
-        case .settings(var configuration, let file):
+        case .settings(var configuration, let source):
             configuration.keepAgreed(of: view.configuration)
             queue.append(.announce(.discard(exchange(&view.configuration, with: configuration))))
-            guard let file else { return .certificates }
-            view.file = file
-            view.log.adopt(configuration.log)
-            return .file
+            switch source {
+            case .certificates: return .certificates
+            case .containers: return .containers
+            case .file(let file):
+                view.file = file
+                view.log.adopt(configuration.log)
+                return .file
+            }
         }
     }
 
@@ -230,7 +239,7 @@ final class ControlLoop {
     }
 
     private func hold(until: Instant, term: UInt64, order: UInt64) {
-        if exchange(&heldTerm, with: term) != term {
+        if assign(term, to: &heldTerm) {
             schedule.recordChange()
             deliver(.acquiringVIP)
         }

@@ -30,6 +30,8 @@ indirect enum NodeEvent {
     case gossipMoved
     /// `NodeView.configuration` has changed.
     case configurationChanged(ConfigurationPart)
+    /// A reloaded file is in the view, with the members and VIPs that follow from it.
+    case fileAdopted
     case recorded(StatusEvent)
     /// The results of the `collect…` effects.
     case factsCollected(Situation)
@@ -54,8 +56,7 @@ indirect enum NodeEvent {
     /// Reads the file again. The next `reloadFinished` is the result of a read that began after this event.
     case reloadFile
     /// Gives the data plane new settings. The result is `configurationChanged` or `installFailed`.
-    /// - Parameter file: nil if only certificates or containers have changed.
-    case install(PreparedConfiguration, file: FileProposal?)
+    case install(PreparedConfiguration, from: SettingsSource)
     /// - Parameter text: returns the configuration with this hash. It may block.
     case canary(CanaryDemand, text: @Sendable (String) throws -> [UInt8])
     /// The result is `documentWritten`.
@@ -73,10 +74,7 @@ indirect enum NodeEvent {
 
     // MARK: Results from component to component
 
-    /// The outcome of a proposal by `Proposer.documents`.
-    case documentStepDecided(Outcome)
-    case deployDecided(backend: String, AdminTicket?, Outcome)
-    case proposalDecided(AdminTicket, Outcome)
+    case decided(Proposer, Outcome)
     case documentWritten(DocumentChange, DocumentWriter, DocumentResult)
     case procedureFinished(UInt64, ChangeOutcome)
     case answer(Query, PeerResult)
@@ -139,16 +137,21 @@ enum InputSource: UInt8 {
 }
 
 enum ConfigurationPart {
-    /// A reload. `members` and `vips` follow.
+    /// A reload. The members and VIPs may still be the former ones; code that reads them waits for `fileAdopted`.
     case file
-    /// Certificates, or the sites of containers.
-    case certificates
-    case members, vips
+    case certificates, containers, members, vips
+}
+
+enum SettingsSource {
+    case file(FileProposal)
+    case certificates, containers
+
+    var isFile: Bool { if case .file = self { true } else { false } }
 }
 
 enum ConfigurationUpdate {
     /// Replaces all but the members and VIPs, which the cluster agrees on.
-    case settings(Configuration, file: FileProposal?)
+    case settings(Configuration, from: SettingsSource)
     case members([Configuration.NodeEntry])
     case vips([Configuration.VIP])
 }
@@ -162,12 +165,12 @@ struct FileProposal: Sendable {
     init(_ file: Configuration) { (nodes, vips, wanted) = (file.nodes, file.vips, file.wantedNodes) }
 }
 
-/// The recipient of a proposal's outcome.
+/// The recipient of a proposal's outcome. Components get it as `decided`.
 enum Proposer {
     case nobody, documents
-    /// The result is `deployDecided`. The leader's own steps have no ticket.
+    /// The leader's own steps have no ticket.
     case deploy(backend: String, AdminTicket?)
-    /// The component that is handling this request. It gets `proposalDecided`.
+    /// The component that is handling this request.
     case request(AdminTicket)
     /// An operator, with the response to a success.
     case client(AdminTicket, code: Int, text: String)

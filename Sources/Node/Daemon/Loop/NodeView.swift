@@ -126,9 +126,4 @@ struct NodeView {
     }
     func isAlive(_ member: MemberID) -> Bool { core.isAlive(member, now: now) }
     func isWitness(_ member: MemberID) -> Bool { configuration.nodes[member.index].votesOnly }
-
-    /// The members that keep the cluster from using this wire version.
-    func members(before version: Int) -> [MemberID] {
-        core.wireVersion >= version ? [] : members.filter { core.wireVersion(of: $0) ?? 0 < version }
-    }
 }

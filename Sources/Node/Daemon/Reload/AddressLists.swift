@@ -29,7 +29,7 @@ final class AddressLists: Component {
         watcher = FileWatcher(interval: .milliseconds(500), waitsForAll: false, on: tasks)
     }
 
-    override var deadline: Instant? { watcher.deadline }
+    override func deadline(now: Instant) -> Instant? { watcher.deadline }
 
     override func step(_ event: NodeEvent, _ view: NodeView) {
         switch event {

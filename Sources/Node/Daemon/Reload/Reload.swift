@@ -58,7 +58,7 @@ final class Reload: Component {
         record(.reload, "the file can't be used; this node uses its last good configuration: \(error)", level: .error)
     }
 
-    override var deadline: Instant? { certificateFiles.deadline }
+    override func deadline(now: Instant) -> Instant? { certificateFiles.deadline }
 
     override func step(_ event: NodeEvent, _ view: NodeView) {
         switch event {
@@ -81,7 +81,8 @@ final class Reload: Component {
             guard view.now >= certificateRetryAt || ownersDigest != view.ownersDigest else { return }
             certificateRetryAt = view.now.advanced(by: Self.certificateRetry)
             waiting.insert(.certificateFiles)
-        case .configurationChanged(.file), .configurationChanged(.certificates): finishInstalling(view)
+        case .configurationChanged(.file), .configurationChanged(.certificates), .configurationChanged(.containers):
+            finishInstalling(view)
         case .installFailed(let reason): abortInstalling(reason, view)
         case .tick:
             if !certificateFiles.poll(now: view.now).isEmpty { announce(.certificateFilesChanged) }
@@ -135,9 +136,12 @@ final class Reload: Component {
 
     private func handle(_ outcome: ConfigurationLoader.Outcome, _ view: NodeView) {
         switch outcome {
-        case .certificates(let prepared, _), .containers(let prepared):
+        case .certificates(let prepared, _):
             installing = outcome
-            announce(.install(prepared, file: nil))
+            announce(.install(prepared, from: .certificates))
+        case .containers(let prepared):
+            installing = outcome
+            announce(.install(prepared, from: .containers))
         case .unchangedCertificates(let error): setCertificateError(error, view)
         case .candidate(let session, let result): announce(.candidatePrepared(session: session, result))
         // Another reload was requested meanwhile, so this result may be out of date.
@@ -146,7 +150,7 @@ final class Reload: Component {
         case .file(let file, let prepared, _):
             if let error = machine.error(in: file, view) { return finish(problem: error) }
             installing = outcome
-            announce(.install(prepared, file: FileProposal(file)))
+            announce(.install(prepared, from: .file(FileProposal(file))))
         }
     }
 
@@ -196,7 +200,7 @@ final class Reload: Component {
     private func setCertificateError(_ error: String?, _ view: NodeView) {
         certificateRetryAt = view.now.advanced(by: Self.certificateRetry)
         let text = error.map { String($0.cut(toBytes: EventLog.textBytesMax)) }
-        guard exchange(&certificateError, with: text) != text else { return }
+        guard assign(text, to: &certificateError) else { return }
         guard let text else { return record(.reload, "the certificate files are valid again") }
         record(.reload, "certificates have changed and can't be used; the old ones stay: \(text)", level: .error)
     }

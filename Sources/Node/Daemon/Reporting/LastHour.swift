@@ -6,6 +6,7 @@ import NodeAdminServer
 import NodeConfiguration
 import NodeRollout
 import NodeStatus
+import NodeSupport
 
 final class LastHour: Component {
     /// After an interruption, a node replays old changes for a moment. Its peers have marked those at the right time.
@@ -100,7 +101,8 @@ final class LastHour: Component {
     private func askNext(_ view: NodeView) {
         guard !isAsking, !unasked.isEmpty else { return }
         let reachable = view.otherMembers.filter(view.isAlive).map(view.name)
-        guard let peer = reachable.max(by: { unasked[$0] ?? 0 < unasked[$1] ?? 0 }), let attempts = unasked[peer]
+        guard let peer = reachable.max(by: { unasked[$0, default: 0] < unasked[$1, default: 0] }),
+            let attempts = unasked[peer]
         else { return }
         (unasked[peer], isAsking) = (attempts > 1 ? attempts - 1 : nil, true)
         announce(.query(Query(request: .hour, node: peer, sender: .lastHour)))
@@ -136,7 +138,7 @@ final class LastHour: Component {
     }
 
     private func markReload(_ view: NodeView) {
-        let isNewFile = exchange(&fileHash, with: view.configuration.source.hash) != view.configuration.source.hash
+        let isNewFile = assign(view.configuration.source.hash, to: &fileHash)
         guard var reload = view.log.events.last(where: { $0.kind == EventKind.reload.rawValue }),
             !reload.text.hasPrefix("nothing has changed")
         else { return }
@@ -167,13 +169,5 @@ final class LastHour: Component {
     /// Anonymous readers see the marks too.
     private func mark(_ kind: Hour.Mark.Kind, _ event: StatusEvent, backend: String = "") {
         reporter.post(.mark(Hour.Mark(kind, event.shown(withClients: false).text, backend: backend, atMs: event.atMs)))
-    }
-}
-
-extension NodeView {
-    var coverage: Coverage {
-        let heard = members.filter { $0 == me || freshMetrics(of: $0) != nil }.map(\.index)
-        if !configuration.vips.isEmpty, let owner { return Coverage(heard: heard, serving: [owner.index]) }
-        return Coverage(heard: heard, serving: 2 * heard.count > members.count ? heard : nil)
     }
 }

@@ -87,26 +87,8 @@ final class Reporting: Component {
     }
 }
 
-extension NodeView {
-    /// Why this node can't serve clients.
-    var unready: String? {
-        let backends = servers.list.backends
-        return StatusReport.unready(
-            quorum: hasQuorum, unreachable: linkProblem(of: me),
-            lacksServers: configuration.docker == nil && !backends.isEmpty && backends.allSatisfy(\.isEmpty),
-            outage: unserved)
-    }
-
-    /// Why no server of one of the file's backends serves clients. Servers that fail every request show in the metrics a second later.
-    fileprivate var unserved: String? {
-        let used = configuration.backendsInUse.filter { !configuration.backends[$0].isDiscovered }
-        return servers.list.outage(used: used, held: telemetry.failingOpen.union(servers.held.byBackend.keys))
-            ?? telemetry.unserved
-    }
-}
-
 extension StatusReport {
-    /// The part that the loop's own state gives.
+    /// The part that the loop's own state gives, and the entries of nodes and backends that the components fill.
     init(_ view: NodeView) {
         self.init(
             node: view.node.id, cluster: view.configuration.cluster, version: Version.text,
@@ -123,6 +105,12 @@ extension StatusReport {
                 address: $0.address, interface: $0.interface, owner: view.owner.map(view.name),
                 lastOwner: view.roles.lastOwner.map(view.name).flatMap { $0.isEmpty ? nil : $0 },
                 heldHere: view.core.holdsAddress, sinceSeconds: seconds(view.roles.owner, .ownsMs))
+        }
+        backends = zip(view.configuration.backends, view.servers.list.panics).map { backend, panic in
+            Backend(
+                name: backend.name, balance: backend.balance.rawValue, stickCookie: backend.stickCookie?.name,
+                servers: [], panic: panic != nil, slowStartMs: backend.slowStartMs == 0 ? nil : backend.slowStartMs,
+                outlier: backend.outlier.map { Outlier(errors: $0.errors, statusErrors: $0.countsStatus) })
         }
         (leaderSinceSeconds, nodes) = (seconds(view.roles.leader, .leadsMs), Self.nodes(view))
         (events, eventCounts, logLinesDropped) = (view.log.events, view.log.counts, view.log.linesDropped)

@@ -8,7 +8,7 @@ final class Systemd: Component {
 
     init(_ service: ServiceNotifier) { self.service = service }
 
-    override var deadline: Instant? { service.deadline }
+    override func deadline(now: Instant) -> Instant? { service.deadline }
 
     override func step(_ event: NodeEvent, _ view: NodeView) {
         switch event {

@@ -67,7 +67,9 @@ final class Telemetry: Component {
 
     /// Sends the problems that only this node can see. Older versions get the outages.
     private func share(_ problems: [Problem], _ view: NodeView) {
-        guard exchange(&hasSharedProblems, with: !problems.isEmpty) || hasSharedProblems else { return }
+        let hadProblems = hasSharedProblems
+        hasSharedProblems = !problems.isEmpty
+        guard hadProblems || hasSharedProblems else { return }
         let readers = view.peers(with: .readsProblems)
         for part in Bulletin.parts(of: problems) { send(part, to: readers) }
         let outages = problems.filter { $0.level == .outage }.map(\.text)
@@ -138,21 +140,6 @@ final class Telemetry: Component {
 }
 
 extension NodeView {
-    /// The totals that a node last sent, however long ago.
-    func metrics(of member: MemberID) -> NodeRow? { telemetry.metrics.totals(of: member.index)?.metrics }
-
-    /// Until the first metrics of a node's run arrive, the core knows only a lower bound of its version.
-    func isKnown(_ member: MemberID, toPrecede version: Int) -> Bool {
-        guard let own = core.wireVersion(of: member) else { return false }
-        return own < version && metrics(of: member)?[.wireVersion] == UInt64(own)
-    }
-
-    func freshMetrics(of member: MemberID) -> NodeRow? {
-        telemetry.metrics.totals(of: member.index).flatMap { $0.isFresh(now: now) ? $0.metrics : nil }
-    }
-
-    /// Whether a bulletin that arrived at this time still counts.
-    func isFresh(_ receivedAt: Instant) -> Bool { receivedAt.duration(to: now) <= ClusterMetrics.freshFor }
 
     /// The other members whose version has a capability. Older versions would count its bulletins as undecodable.
     func peers(with capability: NodeField) -> [MemberID] { otherMembers.filter { metrics(of: $0)?[capability] == 1 } }

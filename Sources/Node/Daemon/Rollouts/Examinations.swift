@@ -26,7 +26,7 @@ final class Examinations: Component {
         opening = BackgroundTask("open", limit: 16, on: tasks)
     }
 
-    override var deadline: Instant? { waits.lazy.map { $0.until }.min() }
+    override func deadline(now: Instant) -> Instant? { waits.lazy.map { $0.until }.min() }
 
     override func step(_ event: NodeEvent, _ view: NodeView) {
         switch event {
@@ -77,7 +77,10 @@ final class Examinations: Component {
 
     private func areChecked(_ ids: [String]) -> Bool {
         let views = scout.views
-        return ids.allSatisfy { views[$0]?.verdict ?? .unknown != .unknown }
+        return ids.allSatisfy { id in
+            let verdict = views[id]?.verdict ?? .unknown
+            return verdict != .unknown
+        }
     }
 
     private func run<Input: Sendable>(_ query: Query, with input: Input, _ next: @escaping ExaminationStep.Next<Input>)

@@ -94,7 +94,8 @@ final class Joins: Component {
                 .respond(
                     request.ticket, server.response(.waits(ticket: next, problem: error ?? problem(view)), to: presence)
                 ))
-            guard error == nil, server.waiting.count > 1, growing == nil, view.now >= failure?.retryAt ?? view.now
+            let isBackingOff = failure.map { view.now < $0.retryAt } ?? false
+            guard error == nil, server.waiting.count > 1, growing == nil, !isBackingOff
             else { return }
             drafting.start { Result { try server.growth() } }
         }

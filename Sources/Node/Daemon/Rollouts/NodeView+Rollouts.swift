@@ -23,7 +23,7 @@ extension NodeView {
         (view.node, view.boot, view.peers) = (node.id, boot, peerEndpoints)
         (view.hasQuorum, view.leads, view.owner) = (hasQuorum, leads, owner.map(name))
         (view.log, view.version, view.undoneAlone) = (revisions.log, revisions.version, revisions.follower.undoneAlone)
-        view.unready = members(before: WireVersion.documents).filter { $0 != me }.map(name)
+        view.unready = support(for: WireVersion.documents).lacking.filter { $0 != me }.map(name)
         view.evacuated = members.filter(isEvacuated).map(name)
         (view.reloads, view.canary, view.peerTimeout) = (
             reload.requested, canaryProgress, core.configuration.timing.silence
@@ -36,7 +36,7 @@ extension NodeView {
         var node = NodeSnapshot(configuration, me: me, inspectors)
         (node.peers, node.log, node.hasQuorum) = (peerEndpoints, revisions.log, hasQuorum)
         (node.ports, node.documentKeys, node.wallMs) = (addresses.ports, documentKeys, wallMs)
-        node.nodesWithoutSelections = members(before: WireVersion.selections).map(name)
+        node.nodesWithoutSelections = support(for: WireVersion.selections).lacking.map(name)
         node.agreed = core.table
         return node
     }

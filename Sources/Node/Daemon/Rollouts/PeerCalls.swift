@@ -38,7 +38,7 @@ final class PeerCalls: Component {
         sealing = BackgroundTask("seal", limit: Self.incomingMax, on: drivers.tasks)
     }
 
-    override var deadline: Instant? { stale.first?.until }
+    override func deadline(now: Instant) -> Instant? { stale.first?.until }
 
     override func step(_ event: NodeEvent, _ view: NodeView) {
         switch event {

@@ -20,7 +20,7 @@ final class Queries: Component {
         task = BackgroundTask("query", limit: 128, on: drivers.tasks)
     }
 
-    override var deadline: Instant? { restartAt }
+    override func deadline(now: Instant) -> Instant? { restartAt }
 
     override func step(_ event: NodeEvent, _ view: NodeView) {
         switch event {

@@ -50,7 +50,7 @@ final class Revisions: Component {
         _state = output
     }
 
-    override var deadline: Instant? {
+    override func deadline(now: Instant) -> Instant? {
         switch phase {
         case .idle(let until, _), .reloading(_, let until): until
         case .following, .asking: nil
@@ -93,7 +93,8 @@ final class Revisions: Component {
 
     private func readLog(_ view: NodeView) {
         let document = view.core.table.documents[RevisionLog.document]
-        guard document?.revision ?? 0 != state.version || view.documentKeys != keys else { return }
+        let version = document?.revision ?? 0
+        guard version != state.version || view.documentKeys != keys else { return }
         keys = view.documentKeys
         let log = RevisionLog(document, keys: keys)
         if log.map(\.last) != state.log.map(\.last) { needsPass = true }

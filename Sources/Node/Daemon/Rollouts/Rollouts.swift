@@ -26,7 +26,7 @@ final class Rollouts: Component {
         (inspectors, jobs) = (drivers.inspectors, BackgroundTask("job", limit: 128, on: drivers.tasks))
     }
 
-    override var deadline: Instant? { machine.deadline }
+    override func deadline(now: Instant) -> Instant? { machine.deadline }
 
     override func step(_ event: NodeEvent, _ view: NodeView) {
         switch event {

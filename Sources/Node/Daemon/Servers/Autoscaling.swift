@@ -56,9 +56,10 @@ final class Autoscaling: Component {
         if !view.hasQuorum { return "no quorum" }
         let version = Command.scale(backend: "", nil).wireVersion
         if view.core.wireVersion < version {
-            let nodes = view.members(before: version).map { member in
-                view.name(member)
-                    + (view.core.wireVersion(of: member).map { " speaks \($0)" } ?? " hasn't reported its version")
+            let support = view.support(for: version)
+            let nodes = support.lacking.map { member in
+                let reported = support.older.contains(member) ? view.core.wireVersion(of: member) : nil
+                return view.name(member) + (reported.map { " speaks \($0)" } ?? " hasn't reported its version")
             }
             return "it needs wire version \(version) on every node: \(nodes.joined(separator: ", "))"
         }

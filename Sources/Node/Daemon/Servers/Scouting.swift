@@ -5,6 +5,7 @@ import Gossip
 import NodeAdminAPI
 import NodeScout
 import NodeStatus
+import NodeSupport
 import Proxy
 
 final class Scouting: Component {
@@ -19,7 +20,7 @@ final class Scouting: Component {
         switch event {
         case .started, .configurationChanged(.file):
             let error = view.configuration.witness == nil ? view.configuration.echoProblem() : nil
-            if exchange(&echoError, with: error) != error, let error { log(.warning, error) }
+            if assign(error, to: &echoError), let error { log(.warning, error) }
         case .check(let targets, let machine, let requester):
             if let known = work.updateValue((targets, machine), forKey: requester), known == (targets, machine) {
                 return

@@ -5,6 +5,7 @@
 
 import Gossip
 import NodeStatus
+import NodeSupport
 import Proxy
 
 final class Selections: Component {
@@ -22,7 +23,7 @@ final class Selections: Component {
     override func step(_ event: NodeEvent, _ view: NodeView) {
         switch event {
         case .serversPublished(isRebuilt: true):
-            if exchange(&backends, with: view.servers.list.singleBackends) != backends {
+            if assign(view.servers.list.singleBackends, to: &backends) {
                 feed(.singleBackends(backends))
             }
         case .syncDataPlane: needsNumber = true
@@ -38,7 +39,7 @@ final class Selections: Component {
     }
 
     private func renewLease(_ view: NodeView) {
-        if exchange(&digest, with: view.core.table.selections.digest) != digest || needsNumber {
+        if assign(view.core.table.selections.digest, to: &digest) || needsNumber {
             (number, isPending, needsNumber) = (number + 1, true, false)
         }
         let before = lease
@@ -49,7 +50,7 @@ final class Selections: Component {
     override func addFacts(to situation: inout Situation, _ view: NodeView) {
         for backend in backends {
             guard let selected = view.core.table.selections[backend.name] else {
-                let old = view.hasQuorum ? view.members(before: WireVersion.selections).map(view.name) : []
+                let old = view.hasQuorum ? view.support(for: WireVersion.selections).lacking.map(view.name) : []
                 if !old.isEmpty { situation.facts.append(SelectionFact(backend: backend.name, .oldNodes(old))) }
                 continue
             }

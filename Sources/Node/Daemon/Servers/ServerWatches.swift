@@ -69,7 +69,7 @@ final class ServerWatches: Component {
         (self.dataPlane, task, _state) = (dataPlane, BackgroundTask("server traffic", on: tasks), output)
     }
 
-    override var deadline: Instant? { running.isEmpty ? nil : reportAt }
+    override func deadline(now: Instant) -> Instant? { running.isEmpty ? nil : reportAt }
 
     override func step(_ event: NodeEvent, _ view: NodeView) {
         switch event {
@@ -79,7 +79,8 @@ final class ServerWatches: Component {
         case .bulletin(.usage(let reports), let sender, _):
             for report in reports { state.reports[report.watch]?[sender] = (report, view.now) }
         case .tick where !running.isEmpty:
-            if exchange(&role, with: (view.core.term, view.leads)) != role {
+            if role != (view.core.term, view.leads) {
+                role = (view.core.term, view.leads)
                 for index in running.indices { running[index].number = view.selectionNumber + 1 }
                 state.reports = state.reports.mapValues { _ in [:] }
                 announce(.syncDataPlane)
@@ -112,7 +113,7 @@ final class ServerWatches: Component {
             // Only the leader's kernel forwards.
             if view.leads, !view.kernel.enforces(selection: entry.number) { continue }
             // The kernel reports a flow only after its handshake, so the first report waits for one more interval.
-            guard exchange(&running[index].acknowledged, with: entry.number) == entry.number else { continue }
+            if assign(entry.number, to: &running[index].acknowledged) { continue }
             let traffic = dataPlane.traffic(of: entry.names).sum.since(entry.start)
             if entry.watch.closes, traffic.sessions > 0 { dataPlane.closeSessions(on: entry.names) }
             let report = UsageReport(watch: entry.watch.id, term: role.term, traffic)

@@ -70,12 +70,12 @@ final class Servers: Component {
                 forced?.adopt(result, in: state.list)
                 update(result.server, forced?.table[result.server])
             }
-        case .namesResolved, .configurationChanged(.members):
+        case .namesResolved, .configurationChanged(.members), .fileAdopted:
             rebuild(view)
             reconfigureCore(view)
-        case .configurationChanged(.certificates): reconfigureCore(view)
-        case .install(let prepared, let file):
-            do { try install(prepared, file: file, view) } catch { announce(.installFailed("\(error)")) }
+        case .configurationChanged(.certificates), .configurationChanged(.containers): reconfigureCore(view)
+        case .install(let prepared, let source):
+            do { try install(prepared, from: source, view) } catch { announce(.installFailed("\(error)")) }
         case .canary(let demand, _) where demand.session != state.canary.session:
             leaveCanary("the canary has ended", view)
             state.canary = (demand.session, demand.split == nil && demand.session?.text != nil ? .loading : .off)
@@ -89,15 +89,6 @@ final class Servers: Component {
     override func addFacts(to situation: inout Situation, _ view: NodeView) {
         situation.held = state.held.byBackend.mapValues { $0.map(\.id) }
         if let restoreError { situation.facts.append(FileFact(problem: restoreError)) }
-    }
-
-    override func addStatus(to report: inout StatusReport, _ view: NodeView) {
-        report.backends = zip(view.configuration.backends, state.list.panics).map { backend, panic in
-            StatusReport.Backend(
-                name: backend.name, balance: backend.balance.rawValue, stickCookie: backend.stickCookie?.name,
-                servers: [], panic: panic != nil, slowStartMs: backend.slowStartMs == 0 ? nil : backend.slowStartMs,
-                outlier: backend.outlier.map { StatusReport.Outlier(errors: $0.errors, statusErrors: $0.countsStatus) })
-        }
     }
 
     // MARK: The table
@@ -178,12 +169,14 @@ final class Servers: Component {
     // MARK: New settings
 
     /// The data plane goes first, since only it can find that a port can't be bound. If that fails, nothing changes.
-    private func install(_ prepared: PreparedConfiguration, file: FileProposal?, _ view: NodeView) throws(ProxyError) {
-        if file == nil, prepared.configuration.docker == nil {
+    private func install(_ prepared: PreparedConfiguration, from source: SettingsSource, _ view: NodeView)
+        throws(ProxyError)
+    {
+        if !source.isFile, prepared.configuration.docker == nil {
             try dataPlane.apply(prepared.proxy, nil)
         } else {
             var held = state.held
-            if file != nil {
+            if source.isFile {
                 leaveCanary("it reloads its file", view)
                 held.begin(from: view.configuration, to: prepared.configuration, table: state.table)
             }
@@ -198,7 +191,7 @@ final class Servers: Component {
             (state.list, state.table, state.held) = (list, table, held)
         }
         stale = nil
-        emit(.reconfigure(.settings(prepared.configuration, file: file)))
+        emit(.reconfigure(.settings(prepared.configuration, from: source)))
     }
 
     /// Tells the core what it has to know of the file, and through it the other nodes.

@@ -22,7 +22,7 @@ final class FenceControl: Component {
             announce(.ready(.fence))
         case .core(.forward(let route)): machine.fence?.forward(to: route)
         case .tick: machine.fence?.probeConflicts(probedVIPs(view))
-        case .configurationChanged(.members):
+        case .configurationChanged(.members), .fileAdopted:
             machine.fence?.reconfigure(
                 members: view.configuration.gossipAddresses, naming: view.configuration.naming(view.roster),
                 keys: view.configuration.gossip.keys)

@@ -21,7 +21,7 @@ final class Platforms: Component {
     override func step(_ event: NodeEvent, _ view: NodeView) {
         switch event {
         // Scripts are passed addresses and interfaces.
-        case .configurationChanged(.vips), .configurationChanged(.members): rebuild(view)
+        case .configurationChanged(.vips), .configurationChanged(.members), .fileAdopted: rebuild(view)
         case .tick where links.contains { $0 != nil }:
             let stage: PlatformRouting.Stage =
                 view.core.holdsAddress ? .owns : view.leads ? .leads : view.node.votesOnly ? .votes : .standsBy

@@ -68,11 +68,16 @@ final class VIPs: Component {
     }
 
     private func readLog(_ view: NodeView) {
-        guard exchange(&vips.readAt, with: view.core.logPosition) != vips.readAt,
+        guard assign(view.core.logPosition, to: &vips.readAt),
             vips.apply(view.core.agreedVIPs, at: view.core.lastIndex)
         else { return }
         let changes = Configuration.changes(from: view.configuration.vips, to: update(view))
         if !changes.isEmpty { record(.reload, "the nodes have agreed: \(changes.joined(separator: "; "))") }
+    }
+
+    private func hasAppliedVIPs(_ peer: PeerStatus?) -> Bool {
+        let applied = peer?.applied ?? 0
+        return applied >= vips.index
     }
 
     private func propose(_ view: NodeView) {
@@ -87,7 +92,7 @@ final class VIPs: Component {
 
     /// The nodes whose files have the same VIPs as this node's. Summaries from before the last change would undo it.
     private func supporters(_ view: NodeView) -> [MemberID] {
-        view.peers.filter { $0.isAlive && $0.applied ?? 0 >= vips.index && vips.wanted.isNamed(by: $0.sections) }
+        view.peers.filter { $0.isAlive && hasAppliedVIPs($0) && vips.wanted.isNamed(by: $0.sections) }
             .map(\.member) + [view.me]
     }
 
@@ -98,7 +103,7 @@ final class VIPs: Component {
         if owner != view.me {
             let peer = view.peers.first { $0.member == owner }
             let hasSame =
-                vips.agreed == nil ? vips.wanted.isNamed(by: peer?.sections ?? []) : peer?.applied ?? 0 >= vips.index
+                vips.agreed == nil ? vips.wanted.isNamed(by: peer?.sections ?? []) : hasAppliedVIPs(peer)
             hasAll = hasSame && peer?.condition?.answersClients == true
         }
         if owned.learn(hasAll, now: view.now) { state.neverOwned = [] }
@@ -116,7 +121,7 @@ final class VIPs: Component {
                     changes: Configuration.changes(from: agreed.all, to: vips.wanted.all),
                     awaited: awaited.map(roster.name)))
         }
-        let late = view.members(before: WireVersion.largeTables).filter(roster.votes).map(roster.name)
+        let late = view.support(for: WireVersion.largeTables).lacking.filter(roster.votes).map(roster.name)
         if late.isEmpty { return }
         situation.facts.append(
             CapacityFact(

@@ -34,6 +34,8 @@ struct OutcomeMeter: Sendable {
         row[.unanswered] = UInt64(watch.unanswered)
         row[.waiting] = UInt64(clamping: counted[.waiting])
         row[.overdue] = UInt64(clamping: watch.overdue)
-        return exchange(&totals, with: row) == nil ? [.idle, row] : [row]
+        let isFirst = totals == nil
+        totals = row
+        return isFirst ? [.idle, row] : [row]
     }
 }

@@ -212,7 +212,8 @@ extension BackendFact {
             fact.outage =
                 fact.isUsed && fact.held.isEmpty && isKnown
                 ? servers.whyNobodyServes(index, checks: situation.checks) : nil
-            if work.contains(where: { $0?.now.errors ?? 0 > 0 }) {
+            let hasErrors = work.compactMap { $0?.now.errors }.contains { $0 > 0 }
+            if hasErrors {
                 let totals = servers.backends[index].map { metrics.metrics(of: $0.name, now: now) }
                 let errors = totals.reduce(0) { $0 + $1.errorsPerSecond }
                 fact.failsEverything = errors >= 1 && errors >= totals.reduce(0) { $0 + $1.requestsPerSecond } * 0.99

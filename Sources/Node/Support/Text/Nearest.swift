@@ -12,7 +12,8 @@ package enum Nearest {
             if negates(word, candidate) || negates(candidate, word) { continue }
             let distance = distance(word.lowercased(), candidate.lowercased())
             let isWholePart = candidate.count > 3 && word.count > candidate.count && word.hasPrefix(candidate)
-            if distance <= limit || isWholePart, distance < best?.distance ?? .max { best = (candidate, distance) }
+            let isNearest = best.map { distance < $0.distance } ?? true
+            if distance <= limit || isWholePart, isNearest { best = (candidate, distance) }
         }
         return best?.word
     }

@@ -3,6 +3,7 @@
 import Testing
 
 @testable import Gossip
+@testable import NodeConfiguration
 @testable import NodeDaemon
 
 @Suite struct ControlLoopTests {
@@ -32,6 +33,20 @@ import Testing
         }
         loop.handle(.reloadSignal)
         #expect(seen == ["step", "0 VIPs", "first", "second", "third"])
+    }
+
+    @Test func aReloadIsAdoptedOnceAndReportsNoUnchangedMembers() throws {
+        let script = Script()
+        let cluster = try SimulatedCluster { $0 is Disposal ? script : $0 }
+        _ = try cluster.settle()
+        var seen: [String] = []
+        script.react = { _, event, view in
+            guard view.node.id == "n1" else { return }
+            if case .configurationChanged(let part) = event { seen.append("\(part)") }
+            if case .fileAdopted = event { seen.append("adopted") }
+        }
+        try cluster.reload(SimulatedCluster.site(backend: "slowStart: '7s'"))
+        #expect(seen == ["file", "adopted", "vips"])
     }
 
     @Test func aHeartbeatStepsNoComponent() throws {

@@ -37,7 +37,7 @@ import Testing
             if case .serversPublished = $1 { $0 is KernelForwarding } else { false }
         },
         WiringFault("FenceControl ignores new keys", "key rotation", "the fence's keys") {
-            if case .configurationChanged(.members) = $1 { $0 is FenceControl } else { false }
+            if case .fileAdopted = $1 { $0 is FenceControl } else { false }
         },
         WiringFault("Bans gets no tick", "ban", "guard `banned`") { if case .tick = $1 { $0 is Bans } else { false } },
         WiringFault("FormerOwner ignores a move", "handover", "keeps the VIP's address") {

@@ -146,7 +146,7 @@ final class ComponentFilter: Component {
 
     init(_ inner: Component, allows: @escaping (NodeEvent) -> Bool) { (self.inner, self.allows) = (inner, allows) }
 
-    override var deadline: Instant? { inner.deadline }
+    override func deadline(now: Instant) -> Instant? { inner.deadline(now: now) }
 
     override func step(_ event: NodeEvent, _ view: NodeView) {
         if allows(event) { inner.step(event, view) }

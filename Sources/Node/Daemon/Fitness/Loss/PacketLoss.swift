@@ -4,6 +4,7 @@
 import Gossip
 import NodeConfiguration
 import NodeStatus
+import NodeSupport
 import Proxy
 
 final class PacketLoss: Component {
@@ -36,7 +37,7 @@ final class PacketLoss: Component {
         _lossyMembers = output
     }
 
-    override var deadline: Instant? { nextSend }
+    override func deadline(now: Instant) -> Instant? { nextSend }
 
     override func step(_ event: NodeEvent, _ view: NodeView) {
         switch event {
@@ -52,7 +53,8 @@ final class PacketLoss: Component {
             guard let host = view.host(of: member) else { return }
             histories[NetworkPath(.gossip, host)]?.record(round, isClose: isClose, now: view.now)
         case .bulletin(.paths(let report), let sender, _):
-            if report.addresses != received[sender]?.report.addresses ?? [] { nextTargets = view.now }
+            let before = received[sender]?.report.addresses ?? []
+            if report.addresses != before { nextTargets = view.now }
             received[sender] = (report, view.now)
             publishVerdicts(view)
         case .core(.log(let entry)) where [.peerUp, .peerDown].contains(entry.kind): nextTargets = view.now
@@ -137,7 +139,7 @@ final class PacketLoss: Component {
     private func publishVerdicts(_ view: NodeView) {
         lossyMembers = view.members.filter { $0 == view.me ? !faults.isEmpty : received[$0]?.report.isLossy == true }
         let toAvoid = view.configuration.adaptive ? lossyMembers : []
-        if exchange(&avoided, with: toAvoid) != toAvoid { feed(.lossy(toAvoid)) }
+        if assign(toAvoid, to: &avoided) { feed(.lossy(toAvoid)) }
     }
 
     /// A healthy cluster on one network sends nothing.

@@ -7,6 +7,7 @@ import NodeConfiguration
 import NodeRollout
 import NodeScout
 import NodeStatus
+import NodeSupport
 import Proxy
 
 struct RunningDeploy {
@@ -32,15 +33,15 @@ final class Deploys: Component {
         (self.scout, _running) = (scout, output)
     }
 
-    override var deadline: Instant? { running.isEmpty ? nil : reviewAt }
+    override func deadline(now: Instant) -> Instant? { running.isEmpty ? nil : reviewAt }
 
     override func step(_ event: NodeEvent, _ view: NodeView) {
         switch event {
         case .tick:
-            if exchange(&digest, with: view.core.table.deploys.digest) != digest { adoptDeploys(view) }
+            if assign(view.core.table.deploys.digest, to: &digest) { adoptDeploys(view) }
             if !running.isEmpty, view.now >= reviewAt { review(view) }
         case .secondElapsed where digest != 0: followFile(view)
-        case .deployDecided(let backend, nil, _): proposed.remove(backend)
+        case .decided(.deploy(let backend, nil), _): proposed.remove(backend)
         default: break
         }
     }
@@ -90,7 +91,8 @@ final class Deploys: Component {
 
     private func review(_ view: NodeView) {
         reviewAt = view.now.advanced(by: Self.interval)
-        let restarts = exchange(&term, with: view.hasQuorum ? view.core.term : nil) != term || term == nil
+        let isNewTerm = assign(view.hasQuorum ? view.core.term : nil, to: &term)
+        let restarts = isNewTerm || !view.hasQuorum
         for (backend, var entry) in running.sorted(by: { $0.key < $1.key }) {
             defer { running[backend] = entry }
             let deploy = entry.machine.deploy
@@ -201,12 +203,6 @@ extension NodeView {
                 hasQuorum ? $0.machine.detail($0.seen, now: now) : "paused without a quorum"
             }
             return DeployStatus(deploy, detail: detail ?? "", wallMs: wallMs)
-        }
-    }
-
-    var nodesWithOtherBackends: [String] {
-        peers.filter { $0.isAlive && configuration.sectionsDiffering(from: $0.sections).contains(.backends) }.map {
-            name($0.member)
         }
     }
 }

@@ -7,6 +7,7 @@
 import Gossip
 import NodeAdminAPI
 import NodeCertificates
+import NodeSupport
 
 /// The recipient of a write's result.
 enum DocumentWriter: Equatable {
@@ -34,25 +35,25 @@ final class Documents: Component {
     private let clock: any NodeClock
     private var queue: ArraySlice<(DocumentChange, DocumentWriter)> = []
     private var write: Write?
-    private var polledAt = Instant(nanoseconds: 0)
     /// The last term in which this node has discarded the unfinished writes.
     private var tidiedTerm: UInt64?
 
     init(_ scout: any ScoutDriver, _ clock: any NodeClock) { (self.scout, self.clock) = (scout, clock) }
 
     /// The other nodes' progress is not an event, so a write polls.
-    override var deadline: Instant? { write?.awaited == nil ? nil : polledAt.advanced(by: .milliseconds(10)) }
+    override func deadline(now: Instant) -> Instant? {
+        write?.awaited == nil ? nil : now.advanced(by: .milliseconds(10))
+    }
 
     override func step(_ event: NodeEvent, _ view: NodeView) {
         switch event {
         case .writeDocument(let change, let writer): queue.append((change, writer))
-        case .documentStepDecided(let outcome): resume(after: outcome, view)
+        case .decided(.documents, let outcome): resume(after: outcome, view)
         case .secondElapsed: return discardUnfinished(view)
         case .tick: break
         default: return
         }
         if let (index, until) = write?.awaited {
-            polledAt = view.now
             let isEverywhere = view.core.isEverywhere(index, now: view.now)
             if isEverywhere || view.now >= until { proceed(isEverywhere: isEverywhere, view) }
         }
@@ -108,14 +109,9 @@ final class Documents: Component {
 
     /// Discards the unfinished writes of earlier terms. A writer that is still active is refused and starts again.
     private func discardUnfinished(_ view: NodeView) {
-        guard view.maintainsDocuments, exchange(&tidiedTerm, with: view.core.term) != view.core.term else { return }
+        guard view.maintainsDocuments, assign(view.core.term, to: &tidiedTerm) else { return }
         for name in view.core.table.documents.unfinished {
             announce(.propose(.discard(document: name, revision: 0), .nobody))
         }
     }
-}
-
-extension NodeView {
-    /// This node leads a cluster that supports documents, and has applied all earlier writes.
-    var maintainsDocuments: Bool { core.hasAppliedOwnTerm && hasQuorum && core.wireVersion >= WireVersion.documents }
 }

@@ -20,7 +20,7 @@ final class DeployRequests: Component {
     override func step(_ event: NodeEvent, _ view: NodeView) {
         switch event {
         case .request(.deploy(let request), let ticket): serve(request, ticket, view)
-        case .deployDecided(let backend, let ticket?, let outcome):
+        case .decided(.deploy(let backend, let ticket?), let outcome):
             switch outcome {
             case .done: show(backend, ticket, view)
             case .refused(let reason): respond(ticket, reason == DeployChange.conflict ? 503 : 409, reason)
@@ -78,7 +78,7 @@ final class DeployRequests: Component {
             && view.wallMs - last.progress.atMs < Self.repeatMs
             && Set(last.plan.addresses(.new, .kept).compactMap { SocketAddress($0) }) == targets
             && Set(servers.map(\.address)) == targets && servers.allSatisfy { $0.health == .up }
-            && view.peers.allSatisfy { $0.applied ?? 0 <= view.core.appliedIndex }
+            && view.peers.compactMap(\.applied).allSatisfy { $0 <= view.core.appliedIndex }
     }
 
     private func begin(
@@ -114,10 +114,11 @@ final class DeployRequests: Component {
 
     private func clusterRefusal(_ view: NodeView) -> (code: Int, text: String)? {
         let prefix = "all nodes must support deploys, but"
-        if let member = view.otherMembers.first(where: { view.isKnown($0, toPrecede: WireVersion.deploys) }) {
+        let support = view.support(for: WireVersion.deploys)
+        if let member = support.older.first {
             return (409, "\(prefix) \(view.name(member)) runs an earlier version; upgrade it")
         }
-        if let unknown = view.members(before: WireVersion.deploys).first {
+        if let unknown = support.unknown.first {
             return (
                 view.isAlive(unknown) ? 503 : 409,
                 "\(prefix) \(view.name(unknown)) hasn't reported its version; start or remove it"

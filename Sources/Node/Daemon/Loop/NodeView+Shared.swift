@@ -1,0 +1,63 @@
+// NodeView+Shared: the questions that the components of several features ask.
+
+import Gossip
+import NodeConfiguration
+import NodeStatus
+import NodeSupport
+import Proxy
+
+extension NodeView {
+    /// The totals that a node last sent, however long ago.
+    func metrics(of member: MemberID) -> NodeRow? { telemetry.metrics.totals(of: member.index)?.metrics }
+
+    func freshMetrics(of member: MemberID) -> NodeRow? {
+        telemetry.metrics.totals(of: member.index).flatMap { $0.isFresh(now: now) ? $0.metrics : nil }
+    }
+
+    /// Whether a bulletin that arrived at this time still counts.
+    func isFresh(_ receivedAt: Instant) -> Bool { receivedAt.duration(to: now) <= ClusterMetrics.freshFor }
+
+    var coverage: Coverage {
+        let heard = members.filter { $0 == me || freshMetrics(of: $0) != nil }.map(\.index)
+        if !configuration.vips.isEmpty, let owner { return Coverage(heard: heard, serving: [owner.index]) }
+        return Coverage(heard: heard, serving: 2 * heard.count > members.count ? heard : nil)
+    }
+
+    /// This node leads a cluster that supports documents, and has applied all earlier writes.
+    var maintainsDocuments: Bool { core.hasAppliedOwnTerm && hasQuorum && core.wireVersion >= WireVersion.documents }
+
+    var possibleOwners: [MemberID] { members.filter { isAlive($0) && !isWitness($0) } }
+
+    var nodesWithOtherBackends: [String] {
+        peers.filter { $0.isAlive && configuration.sectionsDiffering(from: $0.sections).contains(.backends) }.map {
+            name($0.member)
+        }
+    }
+
+    func isEvacuated(_ member: MemberID) -> Bool { core.isEvacuated(member) }
+
+    /// Without a VIP, only `/ready` keeps clients away from an evacuated node.
+    var turnsClientsAway: Bool { configuration.vips.isEmpty && isEvacuated(me) }
+
+    /// The machine with this address is expected to be down, so that is no problem.
+    func isInMaintenance(_ host: SocketAddress?) -> Bool {
+        let record = host.flatMap { servers.list.evacuatedHosts[$0] }.flatMap { core.table.evacuations[$0] }
+        return record.map { !StatusReport.EvacuatedMachine($0, wallMs: wallMs).isOverdue } ?? false
+    }
+
+    /// Why this node can't serve clients.
+    var unready: String? {
+        let backends = servers.list.backends
+        return StatusReport.unready(
+            quorum: hasQuorum, unreachable: linkProblem(of: me),
+            lacksServers: configuration.docker == nil && !backends.isEmpty && backends.allSatisfy(\.isEmpty),
+            outage: unserved)
+    }
+
+    /// Why no server of one of the file's backends serves clients. Servers that fail every request show in the metrics a second later.
+    var unserved: String? {
+        let used = configuration.backendsInUse.filter { !configuration.backends[$0].isDiscovered }
+        return servers.list.outage(used: used, held: telemetry.failingOpen.union(servers.held.byBackend.keys))
+            ?? telemetry.unserved
+    }
+}
