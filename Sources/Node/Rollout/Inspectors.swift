@@ -39,7 +39,8 @@ package protocol MachineInspector: Sendable {
     /// Why the fence wouldn't start with another `gate` setting.
     func fenceErrors(in fresh: Configuration, on member: MemberID) -> [String]
     /// Probes the network for other machines that have one of these addresses.
-    func conflict(of vips: [FenceAddress], members: [SocketAddress]) -> String?
+    /// - Throws: why this process can't probe the network.
+    func conflict(of vips: [FenceAddress], members: [SocketAddress]) throws -> String?
     /// Throws unless the installed binary can read the data directory, and the configuration file if one is given.
     func checkBinary(file: String?, data: String) throws(PeerRequestError)
 }

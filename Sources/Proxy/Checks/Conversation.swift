@@ -249,7 +249,7 @@ struct Conversation {
         guard lines[0].hasPrefix("*") else { return Self.noRedis }
         guard lines.count > 2 else { return nil }
         let isMaster = lines[2] == "master"
-        let text = "Redis is a \(lines[2] == "slave" ? "replica" : lines[2])"
+        let text = lines[2] == "slave" ? ProbeView.redisReplicaMark : ProbeView.redisMark(role: lines[2])
         guard isMaster == (check.role == .master) else { return .failed(text) }
         if isMaster { return .passed(text) }
         guard lines.count > 7 else { return nil }

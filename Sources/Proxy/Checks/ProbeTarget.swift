@@ -125,15 +125,20 @@ public struct ProbeView: Sendable, Equatable {
     public var passes: UInt64 = 0
     public var failures: UInt64 = 0
 
+    // These beginnings of reasons are a wire format: nodes of other versions read them from the log.
+    static let redisReplicaMark = redisMark(role: "replica")
+    static let redisMasterMark = redisMark(role: "master")
     static let standbyMark = "standby: "
     static let noResponseMark = "no response"
+
+    static func redisMark(role: String) -> String { "Redis is a \(role)" }
 
     /// Whether a failed check's reason says that the server accepted the connection, and then didn't respond in time.
     public static func isUnanswered(_ reason: String) -> Bool { reason.hasPrefix(noResponseMark) }
 
     /// Whether a failed check's reason says that the server works, but has another role than the check asks for.
     public static func isStandby(_ reason: String) -> Bool {
-        [standbyMark, "Redis is a replica", "Redis is a master"].contains(where: reason.hasPrefix)
+        [standbyMark, redisReplicaMark, redisMasterMark].contains(where: reason.hasPrefix)
     }
 
     public init(id: String, address: SocketAddress) {

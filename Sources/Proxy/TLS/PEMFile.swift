@@ -43,7 +43,7 @@ struct PEMFile {
             case EISDIR: "specify a file instead"
             default: "make sure that the file is readable"
             }
-        return TLSError("can't read \(path): \(System.explain(code)); \(remedy)")
+        return TLSError("\(TLSError.unreadableMark) \(path): \(System.explain(code)); \(remedy)")
     }
 
     /// Runs `body` with a BIO that reads the file's bytes.
@@ -105,4 +105,9 @@ struct PEMFile {
         }
         throw TLSError("\(path): the private key in it is damaged; copy the file again")
     }
+}
+
+extension TLSError {
+    /// Begins the error about a file that can't be read. A wire format: commands of other versions look for it.
+    public static let unreadableMark = "can't read"
 }

@@ -146,6 +146,13 @@ import Testing
         return preview
     }
 
+    @Test func aServerWithoutAResultIsReported() throws {
+        var checked = try preview(#"{ id: "api_1", address: "127.0.0.1:9003" }"#, answering: [9003])
+        #expect(checked.unchecked.isEmpty)
+        checked.record([:])
+        #expect(checked.unchecked.count == 1 && checked.omitted.isEmpty && checked.losses.isEmpty)
+    }
+
     @Test func aServerThatWorksIsNotLostToAWrongPort() throws {
         let (first, second) = (
             #"{ id: "api_1", address: "127.0.0.1:9001" }"#, #"{ id: "api_2", address: "127.0.0.1:9002" }"#

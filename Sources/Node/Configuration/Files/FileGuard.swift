@@ -21,8 +21,8 @@ struct FileGuard {
     private let secrets: Set<Substring>
     /// Where to read a file, which differs from its path while a change is examined.
     private let readPath: (String) -> String
-    /// The files that nothing may leak or damage, by identity: what each is, and the kind of key that may name it.
-    private var protected: [[UInt64]: (what: String, kind: NamedFile.Kind?)] = [:]
+    /// The files that nothing may leak or damage, by identity: what each is, and the key that may name it.
+    private var protected: [[UInt64]: (what: String, key: String?)] = [:]
     /// The other files that the node depends on, which a log would damage.
     private var needed: [[UInt64]: String] = [:]
 
@@ -37,7 +37,7 @@ struct FileGuard {
         for file in configuration.source.namedFiles where !file.kind.isWritten {
             guard let id = Disk.identity(of: readPath(file.path)) else { continue }
             needed[id] = "the file of \(file.key)"
-            if file.kind == .secret, protected[id] == nil { protected[id] = ("the file of \(file.key)", .secret) }
+            if file.kind == .secret, protected[id] == nil { protected[id] = ("the file of \(file.key)", file.key) }
         }
         for script in configuration.vips.compactMap(\.platform) {
             if let id = Disk.identity(of: configuration.credentials(of: script)) {
@@ -78,7 +78,7 @@ struct FileGuard {
     private func secret(in file: NamedFile, _ target: String) -> String? {
         let path = readPath(file.path)
         if let known = Disk.identity(of: path).flatMap({ protected[$0] }) {
-            return known.kind == file.kind && known.what.hasSuffix(file.key) ? nil : known.what
+            return file.kind == .secret && known.key == file.key ? nil : known.what
         }
         if file.kind != .secret, target.hasSuffix(".env"), Disk.parent(of: target) == folder {
             return "for a cloud's credentials or those of a DNS provider"

@@ -60,7 +60,7 @@ extension ConfigurationReader {
             report.add(setting, "\(path) is larger than \(bytesMax) bytes, \(room)")
         } catch {
             let remedy = error.readingRemedy ?? "create the page on every node"
-            report.add(setting, "can't read \(path): \(error.reason); \(remedy)")
+            report.add(setting, "\(WirePhrase.unreadable) \(path): \(error.reason); \(remedy)")
         }
         return nil
     }

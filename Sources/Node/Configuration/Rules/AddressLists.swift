@@ -71,7 +71,7 @@ package struct AddressFile: Sendable {
             throw LoadError(text: "\(path): line \(error.line) \(error.text)")
         } catch let error as DiskError {
             let remedy = error.readingRemedy ?? "create it on every node, with one address or network on each line"
-            throw LoadError(text: "can't read \(path): \(error.reason); \(remedy)")
+            throw LoadError(text: "\(WirePhrase.unreadable) \(path): \(error.reason); \(remedy)")
         } catch {
             throw error as? LoadError ?? LoadError(text: "\(path): \(error)")
         }

@@ -73,7 +73,8 @@ extension ConfigurationReader {
         } catch {
             report.add(
                 setting,
-                "can't read \(path): \(error.reason); \(error.readingRemedy ?? "create the file on every node")")
+                "\(WirePhrase.unreadable) \(path): \(error.reason); \(error.readingRemedy ?? "create the file on every node")"
+            )
         }
         return nil
     }

@@ -49,6 +49,9 @@ package struct Examination: Sendable, Equatable {
         case fails(String)
     }
 
+    /// Begins the warning about a file that a rollback skips. A wire format: the coordinator looks for it.
+    static func notRestored(_ path: String) -> String { "\(path.printable) is not restored" }
+
     static let override = "If that is intended, use --at-once, which also skips the plan and the canary"
 
     /// Why the node can't use the configuration; empty: it can.

@@ -154,7 +154,11 @@ package struct Examiner: Sendable {
         return .resolve(
             names,
             then: next { examiner, known in
-                guard let (answers, table) = known else { return try examiner.conclude(candidate, losses: []) }
+                guard let (answers, table) = known else {
+                    examiner.recordUnchecked(
+                        ["new names", "servers", "leadership checks"], because: "the node was examining another change")
+                    return try examiner.conclude(candidate, losses: [])
+                }
                 var preview = ServerPreview(from: used.located(by: answers), to: fresh.located(by: answers), table)
                 for name in names.sorted(by: { $0.name < $1.name }) where answers[name]?.latest.isEmpty ?? true {
                     preview.record(unresolved: name, answers[name]?.problem ?? "no response", in: fresh)
@@ -171,9 +175,21 @@ package struct Examiner: Sendable {
             then: next { examiner, views in
                 var checked = preview
                 checked.record(views)
+                examiner.recordUnchecked(
+                    checked.unchecked + leadership.unchecked(views), because: "no result arrived in time")
+                examiner.recordUnchecked(checked.omitted, because: "the change affects too many servers")
+                examiner.recordUnchecked(leadership.awaitingScripts, because: "the script isn't on the node yet")
                 let losses = examiner.record(checked, leadership.result(views, today: views))
                 return try examiner.conclude(candidate, losses: losses)
             })
+    }
+
+    /// A check that couldn't run doesn't stop the change, but the operator must not take it for passed.
+    private mutating func recordUnchecked(_ subjects: [String], because reason: String) {
+        if subjects.isEmpty { return }
+        findings.warnings.append(
+            "\(subjects.listed(atMost: 5)) couldn't be tested in advance, because \(reason); "
+                + "check `triad status` after the change")
     }
 
     /// - Returns: what would stop working.
@@ -186,20 +202,26 @@ package struct Examiner: Sendable {
         return preview.losses + closed.filter(\.isServed).map(\.text)
     }
 
-    private func conclude(_ candidate: Candidate, losses: [String]) throws -> ExaminationStep {
+    private mutating func conclude(_ candidate: Candidate, losses: [String]) throws -> ExaminationStep {
         let problem = losses.isEmpty ? conflict(ofVIPsIn: candidate.file) : losses.prefix(5).joined(separator: "; ")
         if let problem { throw ChangeError(description: "\(problem). \(Examination.override)") }
         return .done(findings)
     }
 
     /// Probes the network for the VIPs that `fresh` adds, except in a cloud, whose network responds for every address.
-    private func conflict(ofVIPsIn fresh: Configuration) -> String? {
+    private mutating func conflict(ofVIPsIn fresh: Configuration) -> String? {
         guard let index = fresh.index(of: node.id) else { return nil }
         let used = node.configuration
         let added = zip(fresh.vips, fresh.fenceAddresses(on: MemberID(index))).filter { vip, _ in
             vip.platform == nil && !used.vips.contains { $0.host == vip.host }
         }
-        return node.inspectors.machine.conflict(of: added.map(\.1), members: used.nodes.compactMap(\.gossipAddress))
+        do {
+            return try node.inspectors.machine.conflict(
+                of: added.map(\.1), members: used.nodes.compactMap(\.gossipAddress))
+        } catch {
+            recordUnchecked(added.map { "VIP \($0.0.host)" }, because: "the node can't probe the network (\(error))")
+            return nil
+        }
     }
 }
 

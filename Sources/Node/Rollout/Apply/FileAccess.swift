@@ -176,7 +176,8 @@ extension ConfigurationProblems {
     /// Replaces each error about a file that the sandbox or the service's user keeps from this process with that cause.
     package func explained(by files: [NamedFile]) -> ConfigurationProblems {
         var problems = self
-        for (index, problem) in all.enumerated() where problem.text.contains("can't read") || problem.path.isEmpty {
+        for (index, problem) in all.enumerated()
+        where problem.text.contains(WirePhrase.unreadable) || problem.path.isEmpty {
             // An error about a certificate's key is reported at the key that names the certificate.
             let named = files.filter { $0.key == problem.path || problem.text.contains("\($0.path):") }
             let causes = named.compactMap { file in FileAccess(file)?.sandboxProblem.map { (file.key, $0) } }

@@ -77,14 +77,14 @@ struct FilePlan {
         let steps = revisions.reversed().map { changes(by: $0).reversed }
         var (step, skipped) = replay(steps)
         warnings += skipped.sorted().map {
-            "\($0.printable) is not restored, because it was modified after the revision"
+            "\(Examination.notRestored($0)), because it was modified after the revision"
         }
         // A renewal may keep the key. Restoring the older key alone would then break the pair.
         if skipped.isEmpty || isLoadable { return step }
         for (path, change) in step.byPath.sorted(by: { $0.key < $1.key }) where change.before?.isPEM == true {
             step.append(path, from: change.after, to: change.before)
             net.append(path, from: change.after, to: change.before)
-            warnings.append("\(path.printable) is not restored, because it may belong to a modified certificate")
+            warnings.append("\(Examination.notRestored(path)), because it may belong to a modified certificate")
         }
         return step
     }

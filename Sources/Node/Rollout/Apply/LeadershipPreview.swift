@@ -9,6 +9,9 @@ import Proxy
 struct LeadershipPreview {
     /// The checks for the scout, under IDs that no check in use has.
     let checks: MachineChecks
+    /// The new and changed checks that can't run before the change has written their script.
+    let awaitingScripts: [String]
+    private let tried: [Configuration.LeadershipCheck]
     private let isWitness: Bool
     private let current: [Configuration.LeadershipCheck]
     private let proposed: [Configuration.LeadershipCheck]
@@ -18,7 +21,9 @@ struct LeadershipPreview {
         isWitness = new.nodes.first { $0.id == node }?.votesOnly ?? true
         (current, proposed) = (old.leadership.checks, isWitness ? [] : new.leadership.checks)
         let sent = Set(files.paths.map { Disk.absolute("\(Disk.parent(of: new.file))/\($0)") })
-        let tried = proposed.filter { !old.leadership.checks.contains($0) && sent.isDisjoint(with: $0.command) }
+        let changed = proposed.filter { !old.leadership.checks.contains($0) }
+        tried = changed.filter { sent.isDisjoint(with: $0.command) }
+        awaitingScripts = changed.filter { !sent.isDisjoint(with: $0.command) }.map(Self.title)
         checks = MachineChecks(tried, of: node, in: new, id: Self.id)
     }
 
@@ -35,6 +40,16 @@ struct LeadershipPreview {
         guard let reason = failures.first else { return .eligible }
         return current.contains { today[MachineChecks.id(of: $0)]?.verdict == .down } ? .ineligible : .fails(reason)
     }
+
+    /// The checks that were tried and have no result.
+    func unchecked(_ views: Prober.Views) -> [String] {
+        tried.filter { check in
+            let verdict = views[Self.id(of: check)]?.verdict ?? .unknown
+            return verdict == .unknown
+        }.map(Self.title)
+    }
+
+    private static func title(of check: Configuration.LeadershipCheck) -> String { "leadership check \(check.name)" }
 
     private static func id(of check: Configuration.LeadershipCheck) -> String { "new \(MachineChecks.id(of: check))" }
 }

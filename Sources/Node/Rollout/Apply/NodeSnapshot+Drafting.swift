@@ -227,7 +227,7 @@ extension NodeSnapshot {
         for path in Set(findings.values.flatMap(\.changedFiles)).sorted() where isRollback {
             let unaffected = nodes { node in
                 !node.fileDigest.isEmpty && !node.changedFiles.contains(path)
-                    && !node.warnings.contains { $0.hasPrefix("\(path.printable) ") }
+                    && !node.warnings.contains { $0.hasPrefix(Examination.notRestored(path)) }
             }
             if unaffected.isEmpty { continue }
             notes.append("\(unaffected.listed): \(path.printable) stays as it is, because no revision changed it there")

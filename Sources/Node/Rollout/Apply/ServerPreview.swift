@@ -91,6 +91,19 @@ package struct ServerPreview: Sendable {
         before.position(of: id).map { before.backends[$0.backend][$0.number].isUp } ?? false
     }
 
+    /// The candidates that have no result.
+    var unchecked: [String] {
+        first(of: targets).filter { target in
+            let verdict = views[name(of: target.id)]?.verdict ?? .unknown
+            return verdict == .unknown
+        }.map { "server \($0.id)" }
+    }
+
+    /// The new and changed servers beyond the limit on candidates.
+    var omitted: [String] {
+        Set(targets.keys).subtracting(first(of: targets).map(\.id)).sorted().map { "server \($0)" }
+    }
+
     /// All candidates have a result.
     package var isChecked: Bool { candidates.allSatisfy { views[$0.id].map { $0.verdict != .unknown } ?? false } }
 

@@ -146,7 +146,7 @@ package struct NodeFolder: Sendable {
                 if answer.status == 200 { return nil }
                 problem = StatusText.firstLine(answer.text)
                 // Waiting doesn't help with this one.
-                if problem == "no server is configured" { return problem }
+                if problem == WirePhrase.noServers { return problem }
             }
             usleep(100_000)
         }

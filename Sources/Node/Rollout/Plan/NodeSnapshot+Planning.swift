@@ -76,7 +76,7 @@ extension NodeSnapshot {
     }
 }
 
-// WHY among the warnings: a coordinator of an earlier version shows them too.
+// WHY among the warnings: a coordinator of an earlier version shows them too. So both phrases are a wire format.
 extension Examination {
     private static let edit = " was edited without a reload, and the change loads it"
     fileprivate static let loss = ", which removes a user or password"

@@ -3,6 +3,7 @@
 import CLinux
 import Glibc
 import Gossip
+import NodeConfiguration
 import NodeStorage
 import NodeSupport
 import Proxy
@@ -42,8 +43,12 @@ package enum InstalledBinary {
     /// Checks that the installed binary, which may be an older version, knows every setting of a valid configuration.
     /// Other errors don't count, because `triad check` runs here without the node's environment.
     package static func checkSettings(in file: String) throws(PeerRequestError) {
-        let output = run("check", file)
-        let errors = output?.end == .exited(1) ? output?.text.split(separator: "\n") ?? [] : []
+        guard let output = run("check", file) else {
+            throw PeerRequestError(
+                description: "the installed binary didn't check the configuration in time; "
+                    + "run `\(path) check \(file)` to see why, and try again")
+        }
+        let errors = output.end == .exited(1) ? output.text.split(separator: "\n") : []
         // Versions without `check-data` read fewer forms of address lists, and keep no last good copy.
         if let error = errors.first(where: { $0.contains(".fromFile") || $0.contains(".notFromFile") }),
             !has(command: dataCheckCommand)
@@ -53,7 +58,8 @@ package enum InstalledBinary {
         }
         // A node starts despite a bad line in its DNS credentials.
         let settings = errors.filter { !($0.contains("acme.dns.credentialsFile: ") && $0.contains(": line ")) }
-        guard let error = settings.first(where: { $0.contains(": unknown ") || $0.contains(": expected ") }) else {
+        let marks = [WirePhrase.unknown, WirePhrase.expected]
+        guard let error = settings.first(where: { line in marks.contains { line.contains(": \($0) ") } }) else {
             return
         }
         throw PeerRequestError(
@@ -74,7 +80,7 @@ package enum InstalledBinary {
         guard let reason else { return }
         // An earlier version can't name the features that it doesn't know.
         let remedy =
-            reason.contains("newer version") && output?.end == .exited(1)
+            reason.contains(StorageError.newerVersionMark) && output?.end == .exited(1)
             ? dataError(in: directory, forWireVersion: WireVersion.current - 1) : nil
         throw PeerRequestError(description: "the installed binary can't open the data: \(remedy ?? reason)")
     }
