@@ -52,6 +52,10 @@ package struct Configuration: Sendable, Equatable {
     package var sectionDigests: [UInt32] = []
     /// Settings that are valid but probably mistakes.
     package var warnings: [ConfigurationError] = []
+    /// Every known way in which a guard fails. `warnings` describes only some of them.
+    package var guardFindings: [GuardFinding] = []
+    /// false if there are too many rules and routes to try every way past the guards.
+    package var isBypassSearchComplete = true
     /// Warnings that only `triad check` prints. These settings are right in some networks, so nodes don't log them.
     package var advice: [ConfigurationError] = []
 

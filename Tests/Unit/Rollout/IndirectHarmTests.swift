@@ -199,15 +199,55 @@ import Testing
         )
         #expect(try plan(late, early, in: late).text.contains("! backends[web].rules[0]: a new way"))
         let added = try plan(Self.base, early)
-        #expect(!added.needsConsent && added.text.contains("never sees"), "\(added.text)")
+        #expect(!added.needsConsent && !added.warnings.isEmpty, "\(added.text)")
     }
 
     @Test func aNewRedirectMayTakeTheRequestsOfAGuard() throws {
         let office = #"{ path: "/office", notFrom"#
         let moved = try plan(office, #"{ path: "/office", redirect: "https://office.example/" }, "# + office)
-        #expect(!moved.needsConsent && moved.text.contains("never applies"), "\(moved.text)")
+        #expect(!moved.needsConsent && !moved.warnings.isEmpty, "\(moved.text)")
         let routed = try plan(office, #"{ path: "/office", backend: "web" }, "# + office)
         #expect(routed.text.contains("! frontends[http].rules[1]: a new way"), "\(routed.text)")
+    }
+
+    /// Both guards of backend `web` have one bypass each.
+    private static let bypassed =
+        base
+        .replacing("/*frontend*/", with: #"{ name: "side1", port: 83, /*side*/ backend: "web" }, /*frontend*/"#)
+        .replacing("/*web*/", with: #"{ stripPath: "/v1" }, /*web*/"#)
+
+    @Test(arguments: [
+        ("/*frontend*/", #"{ name: "side2", port: 84, backend: "web" },"#),
+        ("port: 81,", #"port: 81, routes: [{ host: "a.example", backend: "web" }],"#),
+        ("403 }]", #"403 }, { stripPath: "/x" }]"#), ("/*web*/", #"{ stripPath: "/v2" }"#),
+    ])
+    func aKnownBypassHidesNoOther(text: String, replacement: String) throws {
+        let plan = try plan(text, replacement, in: Self.bypassed)
+        #expect(plan.needsConsent && !plan.warnings.isEmpty, "\(plan.text)")
+    }
+
+    @Test(arguments: [
+        (#""web""#, #""www""#), (#"name: "http""#, #"name: "main""#), ("port: 83", "port: 84"),
+        (#"{ path: "/office""#, #"{ path: "/old", redirect: "/new" }, { path: "/office""#),
+        (#"{ path: "/wiki""#, #"{ path: "/old", redirect: "/new" }, { path: "/wiki""#),
+        ("/*side*/", #"routes: [{ path: "/docs", backend: "web" }],"#),
+    ])
+    func aKnownBypassNeedsNoSecondConsent(text: String, replacement: String) throws {
+        let plan = try plan(text, replacement, in: Self.bypassed)
+        #expect(!plan.needsConsent && plan.warnings.isEmpty && !plan.keys.isEmpty, "\(plan.text)")
+    }
+
+    @Test func aPartlyShadowedGuardIsStillSearched() throws {
+        let base = Self.base.replacing(
+            #"{ path: "/office""#, with: #"{ path: "/desk", backend: "open" }, { path: ["/office", "/desk"]"#)
+        #expect(try plan("/*frontend*/", #"{ name: "n", port: 83, backend: "web" },"#, in: base).needsConsent)
+    }
+
+    @Test func anUnfinishedSearchIsMentioned() throws {
+        let routes = (0..<80).map { #"{ host: "h\#($0).example", backend: "web" }"# }.joined(separator: ",")
+        let rules = (0..<40).map { #"{ path: "/p\#($0)", answer: 403 }"# }.joined(separator: ",")
+        let large = try plan("port: 81,", "port: 81, routes: [\(routes)], rules: [\(rules)],")
+        #expect(try large.notes.count == plan("port: 81,", "port: 84,").notes.count + 1, "\(large.text)")
     }
 
     @Test func aKnownBypassStaysKnownUnderAnotherName() throws {

@@ -8,8 +8,13 @@ import NodeSupport
 import Proxy
 
 package struct KeyChange: Sendable, Equatable {
+    package enum Kind: String, Sendable { case added, removed, changed }
+
     /// Such as `backends[db].balance` or `frontends[http].rules[0].path`.
     package let path: String
+    package fileprivate(set) var kind = Kind.changed
+    /// The keys of a list's element that is added or removed.
+    package fileprivate(set) var members: [String] = []
     /// Such as `"single" -> "roundrobin"`, `added` or `removed`.
     package fileprivate(set) var text: String
     package var check: Impact.Check
@@ -38,13 +43,15 @@ package struct ConfigurationDifference {
         "frontends.tls.certificates": "certificates",
     ]
     /// By table, the keys that identify an element of a list. The later ones recognize a renamed element.
-    private static let identities = [
+    static let identities = [
         "nodes[]": ["id"], "vip": ["address"], "frontends[]": ["name", "port"], "leadership.checks[]": ["name"],
         "backends[]": ["name", "servers", "discover"], "backends[].servers[]": ["id", "address"],
         "status.tokens[]": ["name"],
     ]
 
     package private(set) var changes: [KeyChange] = []
+    /// The findings of the new configuration that the old one doesn't have, under any name.
+    package private(set) var newGuardFindings: [GuardFinding] = []
 
     /// - Parameters:
     ///   - replacedFiles: the files that the change writes, relative to the configuration's directory.
@@ -60,6 +67,9 @@ package struct ConfigurationDifference {
         // A new name does no harm, so the harm is that of the change which remains after the renaming.
         let before = written.renaming(files: Self.renamedFiles(from: written, to: after), backends: renamedBackends)
         changes = Self.members(before, after, of: root, in: nil)
+        let lineage = GuardLineage(
+            old.guardFindings, written: written, renamed: before, new: after, successors: successors)
+        newGuardFindings = new.guardFindings.filter(lineage.isNew)
         if before != written {
             let (paths, asWritten) = (Set(changes.map(\.path)), Self.members(written, after, of: root, in: nil))
             let texts = Dictionary(grouping: asWritten, by: \.path).compactMapValues {
@@ -69,7 +79,7 @@ package struct ConfigurationDifference {
                 changes[index].text = texts[change.path] ?? change.text
             }
             changes += asWritten.filter { !paths.contains($0.path) }.map {
-                KeyChange(path: $0.path, text: $0.text, check: $0.check)
+                KeyChange(path: $0.path, kind: $0.kind, members: $0.members, text: $0.text, check: $0.check)
             }
         }
         guard let table = Self.tables["backends"], !successors.isEmpty else { return }
@@ -86,7 +96,8 @@ package struct ConfigurationDifference {
                 .filter { $0.harm != nil && known.insert($0.path).inserted }
                 .map {
                     KeyChange(
-                        path: $0.path, text: "\($0.text), compared with backend \(former)", check: $0.check,
+                        path: $0.path, kind: $0.kind, members: $0.members,
+                        text: "\($0.text), compared with backend \(former)", check: $0.check,
                         harm: $0.harm)
                 }
             }
@@ -141,8 +152,9 @@ package struct ConfigurationDifference {
         let (old, new) = (old == .absent ? standard : old, new == .absent ? standard : new)
         if isSame(old, new) { return [] }
         let harm = site.key.impact.harm(from: old, to: new, role: site.role)
+        let kind: KeyChange.Kind = if old == .absent { .added } else if new == .absent { .removed } else { .changed }
         let whole = KeyChange(
-            path: site.path, text: describe(old, new, site.key), check: site.key.impact.check, harm: harm)
+            path: site.path, kind: kind, text: describe(old, new, site.key), check: site.key.impact.check, harm: harm)
         guard let table = site.table else { return [whole] }
         var inner: [KeyChange]
         if old.isList || new.isList || identities[table.path] != nil {
@@ -189,19 +201,20 @@ package struct ConfigurationDifference {
         func path(_ list: [KeyValue], _ index: Int) -> String {
             "\(site.path)[\(identity.first.flatMap { list[index][$0].text }?.printable ?? "\(index)")]"
         }
-        func line(_ list: [KeyValue], _ index: Int, _ verb: String, harm: String? = nil) -> KeyChange {
-            let keys = (list[index].members ?? [:]).keys.sorted().joined(separator: ", ")
+        func line(_ list: [KeyValue], _ index: Int, _ kind: KeyChange.Kind, harm: String? = nil) -> KeyChange {
+            let keys = (list[index].members ?? [:]).keys.sorted()
             return KeyChange(
-                path: path(list, index), text: "\(verb) (\(keys))", check: site.key.impact.check, harm: harm)
+                path: path(list, index), kind: kind, members: keys,
+                text: "\(kind.rawValue) (\(keys.joined(separator: ", ")))", check: site.key.impact.check, harm: harm)
         }
         var changes = pairing.removed.map {
             line(
-                old, $0, "removed",
+                old, $0, .removed,
                 harm: roles[$0] == .other ? nil : roles[$0] == .denies ? Impact.weakensGuard : Impact.locksOut)
         }
         for (index, origin) in pairing.origins.enumerated() {
             guard let origin else {
-                changes.append(line(new, index, "added"))
+                changes.append(line(new, index, .added))
                 continue
             }
             if old[origin] == new[index] { continue }

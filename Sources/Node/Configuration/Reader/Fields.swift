@@ -18,6 +18,8 @@ struct ConfigurationReport {
     /// In file order; errors without a position come last.
     private(set) var problems: [ConfigurationError] = []
     private(set) var warnings: [ConfigurationError] = []
+    var guardFindings: [GuardFinding] = []
+    var isBypassSearchComplete = true
 
     init(file: String) { self.file = file }
 
@@ -52,7 +54,8 @@ struct ConfigurationReport {
         _ problem: () -> ConfigurationError
     ) {
         let end = JSON5.Position(line: .max, column: .max)
-        let index = (self[keyPath: list].lastIndex { $0.position ?? end <= position ?? end } ?? -1) + 1
+        func precedes(_ other: ConfigurationError) -> Bool { (other.position ?? end) <= (position ?? end) }
+        let index = (self[keyPath: list].lastIndex(where: precedes) ?? -1) + 1
         if index == Self.shownMax { return }
         let problem = problem()
         self[keyPath: list].insert(problem, at: index)
@@ -66,7 +69,9 @@ struct Setting {
     let path: String
 
     private func wrong(_ expected: String, _ report: inout ConfigurationReport) {
-        report.add(self, "expected \(expected), found \(shown)" + (Self.variableAdvice(shown).map { "; \($0)" } ?? ""))
+        report.add(
+            self,
+            "\(WirePhrase.expected) \(expected), found \(shown)" + (Self.variableAdvice(shown).map { "; \($0)" } ?? ""))
     }
 
     /// nil unless the text has the placeholder of a shell or of a template.
@@ -241,9 +246,9 @@ struct Setting {
         } else if later.contains(text) {
             report.add(self, "\(what) \(shown) isn't supported by this version; use \(list)")
         } else if let near = Nearest.match(text, in: known) {
-            report.add(self, "unknown \(what) \(shown); did you mean \"\(near)\"? Expected \(list)")
+            report.add(self, "\(WirePhrase.unknown) \(what) \(shown); did you mean \"\(near)\"? Expected \(list)")
         } else {
-            report.add(self, "unknown \(what) \(shown); expected \(list)")
+            report.add(self, "\(WirePhrase.unknown) \(what) \(shown); expected \(list)")
         }
         return nil
     }
@@ -283,7 +288,7 @@ struct Fields {
         for member in members where !known.contains(member.key) {
             report.add(
                 member.keyPosition, Self.join(setting.path, member.key.printable),
-                "unknown key; "
+                "\(WirePhrase.unknownKey); "
                     + (ForeignKeys.advice(for: member.key, in: known) ?? Nearest.suggestion(member.key, in: known)))
         }
     }

@@ -114,6 +114,8 @@ package struct ConfigurationReader {
             return .failure(problems)
         }
         configuration.warnings = report.warnings
+        configuration.guardFindings = report.guardFindings
+        configuration.isBypassSearchComplete = report.isBypassSearchComplete
         configuration.source.text = bytes
         configuration.source.hash = SHA256.digest(bytes).hexadecimal()
         return .success(configuration)

@@ -78,69 +78,52 @@ struct Entrance {
 }
 
 extension ConfigurationReader {
-    mutating func checkArrival(_ rules: [RequestRule], _ origins: [Setting], through entrances: [Entrance]) {
+    mutating func checkArrival(_ list: RuleList, through entrances: [Entrance]) {
         guard let first = entrances.first else { return }
+        let rules = list.rules
         let logins = rules.indices.filter { rules[$0].forwardAuth != nil }
-        for (index, (rule, origin)) in zip(rules, origins).enumerated() where rule.isGuard {
+        for (index, rule) in zip(list.indices, rules) where rule.isGuard {
             for name in rule.examinedHeaders {
                 let login = logins.first { rules[$0].verifies(name) }
                 if let login, login < index { continue }
                 let isSupplied = entrances.contains { $0.supplies(name) }
                 if let login {
                     if isSupplied || ["authorization", "cookie"].contains(RequestRule.folded(name)) { continue }
-                    report.warn(
-                        origin,
-                        "never sees \(name), because only a login service may supply it; put the rule after rules[\(login)]"
-                    )
+                    report.record(.idle(.precedesLogin(header: name, login: login)), of: index, in: list)
                 } else if !isSupplied, entrances.allSatisfy({ $0.discards(name) }) {
-                    report.warn(
-                        origin,
-                        "never sees \(name), because frontend \"\(first.frontend.name)\" removes it; move the removal to this backend's rules"
-                    )
+                    report.record(.idle(.removed(header: name)), of: index, in: list, entrance: first.frontend.name)
                 } else if RequestRule.isCertificateHeader(name), !isSupplied,
                     entrances.allSatisfy({ !$0.frontend.asksForCertificates && $0.frontend.trustedProxies.isEmpty })
                 {
-                    report.warn(
-                        origin,
-                        "never sees \(name), because no frontend of this backend asks for a client certificate; add tls.clientCA"
-                    )
-                } else if RequestRule.namesUser(name), rule.exceptingHeaders.contains(name),
-                    let open = entrances.first(where: { $0.frontend.trustedProxies.isEmpty && !$0.discards(name) })
-                {
-                    warnOfUnverified(name, origin, frontend: open.frontend.name)
-                } else if RequestRule.namesClient(name), rule.exceptingHeaders.contains(name),
-                    entrances.contains(where: { $0.frontend.trustedProxies.isEmpty && !$0.discards(name) })
-                {
-                    warnOfForgedClient(name, origin)
+                    report.record(.idle(.noCertificate(header: name)), of: index, in: list)
                 } else {
+                    if rule.exceptingHeaders.contains(name) { checkForgery(of: name, index, list, through: entrances) }
                     continue
                 }
                 break
             }
             for case .text(.path, let patterns) in rule.conditions
             where entrances.allSatisfy({ patterns.allSatisfy($0.rewrites) }) {
-                report.warn(
-                    origin,
-                    "misses its requests, because frontend \"\(first.frontend.name)\" rewrites their path first; write the path as the server gets it"
-                )
+                report.record(.idle(.rewrittenPath), of: index, in: list, entrance: first.frontend.name)
             }
             for condition in rule.conditions {
                 guard case .text(.host, _) = condition, entrances.allSatisfy({ $0.replacesHost(for: condition) }) else {
                     continue
                 }
-                report.warn(
-                    origin,
-                    "misses its requests, because frontend \"\(first.frontend.name)\" replaces their Host header first; move that change to this backend's rules"
-                )
+                report.record(.idle(.replacedHost), of: index, in: list, entrance: first.frontend.name)
             }
         }
     }
 
-    mutating func warnOfUnverified(_ name: String, _ origin: Setting, frontend: String) {
-        report.warn(
-            origin,
-            "can be bypassed, because no login verifies \(name) for requests through frontend \"\(frontend)\"; "
-                + "add it to copyHeaders of an earlier forwardAuth")
+    /// Finds the entrances at which a client can write a header that exempts it from a guard.
+    private mutating func checkForgery(of header: String, _ rule: Int, _ list: RuleList, through entrances: [Entrance])
+    {
+        let namesUser = RequestRule.namesUser(header)
+        guard namesUser || RequestRule.namesClient(header) else { return }
+        let bypass: GuardFinding.Bypass = namesUser ? .unverifiedUser(header: header) : .forgedClient(header: header)
+        for entrance in entrances where entrance.frontend.trustedProxies.isEmpty && !entrance.discards(header) {
+            report.record(.bypassed(bypass), of: rule, in: list, entrance: entrance.frontend.name)
+        }
     }
 }
 

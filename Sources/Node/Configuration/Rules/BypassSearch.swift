@@ -1,4 +1,4 @@
-// BypassSearch: finds a request that reaches a backend past a frontend's password, login, allow list, or denied or
+// BypassSearch: finds the requests that reach a backend past a frontend's password, login, allow list, or denied or
 // rate-limited path. Pure.
 //
 // It uses two dry runs: one of the configuration, and one without those guards. The second says which backend and path
@@ -8,10 +8,16 @@
 import Proxy
 
 struct BypassSearch {
-    struct Bypass {
+    struct Guard: Hashable {
+        let frontend: Int
+        let rule: Int
+    }
+
+    struct Bypass: Hashable {
+        let passed: Guard
         let url: String
         let frontend: String
-        let backend: String
+        let way: GuardFinding.Way
     }
 
     /// A frontend's default, route or rule that leads to a backend.
@@ -22,7 +28,7 @@ struct BypassSearch {
         var path: String?
     }
 
-    private struct Target: Equatable {
+    private struct Target: Hashable {
         let backend: Int
         let path: String
     }
@@ -51,26 +57,45 @@ struct BypassSearch {
         (self.frontends, self.backends) = (frontends, backends)
     }
 
-    mutating func bypass(of number: Int, in frontend: Int) -> Bypass? {
+    var isComplete: Bool { budget > 0 }
+
+    /// - Parameter rules: for each frontend, the indexes of the rules to examine.
+    mutating func bypasses(of rules: [Range<Int>]) -> [Bypass] {
+        let guards = rules.enumerated().flatMap { frontend, rules in rules.map { Guard(frontend: frontend, rule: $0) } }
+        // WHY two passes: a guard with many bypasses must not use up the budget before the others have had their turn.
+        let first = guards.compactMap { bypasses(past: $0, stopsAtFirst: true).first }
+        let all = first.flatMap { [$0] + bypasses(past: $0.passed, stopsAtFirst: false) }
+        var seen: Set<Bypass> = []
+        return all.filter { seen.insert($0).inserted }
+    }
+
+    private mutating func bypasses(past passed: Guard, stopsAtFirst: Bool) -> [Bypass] {
+        let frontend = passed.frontend
+        let number = passed.rule
         let rule = frontends[frontend].settings.requestRules[number]
-        guard rule.restricts, budget > 0 else { return nil }
+        guard rule.restricts, budget > 0 else { return [] }
         limit = rule.limitsPath && !rule.admitsOnlySome ? rule : nil
         let (host, path) = (rule.example(of: .host), rule.example(of: .path))
         // The operator has made an exception for some hosts on purpose.
         let exceptsHosts = rule.exceptions.joined().contains { if case .text(.host, _) = $0 { true } else { false } }
+        var found: [Bypass] = []
+        var searched: [String: Set<Target>] = [:]
         var tried: Set<[String]> = []
         for origin in entrances[frontend] where budget > 0 {
             let (host, path) = (host ?? origin.host ?? Self.unknownHost, path ?? origin.path ?? "/")
             guard tried.insert([host, path]).inserted, let target = target(frontend, host, path),
                 !logins.contains(target.backend), Self.applies(number, in: run(guarded, frontend, host, path))
             else { continue }
+            // Many hosts often lead to one target.
+            guard searched[path, default: []].insert(target).inserted else { continue }
             for other in entrancesByBackend[target.backend] ?? [] where budget > 0 {
                 // Another frontend often serves a denied path on purpose, such as metrics on an internal port.
                 if other.frontend == frontend ? exceptsHosts : !rule.admitsOnlySome { continue }
-                if let bypass = bypass(through: other, to: target, guardedAt: path) { return bypass }
+                found += bypasses(past: passed, at: path, through: other, to: target)
+                if stopsAtFirst, !found.isEmpty { return found }
             }
         }
-        return nil
+        return found
     }
 
     /// A rule that matches doesn't apply if an earlier one has chosen a backend, as for an ACME path on another server.
@@ -79,14 +104,19 @@ struct BypassSearch {
         return trace.gates.contains(number)
     }
 
-    private mutating func bypass(through entrance: Entrance, to wanted: Target, guardedAt path: String) -> Bypass? {
+    private mutating func bypasses(
+        past passed: Guard, at guardedPath: String, through entrance: Entrance, to wanted: Target
+    ) -> [Bypass] {
         let frontend = frontends[entrance.frontend]
-        if case .required = frontend.tls?.clientCertificates { return nil }
+        if case .required = frontend.tls?.clientCertificates { return [] }
         let host = entrance.host ?? Self.unknownHost
         let prefixes = frontend.settings.requestRules.lazy.compactMap(\.path?.from).prefix(8)
-        for path in Set(
-            [path, wanted.path] + (prefixes + [entrance.path ?? ""]).map { $0.withoutFinalSlash + wanted.path }
-        ).sorted() {
+        var prefixByPath = [guardedPath: ""]
+        for prefix in (prefixes + [entrance.path ?? "", ""]).map(\.withoutFinalSlash) {
+            prefixByPath[prefix + wanted.path] = prefix
+        }
+        var found: [Bypass] = []
+        for (path, prefix) in prefixByPath.sorted(by: { $0.key < $1.key }) {
             guard target(entrance.frontend, host, path) == wanted else { continue }
             let trace = run(guarded, entrance.frontend, host, path)
             let gates =
@@ -97,9 +127,12 @@ struct BypassSearch {
             else { continue }
             let (scheme, standard) = frontend.tls == nil ? ("http", 80) : ("https", 443)
             let port = frontend.port == standard ? "" : ":\(frontend.port)"
-            return Bypass(url: "\(scheme)://\(host)\(port)\(path)", frontend: frontend.name, backend: backend)
+            let route = entrance.path.flatMap { path.hasPrefix($0) ? $0 : nil }
+            let way = GuardFinding.Way(host: entrance.host, path: route, prefix: prefix, backend: backend)
+            found.append(
+                Bypass(passed: passed, url: "\(scheme)://\(host)\(port)\(path)", frontend: frontend.name, way: way))
         }
-        return nil
+        return found
     }
 
     private mutating func target(_ frontend: Int, _ host: String, _ path: String) -> Target? {

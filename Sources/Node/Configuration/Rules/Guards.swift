@@ -13,92 +13,97 @@ extension ConfigurationReader {
         let served = frontends.filter { $0.frontend.mode == .http }
         let settings = backends.isEmpty ? [.placeholder] : backends.map(\.backend.settings)
         let entrances = Entrance.byBackend(served.map(\.frontend), settings)
+        let start = report.guardFindings.count
         for (index, backend) in backends.enumerated() where !backend.backend.requestRules.isEmpty {
-            let origins = elements(backend.rules)
-            checkArrival(settings[index].requestRules, origins, through: entrances[index] ?? [])
-            checkRules(backend.backend.settings.requestRules, origins)
-            checkRewrites(backend.backend.settings.requestRules, origins)
+            let list = RuleList(
+                owner: .backend(backend.backend.name), rules: settings[index].requestRules,
+                origins: elements(backend.rules))
+            checkArrival(list, through: entrances[index] ?? [])
+            checkRules(list)
+            checkRewrites(list)
+        }
+        var lists: [RuleList] = []
+        for file in served {
+            let list = RuleList(
+                owner: .frontend(file.frontend.name), rules: file.frontend.settings.requestRules,
+                origins: elements(file.element.member("rules")))
+            checkRules(list)
+            checkHeaders(of: file.frontend, list, settings)
+            checkRewrites(list, ofFrontend: true)
+            checkHTTPS(file, list.origins, among: frontends.map(\.frontend))
+            lists.append(list)
         }
         var search = BypassSearch(served.map(\.frontend), settings)
-        for (index, file) in served.enumerated() {
-            let (frontend, origins) = (file.frontend, elements(file.element.member("rules")))
-            let shadowed = checkRules(frontend.settings.requestRules, origins)
-            checkHeaders(of: frontend, origins, settings)
-            checkRewrites(frontend.settings.requestRules, origins, ofFrontend: true)
-            checkHTTPS(file, origins, among: frontends.map(\.frontend))
-            for (number, origin) in origins.enumerated() where !shadowed.contains(number) {
-                guard let bypass = search.bypass(of: number, in: index) else { continue }
-                report.warn(
-                    origin,
-                    "can be bypassed: \(bypass.url) reaches the same path of backend \"\(bypass.backend)\" through frontend "
-                        + "\"\(bypass.frontend)\" without it; move the rule to that backend's rules")
-            }
+        for bypass in search.bypasses(of: lists.map(\.indices)) {
+            report.record(
+                .bypassed(.request(url: bypass.url, bypass.way)), of: bypass.passed.rule,
+                in: lists[bypass.passed.frontend], entrance: bypass.frontend)
         }
+        report.isBypassSearchComplete = search.isComplete
+        report.warnOfGuardFindings(from: start)
     }
 
     mutating func checkGuards(ofPolicy rules: [RequestRule], _ setting: Setting) {
         guard report.count == 0 else { return }
-        checkRules(rules, elements(setting))
-        checkRewrites(rules, elements(setting))
+        let start = report.guardFindings.count
+        let list = RuleList(owner: .policy(key: setting.path), rules: rules, origins: elements(setting))
+        checkRules(list)
+        checkRewrites(list)
+        report.warnOfGuardFindings(from: start)
     }
 
     private mutating func elements(_ list: Setting?) -> [Setting] { list?.elements("a list", &report) ?? [] }
 
-    /// Returns the indexes of the guards that an earlier rule shadows.
-    @discardableResult private mutating func checkRules(_ rules: [RequestRule], _ origins: [Setting]) -> Set<Int> {
-        var shadowed: Set<Int> = []
+    private mutating func checkRules(_ list: RuleList) {
         var deciding: [Int] = []
-        for (index, (rule, origin)) in zip(rules, origins).enumerated() {
+        for (index, (rule, origin)) in zip(list.rules, list.origins).enumerated() {
             checkVariables(origin)
             if rule.isGuard {
                 checkSyntax(origin)
-                let cases = deciding.isEmpty ? [] : rule.cases
-                if let earlier = deciding.first(where: { earlier in cases.contains { rules[earlier].covers($0) } }) {
-                    let isWhole = cases.allSatisfy(rules[earlier].covers)
-                    shadowed.insert(index)
-                    report.warn(
-                        origin,
-                        "\(isWhole ? "never applies" : "doesn't apply to all of its hosts and paths"), because "
-                            + "rules[\(earlier)] handles those requests first; move it before that rule")
-                } else if let earlier = deciding.first(where: { rules[$0].routesBySuffix(below: rule) }) {
-                    report.warn(
-                        origin,
-                        "doesn't apply to all of its paths, because rules[\(earlier)] handles some endings first; move it before that rule"
-                    )
-                }
+                if !deciding.isEmpty { checkShadows(of: index, in: list, after: deciding) }
             }
             // A request that an earlier rule denies needs no further guard.
             if rule.backend != nil || rule.answer != nil && !rule.isGuard, rule.exceptions.isEmpty {
                 deciding.append(index)
             }
         }
-        return shadowed
     }
 
-    /// Warns of a guard whose path another rule of its list produces. The guard sees the path before that.
+    /// Finds the earlier rules that handle requests of a guard.
+    private mutating func checkShadows(of index: Int, in list: RuleList, after deciding: [Int]) {
+        let cases = list.rules[index].cases
+        for earlier in deciding {
+            let rule = list.rules[earlier]
+            if cases.contains(where: rule.covers) {
+                let isWhole = cases.allSatisfy(rule.covers)
+                report.record(.shadowed(by: earlier, isWhole ? .whole : .part), of: index, in: list)
+                if isWhole { return }
+            } else if rule.routesBySuffix(below: list.rules[index]) {
+                report.record(.shadowed(by: earlier, .endings), of: index, in: list)
+            }
+        }
+    }
+
+    /// Finds the guards whose path another rule of their list produces. A guard sees the path before that.
     /// - Parameter ofFrontend: `BypassSearch` finds a frontend's rewrites, except those with regular expressions.
-    private mutating func checkRewrites(_ rules: [RequestRule], _ origins: [Setting], ofFrontend: Bool = false) {
+    private mutating func checkRewrites(_ list: RuleList, ofFrontend: Bool = false) {
+        let rules = list.rules
         let rewrites = rules.indices.filter {
             rules[$0].prefixChange != nil
                 && !(ofFrontend && (rules[$0].path?.template == nil || rules[$0].backend != nil))
         }.prefix(64)
-        let remedy = ofFrontend ? "move the guard to the backend's rules" : "move the rewrite to the frontend"
-        for (rule, origin) in zip(rules, origins) where rule.isGuard && rule.path == nil && !rewrites.isEmpty {
-            if let index = rewrites.first(where: { rule.exemptsSource(of: rules[$0]) }) {
-                report.warn(
-                    origin,
-                    "can be bypassed, because rules[\(index)] rewrites the exempt paths to guarded ones; \(remedy)"
-                )
-            }
-            for case .text(.path, let patterns) in rule.conditions.prefix(2) {
-                let bypass = rewrites.lazy.flatMap { index in
-                    patterns.compactMap { rules[index].source(of: $0) }.map { (rule: index, path: $0) }
-                }.first { !RuleCondition.text(.path, [$0.path]).implies(.text(.path, patterns)) }
-                guard let bypass else { continue }
-                report.warn(
-                    origin,
-                    "can be bypassed, because rules[\(bypass.rule)] rewrites \(bypass.path.text) to its path; "
-                        + "list that path too, or \(remedy)")
+        for (index, rule) in zip(list.indices, rules) where rule.isGuard && rule.path == nil {
+            for rewrite in rewrites {
+                if rule.exemptsSource(of: rules[rewrite]) {
+                    report.record(.bypassed(.rewrittenExemption(by: rewrite)), of: index, in: list)
+                }
+                for case .text(.path, let patterns) in rule.conditions.prefix(2) {
+                    let unguarded = patterns.lazy.compactMap(rules[rewrite].source).first {
+                        !RuleCondition.text(.path, [$0]).implies(.text(.path, patterns))
+                    }
+                    guard let unguarded else { continue }
+                    report.record(.bypassed(.rewrittenPath(unguarded.text, by: rewrite)), of: index, in: list)
+                }
             }
         }
     }
@@ -201,9 +206,9 @@ extension ConfigurationReader {
 
     /// Warns of a frontend's rules that examine a header which is never there, or which any client can write.
     private mutating func checkHeaders(
-        of frontend: Configuration.Frontend, _ origins: [Setting], _ backends: [BackendSettings]
+        of frontend: Configuration.Frontend, _ list: RuleList, _ backends: [BackendSettings]
     ) {
-        let rules = frontend.settings.requestRules
+        let rules = list.rules
         guard rules.contains(where: { !$0.examinedHeaders.isEmpty }) else { return }
         let reached = (frontend.settings.reachedBackends + frontend.routes.map(\.backend)).flatMap {
             backends[$0].requestRules
@@ -211,32 +216,24 @@ extension ConfigurationReader {
         var absent = Set((rules + reached).flatMap(\.identityHeaders).map(RequestRule.folded))
         absent.subtract(["authorization", "cookie"])
         let verified = Set(rules.flatMap(\.identityHeaders).map(RequestRule.folded))
-        for (rule, origin) in zip(rules, origins) {
+        for (index, rule) in zip(list.indices, rules) {
             let isDirect = frontend.trustedProxies.isEmpty
             let excepting = rule.isGuard && isDirect ? rule.exceptingHeaders : []
             if let name = rule.examinedHeaders.first(where: { absent.contains(RequestRule.folded($0)) }) {
-                report.warn(
-                    origin,
-                    "never sees \(name), because only a login service may supply it; put the rule after that forwardAuth"
-                )
+                report.record(.idle(.precedesLogin(header: name, login: nil)), of: index, in: list)
             } else if let name = rule.examinedHeaders.first(where: RequestRule.isCertificateHeader),
                 !frontend.asksForCertificates, isDirect
             {
-                report.warn(
-                    origin, "never sees \(name), because the frontend asks for no client certificate; add tls.clientCA")
+                report.record(.idle(.noCertificate(header: name)), of: index, in: list)
             } else if let name = excepting.first(where: RequestRule.namesClient) {
-                warnOfForgedClient(name, origin)
+                report.record(.bypassed(.forgedClient(header: name)), of: index, in: list, entrance: frontend.name)
             } else if let name = excepting.first(where: {
                 RequestRule.namesUser($0) && !verified.contains(RequestRule.folded($0))
             }) {
-                warnOfUnverified(name, origin, frontend: frontend.name)
+                report.record(.bypassed(.unverifiedUser(header: name)), of: index, in: list, entrance: frontend.name)
             }
             absent.subtract((rule.forwardAuth?.copiedHeaders ?? []).map(RequestRule.folded))
         }
-    }
-
-    mutating func warnOfForgedClient(_ name: String, _ origin: Setting) {
-        report.warn(origin, "can be bypassed, because any client can send \(name); use from or notFrom")
     }
 
     // MARK: HTTPS

@@ -5,32 +5,48 @@ import NodeSupport
 import Proxy
 
 extension Comparison {
-    func guardChanges(_ keys: [KeyChange]) -> [Plan.Change] {
-        (newBypasses(keys) + exposedServers + uncertifiedClients).map { Plan.Change($0, can: Impact.weakensGuard) }
+    /// Limits the lines about findings in a plan.
+    static let guardLinesMax = 100
+
+    func guardChanges(in difference: ConfigurationDifference) -> [Plan.Change] {
+        (newBypasses(in: difference) + exposedServers + uncertifiedClients).map {
+            Plan.Change($0, can: Impact.weakensGuard)
+        }
     }
 
-    /// The guards that `triad check` newly finds a way past, or finds idle. A guard that the change adds had nothing to
-    /// lose.
-    private func newBypasses(_ keys: [KeyChange]) -> [String] {
-        let added = keys.filter { $0.text.hasPrefix("added") }.map(\.path)
-        let lists = [
-            "frontends": new.configuration.frontends.map { (name: $0.name, rules: $0.settings.requestRules) },
-            "backends": new.configuration.backends.map { (name: $0.name, rules: $0[dynamicMember: \.requestRules]) },
-        ]
-        return newWarnings.filter { $0.isBypass || $0.isOfIdleRule }.compactMap { warning in
-            // A warning has an index where a changed key has a name.
-            let parts = warning.path.split { $0 == "[" || $0 == "]" }
-            guard parts.count == 4, let index = Int(parts[1]), let number = Int(parts[3]),
-                let owner = lists[String(parts[0])]?.dropFirst(index).first,
-                warning.isBypass || owner.rules.dropFirst(number).first?.protects == true
-            else { return nil }
-            func path(_ rule: Int) -> String { "\(parts[0])[\(owner.name)].rules[\(rule)]" }
-            func isNew(_ rule: Int) -> Bool { added.contains(where: path(rule).hasPrefix) }
-            // A new redirect or fixed response takes a guard's requests, but lets none of them through.
-            let isAnswered = owner.rules.indices.contains {
-                warning.text.contains("rules[\($0)] handles") && owner.rules[$0].answer != nil && isNew($0)
+    /// The guards that have a new finding. A guard that the change adds had nothing to lose.
+    private func newBypasses(in difference: ConfigurationDifference) -> [String] {
+        let added = Set(difference.changes.filter { $0.kind == .added }.map(\.path))
+        var seen: Set<String> = []
+        let weakened = difference.newGuardFindings.compactMap { finding -> String? in
+            guard let (owner, rules) = ruleList(of: finding.owner) else { return nil }
+            func path(_ rule: Int) -> String { "\(owner).rules[\(rule)]" }
+            func isNew(_ rule: Int) -> Bool { added.contains(owner) || added.contains(path(rule)) }
+            let weakens: Bool
+            switch finding.kind {
+            case .bypassed: weakens = true
+            case .idle: weakens = rules[finding.rule].protects
+            case .shadowed(let earlier, _):
+                // A new redirect or fixed response takes a guard's requests, but lets none of them through.
+                let isAnswered = rules[earlier].answer != nil && isNew(earlier)
+                weakens = rules[finding.rule].protects && !isAnswered
             }
-            return isNew(number) || isAnswered ? nil : "\(path(number)): a new way leads past this rule"
+            return weakens && !isNew(finding.rule) ? path(finding.rule) : nil
+        }
+        return weakened.filter { seen.insert($0).inserted }.prefix(Self.guardLinesMax)
+            .map { "\($0): a new way leads past this rule" }
+    }
+
+    /// nil for a policy, because any change of a policy needs consent.
+    private func ruleList(of owner: GuardFinding.Owner) -> (key: String, rules: [RequestRule])? {
+        switch owner {
+        case .frontend(let name):
+            new.configuration.frontends.first { $0.name == name }.map {
+                ("frontends[\(name)]", $0.settings.requestRules)
+            }
+        case .backend(let name):
+            new.backend(named: name).map { ("backends[\(name)]", $0[dynamicMember: \.requestRules]) }
+        case .policy: nil
         }
     }
 
@@ -95,14 +111,6 @@ extension Configuration.Frontend {
 
 extension Configuration.Backend {
     fileprivate var guards: [RequestRule] { self[dynamicMember: \.requestRules].filter(\.protects) }
-}
-
-extension ConfigurationError {
-    var isBypass: Bool { text.hasPrefix("can be bypassed") }
-
-    fileprivate var isOfIdleRule: Bool {
-        ["never applies", "doesn't apply", "never sees", "misses its requests"].contains(where: text.hasPrefix)
-    }
 }
 
 extension RequestRule {

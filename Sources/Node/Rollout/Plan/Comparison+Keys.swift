@@ -6,10 +6,13 @@ import NodeSupport
 import Proxy
 
 extension Comparison {
-    func keyChanges(replacedFiles: [String]) -> [KeyChange] {
-        let difference = ConfigurationDifference(
+    func keyDifference(replacedFiles: [String]) -> ConfigurationDifference {
+        ConfigurationDifference(
             from: old.configuration, to: new.configuration, replacedFiles: replacedFiles,
             renamedBackends: renamedBackends, successors: successors)
+    }
+
+    func keyChanges(in difference: ConfigurationDifference) -> [KeyChange] {
         let replicated = backendsWithReplicas
         let heirs = successors.filter { replicated.contains($0.old) }.map(\.new)
         let checked = (replicated + heirs).map { "backends[\($0)]." }
@@ -43,7 +46,7 @@ extension Comparison {
         if change.check == .harmless || keys.last == "timeout" { return false }
         let isServer = keys.last?.hasPrefix("servers[") == true
         return keys.contains("check") || keys.contains("panicThreshold")
-            || isServer && change.text.hasPrefix("added") && change.text.contains("check")
+            || isServer && change.kind == .added && change.members.contains("check")
     }
 
     /// The backends that take over the traffic of another, which then has none or has the same servers.
@@ -77,18 +80,19 @@ extension Comparison {
         }
     }
 
-    var newWarnings: [ConfigurationError] {
-        // A warning stays the same when its key gets another index, a frontend or backend another name, or a URL another port.
+    /// The warnings to show. Consent doesn't depend on them.
+    func newWarnings(in difference: ConfigurationDifference) -> [ConfigurationError] {
+        // A warning stays the same when its key gets another index, or an address another port.
         func identity(_ warning: ConfigurationError) -> String {
-            let parts = (warning.path + warning.text).split(separator: "\"", omittingEmptySubsequences: false)
-            return parts.enumerated().filter { !warning.isBypass || $0.offset.isMultiple(of: 2) }.map(\.element)
-                .joined()
-                .filter { !$0.isNumber && $0 != ":" }
+            (warning.path + warning.text).filter { !$0.isNumber && $0 != ":" }
         }
+        let ofGuards = GuardFinding.shown(of: new.configuration.guardFindings).map(\.warning)
         var known = Dictionary(old.configuration.warnings.map { (identity($0), 1) }, uniquingKeysWith: +)
-        return new.configuration.warnings.filter { warning in
+        let others = new.configuration.warnings.filter { warning in
+            if ofGuards.contains(warning) { return false }
             known[identity(warning), default: 0] -= 1
             return known[identity(warning), default: 0] < 0
         }
+        return others + GuardFinding.shown(of: difference.newGuardFindings).prefix(Self.guardLinesMax).map(\.warning)
     }
 }

@@ -77,15 +77,22 @@ package struct Plan: Sendable {
             comparison.unusedListenerChanges(tally.localAddresses) + comparison.serverChanges(table)
             + comparison.evacuationChanges(table) + comparison.selectionChanges(table)
         changes += comparison.deployChanges(table) + comparison.ignoredAddresses(table)
-        keys = comparison.keyChanges(replacedFiles: replacedFiles)
+        let difference = comparison.keyDifference(replacedFiles: replacedFiles)
+        keys = comparison.keyChanges(in: difference)
         changes += keys.compactMap { key in key.harm.map { Change("\(key.path): \(key.text)", can: $0) } }
-        changes += comparison.guardChanges(keys) + comparison.loginChanges + comparison.sessionChanges + fileChanges
+        changes +=
+            comparison.guardChanges(in: difference) + comparison.loginChanges + comparison.sessionChanges + fileChanges
         changes += comparison.connectionChanges(
             sampled: Set(tally.localAddresses.map(\.port)), replacesFiles: !replacedFiles.isEmpty)
         changes += comparison.unjudgedLoginChanges(keys, outdated: outdated)
-        warnings = comparison.newWarnings.map { "\($0.path): \($0.text)".printable }
+        warnings = comparison.newWarnings(in: difference).map { "\($0.path): \($0.text)".printable }
         changes += replacedFiles.map { Change(kind: .fileReplaced, text: "file \($0.printable) would be written") }
         notes = comparison.notes
+        if !new.isBypassSearchComplete, !keys.isEmpty {
+            notes.append(
+                "the frontends have too many rules and routes to try every way past their guards, so this plan may "
+                    + "lack one; move the guards to the backends' rules")
+        }
         if samples.contains(where: \.mayLackHosts) {
             notes.append(
                 "clients use more host names than the sample holds, so this plan may lack sites; "
