@@ -88,7 +88,8 @@ package final class CertificateOrders: Sendable {
         var dns = duty.withLock { $0.current.acme.dns }
         while true {
             let duty = duty.take { $0.current }
-            if exchange(&dns, with: duty.acme.dns) != dns, duty.leads { endBackoffs() }
+            let hasDNSChanged = assign(duty.acme.dns, to: &dns)
+            if hasDNSChanged, duty.leads { endBackoffs() }
             if duty.leads {
                 work(duty, &advice, records)
             } else {

@@ -56,7 +56,9 @@ extension DocumentChange {
     }
 
     package func isApplied(_ written: WrittenDocument, in state: AgreedState) -> Bool {
-        bytes == nil ? state.revisions[name] == nil : state.revisions[name] ?? 0 >= written.revision
+        if bytes == nil { return state.revisions[name] == nil }
+        let agreedRevision = state.revisions[name] ?? 0
+        return agreedRevision >= written.revision
     }
 
     package var notApplied: DocumentError {

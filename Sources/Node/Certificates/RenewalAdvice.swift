@@ -20,7 +20,8 @@ struct RenewalAdvice {
         let nowMs = System.wallMilliseconds()
         let asked = plan.sites.filter { site in
             guard let certificate = site.certificate?.certificate, certificate.renewalID != nil else { return false }
-            return !site.isInProgress && site.failures == 0 && dueMs[certificate.fingerprint] ?? 0 <= nowMs
+            let isDue = dueMs[certificate.fingerprint, default: 0] <= nowMs
+            return !site.isInProgress && site.failures == 0 && isDue
         }
         guard let first = asked.first, nowMs >= resumesMs else { return }
         Work.order.begin(first.site.names.first ?? "")

@@ -26,7 +26,8 @@ struct DemoConnection {
     static func waitForCopies(_ cluster: LabCluster) throws {
         try cluster.lab.wait("every node has a copy of the forwarded connection") {
             cluster.lab.nodes.allSatisfy { node in
-                cluster.report(node)?.nodes.first { $0.id == node }?.kernelFlows?.count ?? 0 > 0
+                let flows = cluster.report(node)?.nodes.first { $0.id == node }?.kernelFlows?.count ?? 0
+                return flows > 0
             }
         }
     }

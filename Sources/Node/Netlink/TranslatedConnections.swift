@@ -9,7 +9,7 @@ package import ProxySystem
 
 package enum TranslatedConnections {
     /// False on a machine that tracks no connections. A listing would load the kernel module.
-    package static var mayExist: Bool { KernelSettings.conntrack("count") ?? 0 > 0 }
+    package static var mayExist: Bool { (KernelSettings.conntrack("count") ?? 0) > 0 }
 
     /// Omits connections whose source is translated too, so that the kernel skips those of Triad's own frontends.
     static func records(at vips: [SocketAddress], limit: Int) -> [FlowRecord] {

@@ -177,7 +177,8 @@ package final class ScoutLink {
         let before = views.updateValue(view, forKey: view.id)
         if work.machine.ids.contains(view.id) {
             guard view.checkedNs != before?.checkedNs else { return }
-            if view.passes > before?.passes ?? 0 { failedRuns.remove(view.id) } else { failedRuns.insert(view.id) }
+            let hasPassed = view.passes > (before?.passes ?? 0)
+            if hasPassed { failedRuns.remove(view.id) } else { failedRuns.insert(view.id) }
             return
         }
         if view.verdict == before?.verdict || view.verdict == .unknown { return }

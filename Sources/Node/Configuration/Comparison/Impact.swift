@@ -85,7 +85,9 @@ extension Impact.Trigger {
     static let denialEnded = Self { old, new, _ in RuleRole.isDenial(old) && !RuleRole.isDenial(new) }
     /// The cookie had a name, given alone or in an object, and loses it.
     static let cookieChanged = Self { old, new, _ in
-        old.isSet && old.text ?? old["name"].text != new.text ?? new["name"].text
+        let oldName = old.text ?? old["name"].text
+        let newName = new.text ?? new["name"].text
+        return old.isSet && oldName != newName
     }
 
     static func was(_ word: String) -> Self { Self { old, _, _ in old == .text(word) } }
@@ -94,7 +96,9 @@ extension Impact.Trigger {
     /// - Parameter inherited: the duration that applies while the key is absent.
     static func shortened(inherited: Duration) -> Self {
         Self { old, new, _ in
-            (new.text.flatMap(Quantity.duration) ?? inherited) < old.text.flatMap(Quantity.duration) ?? inherited
+            let before = old.text.flatMap(Quantity.duration) ?? inherited
+            let after = new.text.flatMap(Quantity.duration) ?? inherited
+            return after < before
         }
     }
 }

@@ -16,7 +16,7 @@ enum EnvironmentFile {
         }
     }
 
-    private static func isComment(_ text: Substring) -> Bool { text.trimmed.first ?? "#" == "#" }
+    private static func isComment(_ text: Substring) -> Bool { text.trimmed.isEmpty || text.trimmed.first == "#" }
 
     private static func parse(_ whole: Substring) -> Line {
         let word = whole.prefix { !$0.isWhitespace }

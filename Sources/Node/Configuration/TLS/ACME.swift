@@ -74,7 +74,9 @@ extension Configuration {
         /// The URL of the directory in use.
         package var url: String { isStaging ? Self.staging : directory }
 
-        package func usesDNS(_ site: OrderedSite) -> Bool { dns != nil && site.challenge ?? .dns == .dns }
+        package func usesDNS(_ site: OrderedSite) -> Bool {
+            dns != nil && (site.challenge == nil || site.challenge == .dns)
+        }
     }
 
     package struct ExternalAccount: Sendable, Equatable {

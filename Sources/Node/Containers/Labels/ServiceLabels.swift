@@ -68,8 +68,8 @@ struct ServiceLabels {
 
     private mutating func check(scheme: String) throws(LabelError) -> FragmentReader.Fragment {
         let key = "loadbalancer.healthcheck"
-        for (name, own) in [("port", "\(port)"), ("scheme", scheme)] where options.text("\(key).\(name)") ?? own != own
-        {
+        for (name, own) in [("port", "\(port)"), ("scheme", scheme)] {
+            guard let given = options.text("\(key).\(name)"), given != own else { continue }
             throw options.error("\(key).\(name)", "must be that of the server, \(own)")
         }
         let (path, host) = (options.text("\(key).path"), options.text("\(key).hostname"))

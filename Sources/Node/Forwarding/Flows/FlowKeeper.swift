@@ -410,7 +410,7 @@ struct FlowKeeper: ~Copyable {
         let (awaitsFlows, busy) = (mirror.awaitsFlows(now: now), Set(mirror.table.paths.keys.map(\.back)))
         let hasChanged = forwarder.rules.withLock {
             $0.busy = busy
-            return exchange(&$0.awaitsFlows, with: awaitsFlows) != awaitsFlows
+            return assign(awaitsFlows, to: &$0.awaitsFlows)
         }
         if hasChanged { forwarder.rules.signal() }
     }

@@ -292,7 +292,8 @@ struct FlowMirror: Sendable {
             effects.append(.delete(ended))
         }
         // An owner's own flow is newer than its predecessor's.
-        guard let flow = change.record, !isOwner || table.origin(key) ?? origin == origin else { return }
+        if isOwner, let known = table.origin(key), known != origin { return }
+        guard let flow = change.record else { return }
         guard table.put(flow, key: key, origin: origin) else { return }
         effects.append(.write(flow))
         inheritedAt = now

@@ -75,7 +75,8 @@ struct YoungFlows {
         for path in Array(paths.keys) {
             let room = (Self.portsInUseMax - used[path.back, default: 0] + count(on: path)) / 2
             if count(on: path) == 0 { paths[path] = nil }
-            guard paths[path]?.current.count ?? 0 >= max(room, Self.generationMin), let full = paths[path] else {
+            let isFull = (paths[path]?.current.count ?? 0) >= max(room, Self.generationMin)
+            guard isFull, let full = paths[path] else {
                 continue
             }
             ended += full.previous.values.map(\.flow)

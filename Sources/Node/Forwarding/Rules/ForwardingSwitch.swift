@@ -18,7 +18,9 @@ struct ForwardingSwitch {
         fileprivate var setting: String { isIPv6 ? "force_forwarding" : "forwarding" }
         fileprivate var value: Int? { KernelSettings.value(setting, of: name, isIPv6: isIPv6) }
         /// The machine forwards on all interfaces.
-        fileprivate var isRouter: Bool { KernelSettings.value("forwarding", of: "all", isIPv6: isIPv6) ?? 0 != 0 }
+        fileprivate var isRouter: Bool { (KernelSettings.value("forwarding", of: "all", isIPv6: isIPv6) ?? 0) != 0 }
+
+        fileprivate var isOff: Bool { (value ?? 0) == 0 }
 
         fileprivate func set(_ value: Int, of other: String? = nil) -> Bool {
             let file = Glibc.open(KernelSettings.path(other ?? setting, of: name, isIPv6: isIPv6), O_WRONLY | O_CLOEXEC)
@@ -81,7 +83,7 @@ struct ForwardingSwitch {
             _ = interface.set(1, of: Self.markSetting)
         }
         let closed = needed.filter {
-            !$0.isRouter && $0.value ?? 0 == 0 && !(isGuarded && opened.contains($0) && $0.set(1))
+            !$0.isRouter && $0.isOff && !(isGuarded && opened.contains($0) && $0.set(1))
         }
         let commands = closed.sorted { $0.text < $1.text }.map { interface in
             guard interface.isIPv6, interface.value == nil else {

@@ -81,7 +81,8 @@ struct RuleKeeper: ~Copyable {
     private mutating func keep(_ inbox: Inbox) {
         let (now, fresh, bans) = (System.bootNanoseconds(), inbox.plan, forwarder.dataPlane.bans)
         let lists = fresh.lists.map(\.set) + [bans]
-        let isNew = !lists.elementsEqual(exchange(&networks, with: lists), by: ===) || fresh != plan
+        let isNew = !lists.elementsEqual(networks, by: ===) || fresh != plan
+        networks = lists
         let isSurvey = fresh != plan || now >= surveyAt
         let needsRules = isNew || isSurvey || inbox.awaitsFlows != machine.awaitsFlows
         // The flows that the new rules create must not be judged by the old plan.
@@ -169,7 +170,7 @@ struct RuleKeeper: ~Copyable {
         let conntrack = (KernelSettings.conntrack("count") ?? 0, KernelSettings.conntrack("max") ?? 0)
         let hasChanged = forwarder.outbox.withLock { outbox in
             (outbox.report.warnings, outbox.report.conntrack) = (warnings, conntrack)
-            return exchange(&outbox.report.failureReason, with: failureReason) != failureReason
+            return assign(failureReason, to: &outbox.report.failureReason)
         }
         if hasChanged { forwarder.outbox.signal() }
     }

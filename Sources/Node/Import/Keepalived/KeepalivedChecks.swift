@@ -103,7 +103,7 @@ struct KeepalivedChecks {
     ) {
         let value = line.argument ?? ""
         switch line.keyword {
-        case "connect_port" where UInt16(value) ?? 0 > 0: check.port = UInt16(value)
+        case "connect_port" where (UInt16(value) ?? 0) > 0: check.port = UInt16(value)
         case "connect_ip" where SocketAddress(address: value, port: 0) != nil:
             check.address = SocketAddress(address: value, port: 0)?.host
         case "helo_name" where check.service?.service == .smtp: check.service?.hello = value

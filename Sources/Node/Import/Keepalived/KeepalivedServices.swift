@@ -128,7 +128,7 @@ extension KeepalivedReader {
             backend.servers.append(server)
         }
         checks.apply(to: &backend)
-        if scheduler == "fo" { backend.servers.sort { $0.weight ?? 1 > $1.weight ?? 1 } }
+        if scheduler == "fo" { backend.servers.sort { ($0.weight ?? 1) > ($1.weight ?? 1) } }
         backend.scaleWeights()
     }
 

@@ -106,7 +106,8 @@ struct CanaryRun: ChangeProcedure {
         if case .response(let node, let request, let response) = event {
             result = read(response, of: node, to: request, view, now: now)
         }
-        if result == nil, now >= deadline ?? now { result = poll(view, now: now) }
+        let isDue = now >= (deadline ?? now)
+        if result == nil, isDue { result = poll(view, now: now) }
         if result != nil { end() }
     }
 
@@ -171,7 +172,7 @@ struct CanaryRun: ChangeProcedure {
 
     private mutating func choose(_ offer: CanaryOffer, _ view: ChangeView, now: Instant) -> CanaryResult? {
         if !offer.skipReason.isEmpty { return .skipped(because: offer.skipReason) }
-        var able = offer.nodes.filter { chosenNode ?? $0 == $0 }
+        var able = offer.nodes.filter { chosenNode == nil || chosenNode == $0 }
         if !able.allSatisfy(outdated.contains) { able.removeAll(where: outdated.contains) }
         // If the configuration crashes the canary node, the coordinator should survive to say so.
         guard let node = able.first(where: { $0 != view.node }) ?? able.first else {

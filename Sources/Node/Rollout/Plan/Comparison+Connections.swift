@@ -41,10 +41,11 @@ extension Comparison {
         let frontends = continuedFrontends.filter { $0.will.mode != .http && !$0.will.isForwardedByKernel }
         if frontends.isEmpty { return [] }
         let total = old.configuration.limits.connectionsMax
-        func isHalved(_ was: Int?, _ will: Int?) -> Bool { will.map { $0 * 2 < was ?? total } ?? false }
+        func isHalved(_ was: Int?, _ will: Int?) -> Bool { will.map { $0 * 2 < (was ?? total) } ?? false }
         var harms = ["limits.connections": isHalved(total, new.configuration.limits.connectionsMax)]
         for (was, will) in frontends {
-            harms["frontends[\(will.name)].maxConnections"] = will.connectionsMax ?? .max < was.connectionsMax ?? .max
+            let isLowered = (will.connectionsMax ?? .max) < (was.connectionsMax ?? .max)
+            harms["frontends[\(will.name)].maxConnections"] = isLowered
             harms["frontends[\(will.name)].perSource.connections"] =
                 new.connectionsPerSource(at: will) < old.connectionsPerSource(at: was)
             let formers = was.backendIndexes.map { old.configuration.backends[$0] }

@@ -136,7 +136,8 @@ struct ApplyProcedure: ChangeProcedure {
             throw Stop(
                 "\(revision.attribution) is unconfirmed. Keep it with `triad confirm`, or undo it with `triad cancel`")
         }
-        if let expected = order.ifRevision, expected != base?.number ?? 0 {
+        let baseNumber = base?.number ?? 0
+        if let expected = order.ifRevision, expected != baseNumber {
             throw Stop(
                 "the change is based on revision \(expected), but the last one is \(base?.attribution ?? "none"). See `triad diff`"
             )

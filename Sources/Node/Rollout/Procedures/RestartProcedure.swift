@@ -70,7 +70,7 @@ struct RestartProcedure: ChangeProcedure {
         case (.checking, .response(_, _, .failure(let problem))), (.ordering, .response(_, _, .failure(let problem))):
             fail("nothing was restarted: \(node): \(problem)")
         case (.returning(let until), _): awaitReturn(event, view, until: until, now: now)
-        case (.settling, _) where now >= wakeAt ?? now:
+        case (.settling, _) where isDue(now):
             guard wantsCanary else { return succeed("\(node) runs triad \(version)") }
             watch(CanaryRun(CanarySession(id: pending.id), on: node), event, view, now: now)
         case (.canary(let run), _): watch(run, event, view, now: now)
@@ -152,4 +152,8 @@ struct RestartProcedure: ChangeProcedure {
     private mutating func fail(_ text: String) {
         effects.append(.finish(ChangeOutcome(ChangeError(description: text))))
     }
+}
+
+extension RestartProcedure {
+    private func isDue(_ now: Instant) -> Bool { now >= (wakeAt ?? now) }
 }

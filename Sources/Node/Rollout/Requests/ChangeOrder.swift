@@ -89,7 +89,8 @@ extension ChangeOrder {
             throw .init(text: "at most \(CarriedFiles.countMax) files can be sent")
         }
         files = sent.isEmpty ? nil : CarriedFiles(sent)
-        guard files?.bytes.count ?? 0 <= History.bytesMax else {
+        let fileBytes = files?.bytes.count ?? 0
+        guard fileBytes <= History.bytesMax else {
             throw .init(
                 text:
                     "the files have more than \(Quantity.text(bytes: History.bytesMax)) together; copy the large ones manually"

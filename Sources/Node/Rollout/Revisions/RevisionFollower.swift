@@ -103,14 +103,16 @@ package struct RevisionFollower: Sendable {
 
     /// Removes old content that no revision names, such as refused configurations.
     private func prune(_ node: NodeSnapshot) {
-        guard let log = node.log, node.hasQuorum, log.last?.number ?? 0 >= record.taken ?? 0 else { return }
+        guard let log = node.log, node.hasQuorum else { return }
+        let isLogCurrent = (log.last?.number ?? 0) >= (record.taken ?? 0)
+        guard isLogCurrent else { return }
         let hashes = log.revisions.flatMap { [$0.text, $0.files, $0.ownFiles] }.compactMap(\.self)
         node.file.history.forget(allBut: Set(hashes + record.hashes))
     }
 
     /// Tells the status whether this node has loaded a file that differs from the revision in more than comments.
     private mutating func updateDrift(from last: Revision, _ node: NodeSnapshot) {
-        guard compared ?? (0, "") != (last.number, node.running) else { return }
+        if let compared, compared == (last.number, node.running) { return }
         compared = (last.number, node.running)
         // While the node switches to the revision, its file has the revision already.
         var hasDrifted = record.left != last.number && ![node.running, node.fileDigest()].contains(last.text)
@@ -132,9 +134,12 @@ package struct RevisionFollower: Sendable {
             report(nil)
             return .rest
         }
-        if now >= retry?.at ?? now {
+        let isDue = now >= (retry?.at ?? now)
+        if isDue {
             let pause = min(retry.map { $0.pause * 2 } ?? Self.backoff.lowerBound, Self.backoff.upperBound)
-            if exchange(&retry, with: (now.advanced(by: pause), pause)) != nil { return .reload(revision: last.number) }
+            let isRetry = retry != nil
+            retry = (now.advanced(by: pause), pause)
+            if isRetry { return .reload(revision: last.number) }
         }
         throw ChangeError(description: refusal)
     }

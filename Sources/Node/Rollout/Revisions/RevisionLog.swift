@@ -81,8 +81,9 @@ package struct RevisionLog: Sendable, Equatable {
         guard reader.byte() == Self.layout else { return nil }
         let count = reader.count(limit: Self.countMax)
         while revisions.count < count, !reader.failed {
+            let previous = last?.number ?? 0
             guard let revision = Revision(reader.block(limit: Limits.documentBytesMax)),
-                revision.number > last?.number ?? 0
+                revision.number > previous
             else { return nil }
             revisions.append(revision)
         }

@@ -58,7 +58,7 @@ struct NameMemory {
         case .success(let found): record(found, nowMs: nowMs)
         // A fallback resolver may not know the names of the one that failed.
         case .failure(let problem)
-        where problem.isNegative && !problem.failedResolvers.contains { $0 == resolver ?? $0 }:
+        where problem.isNegative && !problem.failedResolvers.contains { resolver == nil || resolver == $0 }:
             guard recent(within: Self.goneAfterMs, nowMs: nowMs).isEmpty else { return }
             (answer, swapsMs) = (NameAnswer(problem: problem.description, isGone: true), [])
         case .failure(let problem): answer.problem = problem.description
