@@ -158,11 +158,12 @@ public struct LogEvent: Equatable, Sendable {
 
     public let kind: Kind
     public let text: String
+    public let subject: EventSubject?
     /// The wall-clock time of the event in milliseconds since 1970; 0 means now.
     public let atMs: Int64
 
-    public init(kind: Kind, text: String, atMs: Int64 = 0) {
-        (self.kind, self.text, self.atMs) = (kind, text, atMs)
+    public init(kind: Kind, text: String, about subject: EventSubject? = nil, atMs: Int64 = 0) {
+        (self.kind, self.text, self.subject, self.atMs) = (kind, text, subject, atMs)
     }
 }
 

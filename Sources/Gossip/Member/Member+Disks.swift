@@ -66,7 +66,9 @@ extension Member {
     // MARK: This member's disk
 
     mutating func diskFailed(_ reason: String, now: Instant) {
-        logEvent(.storage, "this node can't write its state (\(reason)): it doesn't vote until the disk works again")
+        logEvent(
+            .storage, "this node can't write its state (\(reason)): it doesn't vote until the disk works again",
+            about: .thisNode)
         if role == .leader, !breaks(.leaderNeedsDisk) {
             guard move.handover == nil else { return }
             // This entry is committed only if the other members' disks work.
@@ -104,7 +106,9 @@ extension Member {
             table.presume(server, health, reason: reason, atMs: wallClockMs)
             fitness.reachChanged()
             emit(.serverChanged(server))
-            logEvent(health == .up ? .serverUp : .serverDown, "\(server) is \(health.rawValue): \(reason)")
+            logEvent(
+                health == .up ? .serverUp : .serverDown, "\(server) is \(health.rawValue): \(reason)",
+                about: .server(server))
         }
     }
 

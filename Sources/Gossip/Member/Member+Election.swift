@@ -121,7 +121,7 @@ extension Member {
         setLeader(leader)
         electionTimer.restart(now: now)
         if wasLeader {
-            logEvent(.leaderLost, "\(configuration.name(me)) is no longer the leader")
+            logEvent(.leaderLost, "\(configuration.name(me)) is no longer the leader", about: .leader)
             if hasGate, fitness.hasLink { move.strand(for: Self.flowTimeout) }
             if fence.heldUntil == nil || breaks(.releaseWithoutDrop) { release() }
         }
@@ -132,13 +132,15 @@ extension Member {
         termLeader = leader.map { TermLeader($0) }
         if let leader {
             peers[leader.index].flows.leads(in: term)
-            logEvent(.leaderElected, "\(configuration.name(leader)) leads in term \(term)")
+            logEvent(.leaderElected, "\(configuration.name(leader)) leads in term \(term)", about: .leader)
         }
     }
 
     private mutating func becomePreCandidate(now: Instant) {
         if let leader = currentLeader, role == .follower {
-            logEvent(.leaderLost, "\(configuration.name(me)) receives no heartbeat from \(configuration.name(leader))")
+            logEvent(
+                .leaderLost, "\(configuration.name(me)) receives no heartbeat from \(configuration.name(leader))",
+                about: .leader)
         }
         role = .preCandidate
         termLeader = nil

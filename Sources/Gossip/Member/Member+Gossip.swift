@@ -86,8 +86,8 @@ extension Member {
             fitness.reachChanged()
             logEvent(
                 isAlive ? .peerUp : isEvacuated(peer) ? .evacuation : .peerDown,
-                "\(configuration.name(peer)) is \(isAlive ? "reachable" : "unreachable")"
-            )
+                "\(configuration.name(peer)) is \(isAlive ? "reachable" : "unreachable")",
+                about: .node(configuration.name(peer)))
         }
     }
 

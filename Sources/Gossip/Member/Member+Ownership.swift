@@ -85,21 +85,21 @@ extension Member {
         // If no node takes over, or the successor fails too, the attempts repeat at the same interval.
         let isMoving = move.handover != nil
         guard fence.isAddressMissing(for: vipTimeout, isMoving: isMoving, now: now) else { return }
-        logEvent(.vipFailed, "\(configuration.name(me)) hands over leadership: it can't get the VIP")
+        logEvent(.vipFailed, "\(configuration.name(me)) hands over leadership: it can't get the VIP", about: .vip)
         wantHandover(to: nil, isAutomatic: true)
     }
 
     mutating func fenceReported(_ report: FenceReport, now: Instant) {
         switch report {
         case .held:
-            if fence.held() { logEvent(.vipAcquired, "\(configuration.name(me)) has the VIP") }
+            if fence.held() { logEvent(.vipAcquired, "\(configuration.name(me)) has the VIP", about: .vip) }
         case .dropped(let order):
-            if holdsAddress { logEvent(.vipReleased, "\(configuration.name(me)) released the VIP") }
+            if holdsAddress { logEvent(.vipReleased, "\(configuration.name(me)) released the VIP", about: .vip) }
             guard fence.dropped(order: order, trustsStale: breaks(.oldDropReleases)) else { return }
             if role != .leader, lastLedTerm > 0 { release() }
         case .failed(let reason):
             fence.failed()
-            logEvent(.vipFailed, "\(configuration.name(me)): \(reason)")
+            logEvent(.vipFailed, "\(configuration.name(me)): \(reason)", about: .vip)
         case .recovered: fence.recovered()
         case .gate(let isUsable): gateChanged(isUsable, now: now)
         }
@@ -123,7 +123,7 @@ extension Member {
     mutating func learnReleased(_ member: MemberID, upTo released: UInt64, now: Instant) {
         guard member != me, self.released.insert(member, upTo: released) else { return }
         guard role == .follower, released == term, currentLeader == member else { return }
-        logEvent(.leaderLost, "\(configuration.name(member)) gave up leadership")
+        logEvent(.leaderLost, "\(configuration.name(member)) gave up leadership", about: .leader)
         termLeader = nil
         // Stagger the campaigns to avoid a split vote.
         let rank = configuration.peers.filter { $0 != member && $0 < me }.count
@@ -188,7 +188,7 @@ extension Member {
         logEvent(
             .forced,
             "\(configuration.name(me)) was forced to own the VIP without a quorum: if other nodes are running, "
-                + "there may be two owners (split brain)")
+                + "there may be two owners (split brain)", about: .thisNode)
     }
 
     /// A forced owner needs no lease. Its holds are still one lease long, so that the fence works as usual.
@@ -197,7 +197,8 @@ extension Member {
         if hasMajority(now: now) || hasQuorum(now: now) {
             forcedHoldAt = nil
             logEvent(
-                .forced, "\(configuration.name(me)) is no longer forced to own the VIP: the cluster has a quorum again")
+                .forced, "\(configuration.name(me)) is no longer forced to own the VIP: the cluster has a quorum again",
+                about: .thisNode)
             // A leader that has a lease keeps the VIP.
             if leaseEnd.map({ now < $0 }) != true { relinquish() }
             return

@@ -217,11 +217,17 @@ extension Member {
     }
 
     mutating func describe(_ server: SelectedServer?, of backend: String) {
-        guard let server else { return logEvent(.selection, "backend \(backend) is no longer limited to one server") }
+        guard let server else {
+            return logEvent(
+                .selection, "backend \(backend) is no longer limited to one server", about: .backend(backend))
+        }
+        let id = ServerID(backend: backend, server: server.name)
         if server.isOpen {
-            logEvent(.selection, "backend \(backend) uses only \(server.name) (\(server.address))")
+            logEvent(.selection, "backend \(backend) uses only \(server.name) (\(server.address))", about: .server(id))
         } else if !server.reason.isEmpty {
-            logEvent(.selection, "backend \(backend) switches to \(server.name), because \(server.reason)")
+            logEvent(
+                .selection, "backend \(backend) switches to \(server.name), because \(server.reason)",
+                about: .server(id))
         }
     }
 }

@@ -320,8 +320,8 @@ public struct Member: Sendable {
     }
 
     /// - Parameter atMs: the wall-clock time of the event in milliseconds since 1970; 0 means now.
-    mutating func logEvent(_ kind: LogEvent.Kind, _ text: String, atMs: Int64 = 0) {
-        emit(.log(LogEvent(kind: kind, text: text, atMs: atMs)))
+    mutating func logEvent(_ kind: LogEvent.Kind, _ text: String, about subject: EventSubject? = nil, atMs: Int64 = 0) {
+        emit(.log(LogEvent(kind: kind, text: text, about: subject, atMs: atMs)))
     }
 
     /// Requests durable writes, and returns the ticket that `.persisted` will report.
@@ -335,7 +335,7 @@ public struct Member: Sendable {
         if storageFault != nil {
             // Storage reports `persisted` only after it has also written everything that failed before.
             storageFault = nil
-            logEvent(.storage, "this node can write its state to disk again")
+            logEvent(.storage, "this node can write its state to disk again", about: .thisNode)
         }
         log.persisted(ticket: ticket)
         outbox.persisted(ticket: ticket)

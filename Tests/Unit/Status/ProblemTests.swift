@@ -312,11 +312,11 @@ import Testing
         // What passes by itself isn't told.
         #expect(look(["a is lost: 1 of 3"], 0) == [] && look([], 1) == [])
         #expect(look(["a is lost: 1 of 3"], 2) == [] && look(["a is lost: 2 of 3"], 3) == [])
-        #expect(look(["a is lost: 3 of 3"], 4) == [.init(level: .outage, text: "a is lost: 3 of 3")])
+        #expect(look(["a is lost: 3 of 3"], 4) == [.init(level: .outage, text: "a is lost: 3 of 3", what: "a is lost")])
         // Another reason is the same problem, and a short pause no end.
         #expect(look(["a is lost: no"], 5) == [] && look([], 6) == [] && look(["a is lost: 2 of 3"], 8) == [])
         #expect(look([], 9) == [] && look([], 12) == [])
-        #expect(look([], 13) == [.init(level: nil, text: "resolved after 6s: a is lost")])
+        #expect(look([], 13) == [.init(level: nil, text: "resolved after 6s: a is lost", what: "a is lost")])
         #expect(look([], 14) == [])
         #expect(watch.logLines([Problem(.outage, "b", hasEvent: true)], now: at(20)) == [])
         #expect(watch.logLines([Problem(.outage, "b", hasEvent: true)], now: at(30)) == [])

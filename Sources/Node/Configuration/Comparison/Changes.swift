@@ -2,6 +2,9 @@
 // configuration into the running one.
 
 extension Configuration {
+    /// The result of `changes(to:)` for equal configurations.
+    package static let noChanges = "nothing has changed for this node"
+
     /// Such as `frontend admin added; backend api: changed servers +api_3, check; changed timeouts`.
     package func changes(to after: Configuration) -> String {
         var parts = Self.parts("frontend", frontends, after.frontends, name: \.name, differences: Frontend.differences)
@@ -31,7 +34,7 @@ extension Configuration {
         if let problem = after.source.certificateProblem {
             parts.append("new certificates were rejected, and the previous ones stay in use: \(problem)")
         }
-        return parts.isEmpty ? "nothing has changed for this node" : parts.joined(separator: "; ")
+        return parts.isEmpty ? Self.noChanges : parts.joined(separator: "; ")
     }
 
     static func parts<Item>(

@@ -89,7 +89,7 @@ final class Workers: Component {
             }
             let text =
                 "\(name) had \(errors ?? 0) errors in a row: this node stops using it, and every node checks it now"
-            record(.serverOutlier, text, level: .warning)
+            record(.serverOutlier, text, about: .server(id), level: .warning)
         }
         for notice in refusals.record(dataPlane.drainNotices(), now: view.now, atMs: view.wallMs) {
             record(notice.event, notice.text, level: .warning)
@@ -106,10 +106,10 @@ final class Workers: Component {
             record(.listener, text, level: .warning)
         }
         for frontend in closed where !before.contains(frontend) {
-            record(.listener, NodeFact.text(frontend), level: .warning)
+            record(.listener, NodeFact.text(frontend), about: .frontend(frontend.name), level: .warning)
         }
         for frontend in before where !closed.contains(where: { $0.name == frontend.name }) {
-            record(.listener, "frontend \(frontend.name) accepts clients again")
+            record(.listener, "frontend \(frontend.name) accepts clients again", about: .frontend(frontend.name))
         }
     }
 
@@ -122,16 +122,20 @@ final class Workers: Component {
                 ? "a worker has reached its connection limit (limits.connections, ulimit -n)"
                 : "out of file descriptors or memory (see ulimit -n)"
             if calm == nil {
-                record(.accept, "no new connections are accepted for a moment: \(reason)", level: .warning)
+                record(
+                    .accept, "no new connections are accepted for a moment: \(reason)", about: .thisNode,
+                    level: .warning)
             }
             calm = 0
         } else if let seconds = calm, totals[.acceptPaused] == 0 {
             calm = seconds + 1 < Self.calmSeconds ? seconds + 1 : nil
             let span = Quantity.text(.seconds(Self.calmSeconds))
-            if calm == nil { record(.accept, "connections have been accepted without a pause for \(span)") }
+            if calm == nil {
+                record(.accept, "connections have been accepted without a pause for \(span)", about: .thisNode)
+            }
         }
         guard assign(dataPlane.logProblem, to: &logError) else { return }
         let text = logError.map { "lines are lost: \($0)" } ?? "lines are written again"
-        record(.accessLog, text, level: logError == nil ? .info : .warning)
+        record(.accessLog, text, about: .thisNode, level: logError == nil ? .info : .warning)
     }
 }

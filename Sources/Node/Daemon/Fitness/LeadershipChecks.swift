@@ -63,9 +63,11 @@ final class LeadershipChecks: Component {
         for report in reports {
             let former = before.first { $0.name == report.name }?.state
             if report.state == .failing, former != .failing {
-                record(.checkFailed, "the check \(report.name) fails: \(report.output)", level: .warning)
+                record(
+                    .checkFailed, "the check \(report.name) fails: \(report.output)", about: .check(report.name),
+                    level: .warning)
             } else if report.state == .passing, former == .failing {
-                record(.checkPassed, "the check \(report.name) passes again")
+                record(.checkPassed, "the check \(report.name) passes again", about: .check(report.name))
             }
         }
         if reports.map(\.state) != before.map(\.state) { share(view) }

@@ -65,7 +65,9 @@ final class Links: Component {
             let (name, fault) = (links[index].name, found[index].map(\.fault) ?? .missing)
             guard links[index].health.record(fault, now: now) else { continue }
             let text = fault.map { "\($0.text(name)): clients can't reach this node there" }
-            record(.network, text ?? "\(name) has its link again", level: fault == nil ? .info : .error)
+            record(
+                .network, text ?? "\(name) has its link again", about: .interface(name),
+                level: fault == nil ? .info : .error)
         }
     }
 
@@ -120,7 +122,9 @@ final class Links: Component {
         func isLocal(_ member: MemberID) -> Bool { view.host(of: member).flatMap(machine.route)?.isLocal ?? false }
         guard let own = view.host(of: view.me) else { return }
         if isLocal(view.me) {
-            if state.addressError.take() != nil { record(.network, "this machine has \(own.host) again") }
+            if state.addressError.take() != nil {
+                record(.network, "this machine has \(own.host) again", about: .thisNode)
+            }
             return
         }
         var error =
@@ -132,7 +136,7 @@ final class Links: Component {
                 "this machine has the address of node \(other.id) (\(other.address)) but runs as node \(view.node.id), so no node "
                 + "can reach it: set TRIAD_NODE=\(other.id) (in /etc/default/triad, or --node) and restart it"
         }
-        if state.addressError == nil { record(.network, error, level: .error) }
+        if state.addressError == nil { record(.network, error, about: .thisNode, level: .error) }
         state.addressError = error
     }
 }

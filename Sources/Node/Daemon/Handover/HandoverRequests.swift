@@ -2,6 +2,7 @@
 
 import Gossip
 import NodeAdminAPI
+import NodeRollout
 
 final class HandoverRequests: Component {
     private struct Request {
@@ -100,7 +101,8 @@ final class HandoverRequests: Component {
     private func revisionProblem(of member: MemberID, _ view: NodeView) -> String? {
         if member == view.me { return view.revisionProblem }
         let reported = view.problems(of: member).map(\.text)
-        return reported.first { $0.hasPrefix("revision ") && $0.contains(" isn't used here: ") }?
-            .replacing(" isn't used here: ", with: " isn't used there: ")
+        let unused = RevisionFollower.unused
+        return reported.first { $0.hasPrefix(unused.prefix) && $0.contains(unused.infix) }?
+            .replacing(unused.infix, with: " isn't used there: ")
     }
 }

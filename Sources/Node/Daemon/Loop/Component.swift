@@ -37,7 +37,9 @@ class Component {
     final func feed(_ event: Event) { emit(.feed(event)) }
     final func announce(_ event: NodeEvent) { emit(.announce(event)) }
     final func send(_ bulletin: Bulletin, to members: [MemberID]) { emit(.send(bulletin.encode(), to: members)) }
-    final func record(_ kind: EventKind, _ text: String, level: LogLevel = .info) { emit(.record(kind, text, level)) }
+    final func record(_ kind: EventKind, _ text: String, about subject: EventSubject? = nil, level: LogLevel = .info) {
+        emit(.record(kind, text, level, about: subject))
+    }
     final func log(_ level: LogLevel, _ text: String) { emit(.log(level, text)) }
     final func respond(_ ticket: AdminTicket, _ code: Int, _ text: String) {
         emit(.respond(ticket, .admin(code, text)))

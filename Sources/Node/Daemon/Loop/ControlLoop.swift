@@ -159,7 +159,8 @@ final class ControlLoop {
             for member in members { gossip.send(payload, to: member) }
             return
         case .announce(let event): deliver(event)
-        case .record(let kind, let text, let level): publish(view.log.add(kind, text, level: level))
+        case .record(let kind, let text, let level, let subject):
+            publish(view.log.add(kind, text, about: subject, level: level))
         case .log(let level, let text): view.log.log(level, text)
         case .respond(let ticket, let response): drivers.statusPort.answer(ticket, response, now: view.now.nanoseconds)
         case .reconfigure(let update): changedParts.append(apply(update))
@@ -231,7 +232,11 @@ final class ControlLoop {
         case .drop, .yield: heldTerm = nil
         // `Bans` limits the rate of its events.
         case .log(let note) where note.kind != .ban:
-            publish(view.log.record(note))
+            if let event = view.log.record(note) {
+                publish(event)
+            } else if let late = view.log.events.last {
+                deliver(.recordedLate(late))
+            }
             if note.kind == .vipAcquired { publish(view.recordMove()) }
         default: break
         }
@@ -316,6 +321,7 @@ extension NodeView {
     fileprivate mutating func recordMove() -> StatusEvent? {
         guard let move = roles.completeMove(now: now) else { return nil }
         let (from, span) = (name(move.from), JSONWriter.text(move.after.milliseconds, decimals: 0))
-        return log.add(.vipMoved, "\(from) → \(node.id): \(span)ms after \(from) was last heard with the VIP")
+        return log.add(
+            .vipMoved, "\(from) → \(node.id): \(span)ms after \(from) was last heard with the VIP", about: .vip)
     }
 }

@@ -61,14 +61,16 @@ struct EventLog {
 
     /// Records and logs an event of the cluster core.
     mutating func record(_ note: LogEvent) -> StatusEvent? {
-        add(EventKind(note.kind), note.text, level: note.kind == .forced ? .error : .info, atMs: note.atMs)
+        add(
+            EventKind(note.kind), note.text, about: note.subject, level: note.kind == .forced ? .error : .info,
+            atMs: note.atMs)
     }
 
     /// - Parameter atMs: the original time of an event that happened while this node was down; 0: now.
     /// - Returns: the event, unless it is too old to trigger notifications.
     @discardableResult
     mutating func add(
-        _ kind: EventKind, _ text: String, level: LogLevel = .info, atMs: Int64 = 0
+        _ kind: EventKind, _ text: String, about subject: EventSubject? = nil, level: LogLevel = .info, atMs: Int64 = 0
     ) -> StatusEvent? {
         let text = Printable.lines(text)
         let kept = text.cut(toBytes: Self.textBytesMax)
@@ -76,7 +78,7 @@ struct EventLog {
         let isOld = atMs > 0 && atMs < now - Self.oldMs
         let event = StatusEvent(
             atMs: isOld ? atMs : now, node: node, kind: kind.rawValue,
-            text: kept.endIndex == text.endIndex ? text : "\(kept) …")
+            text: kept.endIndex == text.endIndex ? text : "\(kept) …", about: subject)
         events.append(event)
         count += 1
         counted[kind, default: 0] += 1

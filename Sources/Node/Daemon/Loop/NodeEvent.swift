@@ -33,6 +33,8 @@ indirect enum NodeEvent {
     /// A reloaded file is in the view, with the members and VIPs that follow from it.
     case fileAdopted
     case recorded(StatusEvent)
+    /// An event that happened while this node was down or cut off, and is too old to be published.
+    case recordedLate(StatusEvent)
     /// The results of the `collect…` effects.
     case factsCollected(Situation)
     case statusCollected(StatusReport, Situation)
@@ -114,7 +116,7 @@ indirect enum NodeEffect {
     case announce(NodeEvent)
     case send([UInt8], to: [MemberID])
     /// Adds an event to the status and the log.
-    case record(EventKind, String, LogLevel)
+    case record(EventKind, String, LogLevel, about: EventSubject? = nil)
     /// Writes a log line that isn't an event.
     case log(LogLevel, String)
     case respond(AdminTicket, StatusResponse)

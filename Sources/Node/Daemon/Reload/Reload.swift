@@ -7,6 +7,7 @@
 import Gossip
 import NodeAdminAPI
 import NodeCertificates
+import NodeConfiguration
 import NodeRollout
 import NodeStatus
 import NodeSupport
@@ -18,6 +19,8 @@ struct ReloadState {
     var requested = 0
     /// Why the last reload was rejected.
     var problem: String?
+    /// Whether the last successful reload changed a setting in use.
+    var hasChanges = false
 }
 
 final class Reload: Component {
@@ -166,6 +169,7 @@ final class Reload: Component {
             certificateFiles.watch(file.source.files)
             if view.configuration.hasPrivateKeys { System.forbidCoreDumps() }
             awaitsRestart = keys
+            state.hasChanges = prepared.changes != Configuration.noChanges
             var text = prepared.changes
             if !keys.isEmpty {
                 text += "; these changes take effect only after a restart: \(keys.joined(separator: ", "))"

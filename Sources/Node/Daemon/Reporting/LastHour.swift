@@ -140,7 +140,7 @@ final class LastHour: Component {
     private func markReload(_ view: NodeView) {
         let isNewFile = assign(view.configuration.source.hash, to: &fileHash)
         guard var reload = view.log.events.last(where: { $0.kind == EventKind.reload.rawValue }),
-            !reload.text.hasPrefix("nothing has changed")
+            view.reload.hasChanges
         else { return }
         if isNewFile, let revision = view.revisions.log?.last, revision.text == fileHash {
             let origin = revision.origin > 0 ? " (rollback to \(revision.origin))" : ""
@@ -150,18 +150,14 @@ final class LastHour: Component {
     }
 
     private func mark(_ event: StatusEvent, _ view: NodeView) {
-        /// These events name their backend at a fixed position: `web/a …`, `backend web …`, `deploy of web: …`.
-        func word(_ index: Int) -> String {
-            String(event.text.split(whereSeparator: " /:".contains).dropFirst(index).first ?? "")
-        }
+        let backend = event.subject?.backendName ?? ""
         switch EventKind(rawValue: event.kind) {
-        case .admin: mark(.change, event, backend: word(0))
-        case .serverSelected: mark(.change, event, backend: word(1))
+        case .admin, .serverSelected: mark(.change, event, backend: backend)
         case .containers, .evacuation, .members: mark(.change, event)
         case .nodeDown where view.configuration.vips.isEmpty: mark(.failover, event)
         case .deploy, .deployFailed:
-            guard let phase = view.core.table.deploys[word(2)]?.progress.phase else { return }
-            if phase == .checking || phase == .halted || phase.isFinal { mark(.deploy, event, backend: word(2)) }
+            guard let phase = view.core.table.deploys[backend]?.progress.phase else { return }
+            if phase == .checking || phase == .halted || phase.isFinal { mark(.deploy, event, backend: backend) }
         default: break
         }
     }

@@ -16,14 +16,16 @@ final class Notifications: Component {
         let event: StatusEvent
         /// The command's position in `notify`.
         let index: Int
-        let retry: Duration?
+        /// nil once the event is superseded, or if the command has no `retry`.
+        var retry: Duration?
     }
 
     static let queueMax = 64
     /// How long an event is retried when nothing supersedes it.
     private static let retriesMs: Int64 = 3_600_000
 
-    private let task: BackgroundTask<(Run, EventJob.End)>
+    private let task: BackgroundTask<EventJob.End>
+    private var running: Run?
     private var queue: [Run] = []
     private var retries: [(run: Run, at: Instant)] = []
     private var metrics = EventCommandMetrics()
@@ -36,7 +38,10 @@ final class Notifications: Component {
 
     override func step(_ event: NodeEvent, _ view: NodeView) {
         switch event {
-        case .recorded(let event): for index in view.configuration.notify.indices { enqueue(event, index, view) }
+        case .recordedLate(let event): dropRetries(supersededBy: event)
+        case .recorded(let event):
+            dropRetries(supersededBy: event)
+            for index in view.configuration.notify.indices { enqueue(event, index, view) }
         case .tick: advance(view)
         case .configurationChanged(.file): failing = [:]
         case .secondElapsed:
@@ -46,7 +51,7 @@ final class Notifications: Component {
                 let run = retries.remove(at: due).run
                 // A reload may have changed the command.
                 guard view.configuration.notify.dropFirst(run.index).first?.retry != nil else { continue }
-                if !run.event.isOver(after: view.log.events) { enqueue(run.event, run.index, view) }
+                enqueue(run.event, run.index, view)
             }
         default: break
         }
@@ -66,6 +71,13 @@ final class Notifications: Component {
         situation.node.notifyFailures = failing.filter { !$0.value.isEmpty }.keys.sorted()
     }
 
+    /// A command that is queued or running still gets its attempt, which ends before that of the later event begins.
+    private func dropRetries(supersededBy event: StatusEvent) {
+        retries.removeAll { event.supersedes($0.run.event) }
+        for index in queue.indices where event.supersedes(queue[index].event) { queue[index].retry = nil }
+        if let earlier = running?.event, event.supersedes(earlier) { running?.retry = nil }
+    }
+
     private func enqueue(_ event: StatusEvent, _ index: Int, _ view: NodeView) {
         let section = view.configuration.notify[index]
         guard section.events.contains(where: { $0.rawValue == event.kind }) else { return }
@@ -76,8 +88,8 @@ final class Notifications: Component {
     }
 
     private func advance(_ view: NodeView) {
-        if let (run, end) = task.take() { finish(run, end, view) }
-        if let run = queue.first, task.start({ (run, run.job.run()) }) { queue.removeFirst() }
+        if let end = task.take(), let run = running.take() { finish(run, end, view) }
+        if let run = queue.first, task.start({ run.job.run() }) { running = queue.removeFirst() }
     }
 
     private func finish(_ run: Run, _ end: EventJob.End, _ view: NodeView) {
@@ -105,9 +117,8 @@ extension EventJob {
     ) {
         let time = WallTime.text(ms: event.atMs)
         let vips = configuration.vips.map(\.address)
-        // The first word of a server's event names it.
-        let first = event.text.split(separator: " ").first.map(String.init) ?? ""
-        let server = event.kind.hasPrefix("server-") && first.contains("/") ? first : nil
+        var server: String?
+        if event.kind.hasPrefix("server-"), case .server(let id) = event.subject { server = id.description }
         var environment = [
             "PATH=\(Subprocess.searchPath)", "TRIAD_EVENT=\(event.kind)", "TRIAD_TEXT=\(event.text)",
             "TRIAD_TIME=\(time)", "TRIAD_NODE=\(event.node)", "TRIAD_CLUSTER=\(configuration.cluster)",
@@ -128,25 +139,5 @@ extension EventJob {
         self.init(
             command: section.command, timeoutMs: Int(section.timeout.milliseconds), environment: environment,
             input: writer.bytes + [UInt8(ascii: "\n")])
-    }
-}
-
-extension StatusEvent {
-    /// The thing that the event is about. A later event with the same subject supersedes this one.
-    private var subject: Substring? {
-        switch EventKind(rawValue: kind) {
-        case .vipAcquired, .vipReleased: "vip"
-        case .leaderElected, .leaderLost: "leader"
-        // The first word of these events names the server or node.
-        case .serverUp, .serverDown, .nodeUp, .nodeDown: text.prefix { $0 != " " }
-        default: nil
-        }
-    }
-
-    /// - Parameter events: this node's events, oldest first.
-    func isOver(after events: [StatusEvent]) -> Bool {
-        guard let subject else { return false }
-        let later = events.lastIndex(of: self).map { events[($0 + 1)...] } ?? events[...]
-        return later.contains { $0.subject == subject }
     }
 }

@@ -82,7 +82,8 @@ final class Reporting: Component {
         guard view.uptime > PeerFact.settlingTime else { return }
         for change in problems.logLines(findings.problems, now: view.now) {
             let level: LogLevel = change.level == .outage ? .error : change.level == .warning ? .warning : .info
-            record(change.level == nil ? .problemOver : .problem, change.text, level: level)
+            record(
+                change.level == nil ? .problemOver : .problem, change.text, about: .problem(change.what), level: level)
         }
     }
 }

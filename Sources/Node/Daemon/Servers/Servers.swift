@@ -158,9 +158,11 @@ final class Servers: Component {
     private func recordPanics(_ list: ServerList) {
         for (name, panic) in zip(list.names, list.panics) {
             if let panic, panicking.insert(name).inserted {
-                record(.panic, BackendFact.text(of: panic, backend: name), level: .warning)
+                record(.panic, BackendFact.text(of: panic, backend: name), about: .backend(name), level: .warning)
             } else if panic == nil, panicking.remove(name) != nil {
-                record(.panicOver, "backend \(name): enough servers are up: health checks apply again")
+                record(
+                    .panicOver, "backend \(name): enough servers are up: health checks apply again",
+                    about: .backend(name))
             }
         }
         panicking.formIntersection(list.names)

@@ -73,10 +73,11 @@ final class FenceControl: Component {
         case .held: feed(.fence(.held))
         case .dropped(let order, _, _): feed(.fence(.dropped(order: order)))
         case .swept(let text): record(.vipSwept, "a VIP that this node doesn't own was removed: \(text)")
-        case .restored(let text): record(.vipRestored, "another program removed the VIP; it is set again: \(text)")
+        case .restored(let text):
+            record(.vipRestored, "another program removed the VIP; it is set again: \(text)", about: .vip)
         case .failed(let reason): feed(.fence(.failed(reason)))
         case .recovered:
-            record(.vipRecovered, "the VIP can be set again")
+            record(.vipRecovered, "the VIP can be set again", about: .vip)
             feed(.fence(.recovered))
         case .warning(let text): log(.warning, text)
         case .contested(let text):

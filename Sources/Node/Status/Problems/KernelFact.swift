@@ -3,6 +3,7 @@
 import Gossip
 
 package struct KernelFact: Fact {
+    /// A wire format: nodes of all versions recognize this problem of a peer by these words.
     package static let failure = "this node can't forward in the kernel"
     /// A node that has just started needs a few seconds to copy many flows.
     private static let lagMax: Duration = .seconds(5)

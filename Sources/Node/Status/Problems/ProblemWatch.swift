@@ -24,6 +24,8 @@ package struct ProblemWatch: Sendable {
         /// nil: the problem is resolved.
         package var level: Problem.Level?
         package var text: String
+        /// `Problem.what`.
+        package var what: String
     }
 
     private struct Episode {
@@ -46,7 +48,7 @@ package struct ProblemWatch: Sendable {
             let isNew = episode.loggedLevel == nil || problem.level == .outage && episode.loggedLevel != .outage
             if isNew, lines.count < Self.linesMax, episode.since.duration(to: now) >= Self.lasting {
                 episode.loggedLevel = problem.level
-                lines.append(LogLine(level: problem.level, text: problem.text))
+                lines.append(LogLine(level: problem.level, text: problem.text, what: problem.what))
             }
             episodes[problem.what] = episode
         }
@@ -59,7 +61,7 @@ package struct ProblemWatch: Sendable {
             } else if lines.count < Self.linesMax, episode.seenAt.duration(to: now) >= Self.calm {
                 episodes[what] = nil
                 let span = episode.since.duration(to: episode.seenAt).milliseconds / 1000
-                lines.append(LogLine(level: nil, text: "resolved after \(StatusText.span(span)): \(what)"))
+                lines.append(LogLine(level: nil, text: "resolved after \(StatusText.span(span)): \(what)", what: what))
             }
         }
         return lines

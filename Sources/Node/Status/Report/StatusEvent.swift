@@ -1,5 +1,6 @@
 // StatusEvent: one entry of a node's event log, as it appears in reports and streams.
 
+package import Gossip
 import NodeSupport
 
 /// Something that happened, for the event list, the event stream and the log.
@@ -11,9 +12,12 @@ package struct StatusEvent: Sendable, Equatable {
     /// One of a small vocabulary: `vip-acquired`, `leader-elected`, `server-down`, …
     package var kind: String
     package var text: String
+    /// Only this node's own events have one.
+    package var subject: EventSubject?
 
-    package init(atMs: Int64, node: String, kind: String, text: String) {
+    package init(atMs: Int64, node: String, kind: String, text: String, about subject: EventSubject? = nil) {
         (self.atMs, self.node, self.kind, self.text) = (atMs, node, kind, text)
+        self.subject = subject
     }
 }
 

@@ -2,6 +2,7 @@
 // configuration. No reader gets control characters or the passwords of URLs.
 //
 // Events are plain text, and may come from nodes of other versions, so this file knows where each kind has such data.
+// The words that it looks for are therefore a wire format.
 
 import Proxy
 import NodeConfiguration

@@ -8,6 +8,7 @@ import Testing
 
 @testable import CommonTestSupport
 @testable import ConfigurationTestSupport
+@testable import Gossip
 @testable import NodeConfiguration
 @testable import NodeDaemon
 @testable import NodeStatus
@@ -32,7 +33,7 @@ import Testing
     private func submit(_ command: [String], timeoutMs: Int = 600_000, text: String = "n1 has the VIP") {
         bench.view.configuration.notify[0].command = command
         bench.view.configuration.notify[0].timeout = .milliseconds(timeoutMs)
-        if let event = bench.view.log.add(.vipAcquired, text) { bench.step(.recorded(event), .tick) }
+        if let event = bench.view.log.add(.vipAcquired, text, about: .vip) { bench.step(.recorded(event), .tick) }
     }
 
     private func wait(forRuns count: UInt64) throws {
@@ -127,8 +128,8 @@ import Testing
         #expect(metrics.done + metrics.dropped == UInt64(Notifications.queueMax + 11))
     }
 
-    private func event(_ kind: EventKind, _ text: String) -> StatusEvent {
-        StatusEvent(atMs: System.wallMilliseconds(), node: "n1", kind: kind.rawValue, text: text)
+    private func event(_ kind: EventKind, _ subject: EventSubject?) -> StatusEvent {
+        StatusEvent(atMs: System.wallMilliseconds(), node: "n1", kind: kind.rawValue, text: "", about: subject)
     }
 
     @Test func whatFailedIsRepeatedUntilItIsOver() throws {
@@ -144,27 +145,62 @@ import Testing
         // A former owner must not act as the owner.
         submit(["/bin/false"])
         try wait(forRuns: 4)
-        bench.view.log.add(.vipReleased, "n1 let go")
+        bench.step(.recordedLate(event(.vipReleased, .vip)))
         bench.run(for: .seconds(2))
         bench.component.shutDown(.stop, bench.view)
         #expect(metrics.failed == 3)
     }
 
+    @Test func aCommandThatFailsAfterItsEventIsSupersededIsNotRepeated() throws {
+        bench.view.configuration.notify[0].retry = .milliseconds(10)
+        bench.view.configuration.notify[0].events = [.vipAcquired, .nodeUp]
+        submit(["/bin/false"])
+        // Without a tick, the first command counts as running, and the second stays in the queue.
+        bench.step(.recorded(event(.nodeUp, .node("n2"))))
+        bench.step(.recorded(event(.vipReleased, .vip)), .recorded(event(.nodeDown, .node("n2"))))
+        try wait(forRuns: 2)
+        bench.run(for: .seconds(2))
+        bench.component.shutDown(.stop, bench.view)
+        #expect(metrics.failed == 2)
+    }
+
     @Test func whatEndsAnEvent() {
-        let acquired = event(.vipAcquired, "n1 has the VIP")
-        let down = event(.serverDown, "api/api_1 is down")
-        #expect(
-            !acquired.isOver(after: [event(.vipReleased, "n1 let go"), acquired, event(.vipMoved, "n2 → n1"), down]))
-        #expect(acquired.isOver(after: [acquired, down, event(.vipReleased, "n1 let go of the VIP")]))
-        #expect(!down.isOver(after: [down, event(.serverUp, "api/api_2 is up")]))
-        #expect(down.isOver(after: [down, event(.serverUp, "api/api_1 is up")]))
+        let first = ServerID(backend: "db", server: "a")
+        let second = ServerID(backend: "db", server: "b")
+        let selected = event(.serverSelected, .server(first))
+        #expect(event(.serverSelected, .server(second)).supersedes(selected))
+        #expect(event(.serverSelected, .backend("db")).supersedes(selected))
+        #expect(!event(.serverSelected, .backend("api")).supersedes(selected))
+        #expect(!event(.serverUp, .server(first)).supersedes(selected))
+        let up = event(.serverUp, .server(first))
+        #expect(event(.evacuation, .server(first)).supersedes(up))
+        #expect(!event(.serverDown, .server(second)).supersedes(up))
+        #expect(!event(.vipMoved, .vip).supersedes(event(.vipAcquired, .vip)))
+        #expect(event(.problemOver, .problem("a")).supersedes(event(.problem, .problem("a"))))
+        #expect(!event(.admin, .setting(.weight, of: first)).supersedes(event(.admin, .setting(.state, of: first))))
+        #expect(!event(.admin, nil).supersedes(event(.admin, nil)))
+    }
+
+    @Test func theCoresEventsHaveSubjects() throws {
+        let cluster = try SimulatedCluster.settled()
+        let events = try #require(cluster.owner).view.log.events
+        for kind: EventKind in [.vipAcquired, .leaderElected, .nodeUp, .serverUp] {
+            #expect(events.last { $0.kind == kind.rawValue }?.subject != nil, "\(kind)")
+        }
+        var core = bench.view.core
+        core.describe(SelectedServer(name: "a", address: "10.0.0.1:1", isOpen: true), of: "db")
+        var subject: EventSubject?
+        while let effect = core.nextEffect() { if case .log(let note) = effect { subject = note.subject } }
+        #expect(subject == .server(ServerID(backend: "db", server: "a")))
     }
 
     @Test func whatAnEventIsCalled() throws {
         let notify = "notify: { command: [\"/bin/x\", \"\"], events: [\"server-down\"] }"
         let configuration = try Example.full.with(top: notify).load()
         let section = try #require(configuration.notify.first)
-        let event = StatusEvent(atMs: 0, node: "n1", kind: "server-down", text: "api/api_1 is down: \"x\"")
+        let event = StatusEvent(
+            atMs: 0, node: "n1", kind: "server-down", text: "api/api_1 is down: \"x\"",
+            about: .server(ServerID(backend: "api", server: "api_1")))
         let job = EventJob(event, section: section, configuration: configuration, role: "leader")
         #expect(job.command == ["/bin/x", ""])
         #expect(job.timeoutMs == 10_000)
