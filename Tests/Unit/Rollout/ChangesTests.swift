@@ -148,9 +148,9 @@ import Testing
 
     @Test func aServerWithoutAResultIsReported() throws {
         var checked = try preview(#"{ id: "api_1", address: "127.0.0.1:9003" }"#, answering: [9003])
-        #expect(checked.unchecked.isEmpty)
+        #expect(checked.untested.isEmpty)
         checked.record([:])
-        #expect(checked.unchecked.count == 1 && checked.omitted.isEmpty && checked.losses.isEmpty)
+        #expect(checked.untested.count == 1 && checked.omitted.isEmpty && checked.losses.isEmpty)
     }
 
     @Test func aServerThatWorksIsNotLostToAWrongPort() throws {

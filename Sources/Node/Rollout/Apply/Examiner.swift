@@ -155,7 +155,7 @@ package struct Examiner: Sendable {
             names,
             then: next { examiner, known in
                 guard let (answers, table) = known else {
-                    examiner.recordUnchecked(
+                    examiner.recordUntested(
                         ["new names", "servers", "leadership checks"], because: "the node was examining another change")
                     return try examiner.conclude(candidate, losses: [])
                 }
@@ -175,17 +175,17 @@ package struct Examiner: Sendable {
             then: next { examiner, views in
                 var checked = preview
                 checked.record(views)
-                examiner.recordUnchecked(
-                    checked.unchecked + leadership.unchecked(views), because: "no result arrived in time")
-                examiner.recordUnchecked(checked.omitted, because: "the change affects too many servers")
-                examiner.recordUnchecked(leadership.awaitingScripts, because: "the script isn't on the node yet")
+                examiner.recordUntested(
+                    checked.untested + leadership.untested(views), because: "no result arrived in time")
+                examiner.recordUntested(checked.omitted, because: "the change affects too many servers")
+                examiner.recordUntested(leadership.awaitingScripts, because: "the script isn't on the node yet")
                 let losses = examiner.record(checked, leadership.result(views, today: views))
                 return try examiner.conclude(candidate, losses: losses)
             })
     }
 
     /// A check that couldn't run doesn't stop the change, but the operator must not take it for passed.
-    private mutating func recordUnchecked(_ subjects: [String], because reason: String) {
+    private mutating func recordUntested(_ subjects: [String], because reason: String) {
         if subjects.isEmpty { return }
         findings.warnings.append(
             "\(subjects.listed(atMost: 5)) couldn't be tested in advance, because \(reason); "
@@ -219,7 +219,7 @@ package struct Examiner: Sendable {
             return try node.inspectors.machine.conflict(
                 of: added.map(\.1), members: used.nodes.compactMap(\.gossipAddress))
         } catch {
-            recordUnchecked(added.map { "VIP \($0.0.host)" }, because: "the node can't probe the network (\(error))")
+            recordUntested(added.map { "VIP \($0.0.host)" }, because: "the node can't probe the network (\(error))")
             return nil
         }
     }

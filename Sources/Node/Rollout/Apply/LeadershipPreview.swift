@@ -42,7 +42,7 @@ struct LeadershipPreview {
     }
 
     /// The checks that were tried and have no result.
-    func unchecked(_ views: Prober.Views) -> [String] {
+    func untested(_ views: Prober.Views) -> [String] {
         tried.filter { check in
             let verdict = views[Self.id(of: check)]?.verdict ?? .unknown
             return verdict == .unknown

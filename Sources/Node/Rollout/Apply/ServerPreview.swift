@@ -92,7 +92,7 @@ package struct ServerPreview: Sendable {
     }
 
     /// The candidates that have no result.
-    var unchecked: [String] {
+    var untested: [String] {
         first(of: targets).filter { target in
             let verdict = views[name(of: target.id)]?.verdict ?? .unknown
             return verdict == .unknown
