@@ -286,10 +286,12 @@ struct Fields {
         self.setting = setting
         self.members = Dictionary(members.map { ($0.key, $0) }) { first, _ in first }
         for member in members where !known.contains(member.key) {
+            func advice() -> String {
+                ForeignKeys.advice(for: member.key, in: known) ?? Nearest.suggestion(member.key, in: known)
+            }
             report.add(
                 member.keyPosition, Self.join(setting.path, member.key.printable),
-                "\(WirePhrase.unknownKey); "
-                    + (ForeignKeys.advice(for: member.key, in: known) ?? Nearest.suggestion(member.key, in: known)))
+                "\(WirePhrase.unknownKey); \(advice())")
         }
     }
 
