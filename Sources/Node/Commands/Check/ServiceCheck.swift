@@ -96,7 +96,8 @@ package struct ServiceCheck {
             zip(others, testInSandbox(others.map(\.1))).map { ($0.0, $1) }
             + pending.map { ($0, $1.use == .run ? $1.problem : nil) }
         let problems = found.compactMap { file, problem in problem.map { configuration.problem(with: file, $0) } }
-        let warnings = problems.filter { !runsAsRoot && $0.text.contains("chown triad \(Self.configurationFolder)/") }
+        let chown = FileAccess.chownCommand("triad", "\(Self.configurationFolder)/")
+        let warnings = problems.filter { !runsAsRoot && $0.text.contains(chown) }
         return (problems.filter { !warnings.contains($0) }, warnings)
     }
 

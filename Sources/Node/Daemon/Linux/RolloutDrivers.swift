@@ -55,8 +55,8 @@ struct LinuxInspector: MachineInspector {
         FencePreflight.check(vips: fresh.fenceAddresses(on: member), gate: fresh.gateUse).filter(\.isFatal).map(\.text)
     }
 
-    func conflict(of vips: [FenceAddress], members: [SocketAddress]) -> String? {
-        ProposedVIPCheck.conflict(of: vips, members: members)
+    func conflict(of vips: [FenceAddress], members: [SocketAddress]) throws -> String? {
+        try ProposedVIPCheck.conflict(of: vips, members: members)
     }
 
     func checkBinary(file: String?, data: String) throws(PeerRequestError) {

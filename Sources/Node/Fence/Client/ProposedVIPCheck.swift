@@ -8,10 +8,12 @@ import NodeSupport
 package import ProxySystem
 
 package enum ProposedVIPCheck {
-    /// Describes the first conflict; nil if there is none, or if this process may not send probes.
+    /// Describes the first conflict; nil if there is none. Throws if this process may not send probes.
     /// - Parameter members: the nodes' addresses. A VIP that one of these machines has is no conflict.
-    package static func conflict(of vips: [FenceAddress], members: [SocketAddress]) -> String? {
-        guard !vips.isEmpty, let announcer = try? Announcer(), var watch = try? AddressWatch() else { return nil }
+    package static func conflict(of vips: [FenceAddress], members: [SocketAddress]) throws -> String? {
+        if vips.isEmpty { return nil }
+        let announcer = try Announcer()
+        var watch = try AddressWatch()
         var conflicts = ConflictWatch(vips)
         var probe = AddressProbe()
         var now: Instant { Instant(nanoseconds: System.bootNanoseconds()) }

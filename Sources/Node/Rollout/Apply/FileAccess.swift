@@ -76,6 +76,9 @@ package struct FileAccess: Sendable, Equatable {
 
     // MARK: - Causes
 
+    /// A wire format: `triad check` looks for it in the output of the process that tests files in the service's sandbox.
+    package static func chownCommand(_ user: String, _ path: String) -> String { "chown \(user) \(path)" }
+
     private func cause(of error: DiskError) -> String? {
         let target = Disk.target(of: error.path)
         let folder = use == .store || Disk.names(in: target) != nil ? target : Disk.parent(of: target)
@@ -127,7 +130,7 @@ package struct FileAccess: Sendable, Equatable {
         // Another program's file must keep its owner.
         let remedy =
             if Disk.relative(target, to: "/etc/triad") != nil, closed == nil {
-                "run `chown \(Self.user) \(target)` or `systemctl reload triad`"
+                "run `\(Self.chownCommand(Self.user, target))` or `systemctl reload triad`"
             } else if use == .append || use == .store {
                 "use \(use == .store ? Configuration.dataDirectory : PrivilegedChange.logFolder), or give that user write access"
             } else {

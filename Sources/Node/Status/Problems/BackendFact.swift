@@ -7,6 +7,9 @@ import NodeSupport
 import Proxy
 
 package struct BackendFact: Fact {
+    /// A wire format: the lab looks for it in the status of nodes of any version.
+    package static let degradedMark = " is degraded: "
+
     package struct Server: Sendable {
         package var id: String
         /// The agreed health is "down", and no operator has drained the server or put it in maintenance.
@@ -88,7 +91,7 @@ package struct BackendFact: Fact {
             problems.append(
                 Problem(
                     .warning,
-                    "backend \(name) is degraded: \(down.map(\.id).listed(atMost: Self.namedMax)) \(are) down\(why); "
+                    "backend \(name)\(Self.degradedMark)\(down.map(\.id).listed(atMost: Self.namedMax)) \(are) down\(why); "
                         + "\(left) of \(left + down.count) \(left == 1 ? "is" : "are") left", hasEvent: true))
         }
         return problems

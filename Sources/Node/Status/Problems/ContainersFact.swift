@@ -4,7 +4,7 @@ package import NodeConfiguration
 import NodeSupport
 
 package struct ContainersFact: Fact {
-    /// The start of each problem of a Docker host.
+    /// The start of each problem of a Docker host. A wire format: `triad containers` of any version looks for it.
     package static let hostPrefix = "Docker host "
 
     let containers: [ContainerStatus]

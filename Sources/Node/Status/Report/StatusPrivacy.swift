@@ -6,6 +6,7 @@
 
 import Proxy
 import NodeConfiguration
+import NodeSupport
 
 extension StatusReport {
     package func shown(withClients seesClients: Bool) -> StatusReport {
@@ -51,7 +52,7 @@ extension StatusEvent {
         case .denied: event.text = text.firstRange(of: " from ").map { String(text[..<$0.lowerBound]) } ?? "…"
         case .ban: event.text = "\(text.prefix { $0 != " " }) …"
         case .restarted:
-            event.text = text.firstRange(of: "; it worked on ").map { String(text[..<$0.lowerBound]) } ?? text
+            event.text = text.firstRange(of: CrashText.beforeWork).map { String(text[..<$0.lowerBound]) } ?? text
         default: event.text = text.withoutConfigurationValues
         }
         return event
@@ -83,10 +84,12 @@ extension String {
                 return String(line)
             }
             let (key, detail) = (words[position + 1], words.dropFirst(position + 2).joined(separator: " "))
-            let isKey = key.hasSuffix(":") && !key.contains("\"") && !detail.hasPrefix("unknown key")
+            let isKey = key.hasSuffix(":") && !key.contains("\"") && !detail.hasPrefix(WirePhrase.unknownKey)
             // Errors about the content of a certificate file quote nothing from the configuration but an existing path.
             let isCertificate = key.contains("certificates[") || key.hasSuffix(".tls.certificate:")
-            if isKey, isCertificate, !detail.contains("\""), !detail.contains("can't read") { return String(line) }
+            if isKey, isCertificate, !detail.contains("\""), !detail.contains(WirePhrase.unreadable) {
+                return String(line)
+            }
             return words.prefix(position + (isKey ? 2 : 1)).joined(separator: " ")
                 + " … (`triad status` on a node shows the details)"
         }.joined(separator: "\n")

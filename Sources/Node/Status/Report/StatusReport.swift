@@ -412,9 +412,9 @@ extension StatusReport {
     ///   - unreachable: why clients can't reach this node, if they can't.
     ///   - outage: why clients get errors, if they do.
     package static func unready(quorum: Bool, unreachable: String?, lacksServers: Bool, outage: String?) -> String? {
-        if !quorum { return "no quorum: this node can't reach a majority of the cluster" }
+        if !quorum { return ResponseText.noQuorum }
         if let unreachable { return unreachable }
-        return lacksServers ? "no server is configured" : outage
+        return lacksServers ? WirePhrase.noServers : outage
     }
 }
 

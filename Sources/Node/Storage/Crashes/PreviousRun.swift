@@ -37,14 +37,14 @@ package struct PreviousRun {
         }
     }
 
-    /// The text of the `restarted` event. Keep "; it worked on ": the text is cut there for anonymous readers.
+    /// The text of the `restarted` event.
     /// - Parameter frontends: the frontends' names, in configuration order.
     package func text(frontends: [String]) -> String {
         let away = (System.bootNanoseconds() - fault.endedAt) / 1_000_000
         let work = fault.request.map { request in
             let frontend =
                 frontends.indices.contains(request.frontend) ? " at frontend \(frontends[request.frontend])" : ""
-            return "; it worked on \(request.text)\(frontend)"
+            return "\(CrashText.beforeWork)\(request.text)\(frontend)"
         }
         return
             "this process crashed and restarted itself after \(Quantity.text(.milliseconds(away))): \(fault.cause)\(work ?? ""); "
