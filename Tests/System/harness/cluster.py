@@ -4,18 +4,18 @@ import itertools
 import json
 import signal
 from collections.abc import Iterable, Iterator
-from contextlib import ExitStack, contextmanager
+from contextlib import contextmanager
 from functools import cached_property
 from pathlib import Path
-from typing import Any, NoReturn, TypeVar
+from typing import Any, NoReturn
 
 from harness.network import Host, NoResponseError, Process, Result, Word, run, wait
+from harness.switch import SwitchedNetwork
 
 VIP, SERVERS = "10.80.0.100", "10.80.0.21"
 TOKEN = "admin-token-of-the-tests"
 
 Config = dict[str, Any]
-SomeHost = TypeVar("SomeHost", bound=Host)
 
 
 class NoStatus(Config):
@@ -93,13 +93,13 @@ class Node(Host):
         return status.get("quorum") is True and seen == {(node.name, True) for node in members}
 
 
-class Cluster:
+class Cluster(SwitchedNetwork):
     """Creates hosts on demand. `close` removes them and ends their processes."""
 
     def __init__(self, binary: Path, folder: Path) -> None:
-        self.binary, self.folder = binary, folder
+        super().__init__(folder)
+        self.binary = binary
         self.numbers = itertools.count(1)
-        self.hosts: list[Host] = []
         self.nodes: list[Node] = []
         self.config: Config = {
             "cluster": "test",
@@ -112,18 +112,7 @@ class Cluster:
         }
         self.lengthen_lease(1)
 
-    def close(self) -> None:
-        with ExitStack() as stack:
-            for host in self.hosts:
-                stack.callback(host.close)
-
     # The network.
-
-    @cached_property
-    def switch(self) -> Host:
-        switch = self.host("switch")
-        switch.ip("link add br0 type bridge", "link set br0 up")
-        return switch
 
     @cached_property
     def client(self) -> Host:
@@ -133,44 +122,9 @@ class Cluster:
     def servers(self) -> Host:
         return self.host("servers", SERVERS)
 
-    def host(self, name: str, address: str = "") -> Host:
-        return self.add(Host(name, self.folder), address)
-
-    def add(self, host: SomeHost, address: str) -> SomeHost:
-        self.hosts.append(host)
-        if address:
-            host.address = address
-            self.plug(host, "eth0", f"{address}/24")
-        return host
-
-    def plug(self, host: Host, interface: str, network: str = "", bridge: str = "br0") -> None:
-        port = f"{host.name}-{interface}"
-        self.switch.ip(
-            f"link add {port} type veth peer {interface} netns {host.namespace}", f"link set {port} master {bridge} up"
-        )
-        if network:
-            host.ip(f"address add {network} dev {interface}", f"link set {interface} up")
-
-    def cable(self, host: Host, state: str, interface: str = "eth0") -> None:
-        """Sets the host's switch port `up` or `down`."""
-        self.switch.ip(f"link set {host.name}-{interface} {state}")
-
-    def cut(self, hosts: Iterable[Host], others: Iterable[Host], one_way: bool = False) -> None:
-        """Makes the switch drop packets between two groups, or with `one_way` only those from `hosts`. ARP and NDP still pass."""
-        first, second = (", ".join(f'"{host.name}-eth0"' for host in group) for group in (hosts, others))
-        directions = [(first, second)] if one_way else [(first, second), (second, first)]
-        rules = "".join(f"iifname {{ {source} }} oifname {{ {target} }} drop; " for source, target in directions)
-        passing = "ether type arp accept; icmpv6 type { nd-neighbor-solicit, nd-neighbor-advert } accept;"
-        chain = f"chain cut {{ type filter hook forward priority 0; {passing} {rules}}}"
-        self.switch.run("nft", f"table bridge cuts {{ {chain}; }}").expect()
-
     def isolate(self, node: Node) -> None:
         """Cuts a node off from the other nodes. It still reaches clients and servers."""
         self.cut([node], [other for other in self.nodes if other is not node])
-
-    def heal(self) -> None:
-        """Ends all cuts."""
-        self.switch.run("nft", "table bridge cuts; delete table bridge cuts").expect()
 
     # Nodes and servers.
 
@@ -178,10 +132,10 @@ class Cluster:
     def key(self) -> str:
         return run(self.binary, "keygen").expect()
 
-    def certify(self, name: str, names: str) -> Config:
+    def certify(self, name: str, names: str, days: int = 2) -> Config:
         """Creates a self-signed NAME.crt and NAME.key for a subjectAltName. Returns their entry of `certificates`."""
         files = {"file": f"{self.folder}/{name}.crt", "keyFile": f"{self.folder}/{name}.key"}
-        command = f"openssl req -x509 -nodes -newkey ec -pkeyopt ec_paramgen_curve:P-256 -days 2 -subj /CN={name}".split()
+        command = f"openssl req -x509 -nodes -newkey ec -pkeyopt ec_paramgen_curve:P-256 -days {days} -subj /CN={name}".split()
         run(*command, "-addext", f"subjectAltName={names}", "-keyout", files["keyFile"], "-out", files["file"]).expect()
         return files
 

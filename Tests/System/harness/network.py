@@ -96,9 +96,12 @@ def can_create_namespaces(*wrapper: str) -> bool:
 
 
 class Process:
-    """A background process in a process group of its own. Its output is appended to a log file."""
+    """A background process in a process group of its own. Its output is appended to a log file.
 
-    def __init__(self, command: tuple[Word, ...], log: Path, environment: dict[str, str]) -> None:
+    With `own_session` the scheduler gives it a share of its own (autogroup), as it does a service. Measurements need that.
+    """
+
+    def __init__(self, command: tuple[Word, ...], log: Path, environment: dict[str, str], own_session: bool = False) -> None:
         self.log = log
         with log.open("ab") as file:
             # The kernel ends the process if pytest is killed. A signal that pytest's parent ignores (nohup) must still work.
@@ -107,7 +110,8 @@ class Process:
                 stdin=subprocess.DEVNULL,
                 stdout=file,
                 stderr=file,
-                process_group=0,
+                process_group=None if own_session else 0,
+                start_new_session=own_session,
                 env=os.environ | environment,
             )
 

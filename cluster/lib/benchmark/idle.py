@@ -74,7 +74,7 @@ def _measure_clusters(bench: Any, binaries: dict[str, str]) -> dict[str, Rounds]
         for label, net in networks.items():
             standby = next(node for node in systems.NODES if node != owners[label])
             for role, node in (("leader", owners[label]), ("standby", standby)):
-                subjects[f"{role} {label}"] = lambda net=net, node=node: net.pids(node)
+                subjects[f"{role} {label}"] = lambda net=net, node=node: net[node].pids()
         rounds = _sample(bench, subjects)
         for label, net in networks.items():
             if _owner(net) != owners[label]:
@@ -88,8 +88,8 @@ def _measure_clusters(bench: Any, binaries: dict[str, str]) -> dict[str, Rounds]
 def _start(net: network.Network, binary: str | None) -> None:
     """Starts the servers, and a cluster of this triad or, without one, of keepalived and haproxy."""
     for node in systems.NODES:
-        net.host(node, [systems.address(node)])
-    net.host("api", [systems.api_address(number) for number in systems.APIS])
+        net.connect(node, [systems.address(node)])
+    net.connect("api", [systems.api_address(number) for number in systems.APIS])
     net.start("api", "api", ["haproxy", "-db", "-f", proxies.write(f"{net.folder}/api.cfg", API)])
     if binary is None:
         Keepalived(net, None).start()
@@ -102,7 +102,7 @@ def _start(net: network.Network, binary: str | None) -> None:
 
 def _owner(net: network.Network) -> str:
     def owners() -> list[str]:
-        found = [node for node in systems.NODES if systems.VIP in network.ip("-n", net.space(node), "address")]
+        found = [node for node in systems.NODES if systems.VIP in net[node].run("ip", "address").expect()]
         return found if len(found) == 1 else []
 
     return network.wait("exactly one node has the VIP", owners)[0]

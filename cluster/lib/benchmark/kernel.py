@@ -9,7 +9,6 @@ import json
 import os
 import re
 import statistics
-import subprocess
 import sys
 import time
 from typing import Any
@@ -74,10 +73,10 @@ def measure(given: argparse.Namespace) -> dict[str, Any]:
     try:
         with network.Network("kernel") as net:
             for node in systems.NODES:
-                net.host(node, [systems.address(node)])
+                net.connect(node, [systems.address(node)])
                 net.start(f"haproxy-{node}", node, ["haproxy", "-db", "-f", proxies.write(f"{net.folder}/tcp.cfg", BALANCER)])
-            net.host("api", [SERVER])
-            net.host("client", [f"10.77.0.{50 + number}" for number in range(4)])
+            net.connect("api", [SERVER])
+            net.connect("client", [f"10.77.0.{50 + number}" for number in range(4)])
             net.start("api", "api", ["haproxy", "-db", "-f", proxies.write(f"{net.folder}/api.cfg", API)])
             net.start("sink", "api", [sys.executable, "-c", ECHO])
             triad = Triad(net, given.binary)
@@ -89,7 +88,8 @@ def measure(given: argparse.Namespace) -> dict[str, Any]:
 
 
 def _run(net: network.Network, host: str, *command: str) -> str:
-    return subprocess.run(["ip", "netns", "exec", net.space(host), *command], capture_output=True, text=True, check=False).stdout
+    output: str = net[host].run(*command).out
+    return output
 
 
 def _status(net: network.Network, node: str) -> dict[str, Any]:
@@ -134,7 +134,7 @@ def _copies(net: network.Network, triad: Triad) -> dict[str, float]:
     _run(net, owner, "sh", "-c", "echo 600 >/proc/sys/net/netfilter/nf_conntrack_udp_timeout_stream")
 
     def memory() -> list[int]:
-        return [machine.memory_bytes([net.processes[f"triad@{node}"].pid], "Pss_Anon") for node in systems.NODES]
+        return [machine.memory_bytes([net.processes[f"triad@{node}"].popen.pid], "Pss_Anon") for node in systems.NODES]
 
     before = memory()
     _run(net, "client", sys.executable, "-c", MAKE_FLOWS)
@@ -142,13 +142,13 @@ def _copies(net: network.Network, triad: Triad) -> dict[str, float]:
     flows = _run(net, owner, "conntrack", "-L", "-p", "udp", "--dport", "5000").count("ASSURED")
     if flows < FLOWS * 0.99:
         raise machine.Failure(f"the owner's kernel has only {flows} of {FLOWS} flows; use a quieter machine")
-    network.wait(f"all nodes have {flows} flows", lambda: all(_is_fit(net, node, flows) for node in systems.NODES), seconds=60)
+    network.wait(f"all nodes have {flows} flows", lambda: all(_is_fit(net, node, flows) for node in systems.NODES))
     grown = memory()
     # A node that stops removes its flows from the kernel.
-    net.end(f"triad@{standby}")
+    net.processes[f"triad@{standby}"].stop()
     start = time.monotonic()
     triad.start_node(standby)
-    network.wait(f"{standby} is fit again", lambda: _is_fit(net, standby, flows), seconds=60)
+    network.wait(f"{standby} is fit again", lambda: _is_fit(net, standby, flows))
     seconds = time.monotonic() - start
     growth = max(max(pair) - old for old, *pair in zip(before, grown, memory(), strict=True))
     return {"flows": flows, "bytes": growth, "seconds": seconds}

@@ -3,7 +3,6 @@
 import signal
 import time
 
-from network import kill
 from systems import NODES, address
 
 #: How long is looked at from a fault on, seconds: longer than keepalived needs at its defaults.
@@ -18,33 +17,38 @@ class Fault:
 
 
 def crash(system, owner):
-    # Stopped first, so that none acts on another's end.
-    pids = system.freeze(owner)
-    system.network.set_link(owner, "down")
-    for pid in pids:
-        kill(pid, signal.SIGKILL)
+    host = system.network[owner]
+    # Stopped first, so that none acts on another's end. `Host.freeze` lists the processes three times, which would be measured.
+    host.send_signal(signal.SIGSTOP)
+    system.network.cable(host, "down")
+    host.send_signal(signal.SIGKILL)
 
 
 def plug_in(system, owner):
-    system.network.set_link(owner, "up")
+    system.network.cable(system.network[owner], "up")
 
 
 def freeze(system, owner):
-    pids = system.freeze(owner)
+    system.network[owner].send_signal(signal.SIGSTOP)
     time.sleep(FROZEN)
-    for pid in pids:
-        kill(pid, signal.SIGCONT)
+    system.network[owner].thaw()
+
+
+def drop(system, node, senders):
+    rules = "".join(f"ip saddr {address(sender)} drop; " for sender in senders)
+    system.network[node].run("nft", f"table inet cut {{ chain in {{ type filter hook input priority -300; {rules}}}; }}").expect()
 
 
 def cut(system, owner, others):
+    # One node after the other, as for the published figures. The switch's `cut` would drop on all links at once.
     for other in others:
-        system.network.drop(other, [address(owner)])
-    system.network.drop(owner, [address(other) for other in others])
+        drop(system, other, [owner])
+    drop(system, owner, others)
 
 
 def heal(system, owner):
     for node in NODES:
-        system.network.heal(node)
+        system.network[node].run("nft", "table inet cut; delete table inet cut").expect()
 
 
 def others_than(owner):

@@ -50,7 +50,7 @@ class FastFloatingKeepalived(FloatingKeepalived):
 
 def killing(service: str) -> Fault:
     def do(system: System, owner: str) -> None:
-        for pid in system.network.pids(owner):
+        for pid in system.network[owner].pids():
             if comm(pid) == service:
                 kill(pid, signal.SIGKILL)
     return Fault(service, f"kill -9 of {service}", SECONDS, do)

@@ -42,8 +42,9 @@ class TwoSiteKeepalived(Keepalived):
 def dropping(name: str, title: str, match: str) -> Fault:
     """The owner's switch port drops the matching frames in both directions."""
     def do(system: System, owner: str) -> None:
-        rules = "".join(f'{side} "{owner}" {match} drop; ' for side in ("iifname", "oifname"))
-        system.network.nft("switch", f"table bridge fault {{ chain port {{ type filter hook forward priority 0; {rules}}}; }}\n")
+        rules = "".join(f'{side} "{owner}-eth0" {match} drop; ' for side in ("iifname", "oifname"))
+        table = f"table bridge fault {{ chain port {{ type filter hook forward priority 0; {rules}}}; }}"
+        system.network.switch.run("nft", table).expect()
     return Fault(name, title, SECONDS, do)
 
 

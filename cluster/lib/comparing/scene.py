@@ -19,10 +19,10 @@ class Scene:
     def __init__(self, network, make, binary):
         self.network, self.binary = network, binary
         for node in systems.NODES:
-            network.host(node, [systems.address(node)])
-        network.host("apis", [systems.api_address(number) for number in systems.APIS])
-        network.host("client", ["10.77.0.50"])
-        network.host("observer", [])
+            network.connect(node, [systems.address(node)])
+        network.connect("apis", [systems.api_address(number) for number in systems.APIS])
+        network.connect("client", ["10.77.0.50"])
+        network.connect("observer", [])
         self.stations = {network.station(node): node for node in systems.NODES}
         for number in systems.APIS:
             network.start(f"api_{number}", "apis", [
@@ -61,12 +61,13 @@ class Scene:
         """Somebody owns the VIP alone, nothing failed for two seconds, and nobody has just started: who has needs
         some seconds to know the others' state, and a second fault before that is another experiment."""
         def calm():
-            logs = [self.requests(kind) for kind in CLIENTS]
+            # First, because reading the logs can take seconds on a busy machine.
             since = record.now() - 2_500_000_000
+            logs = [self.requests(kind) for kind in CLIENTS]
             recent = [one for log in logs for one in log if one[0] > since]
             return self.owner() and len(recent) > 2 * self.rate * len(self.urls) and not any(failed for _, _, failed in recent)
         time.sleep(5)
-        wait("the cluster serves without a failure", calm, 60)
+        wait("the cluster serves without a failure", calm)
 
     def observe(self, fault):
         # A fault may strike at any point between two checks.
@@ -75,7 +76,7 @@ class Scene:
         begin = record.now()
         end = begin + int(fault.seconds * 1e9)
         fault.do(self.system, owner)
-        wait("everything of the window is in the logs", lambda: self.is_known(end), fault.seconds + 30)
+        wait("everything of the window is in the logs", lambda: self.is_known(end))
         return owner, record.Window(begin, end, self.answers(), self.requests("fresh"), self.requests("kept"))
 
     def suffer(self, fault):

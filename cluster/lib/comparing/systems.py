@@ -9,7 +9,7 @@ import signal
 import subprocess
 from typing import NamedTuple
 
-from network import ip, kill, wait
+from network import kill
 
 NODES = ["n1", "n2", "n3"]
 APIS = range(1, 6)
@@ -51,24 +51,12 @@ class System:
             file.write(text)
         return path
 
-    def freeze(self, node):
-        """Every process of the node stands still: their ids."""
-        pids = self.network.pids(node)
-        for pid in pids:
-            kill(pid, signal.SIGSTOP)
-        return pids
-
     def recover(self, node):
         """As after a restart of the machine: nothing of before runs, no address is left, and it starts anew."""
-        for pid in self.network.pids(node):
-            kill(pid, signal.SIGCONT)
-            kill(pid, signal.SIGKILL)
-        for name in [name for name in self.network.processes if name.endswith("@" + node)]:
-            self.network.processes.pop(name).wait()
-        wait(f"every process of {node} is gone", lambda: not self.network.pids(node))
-        space = self.network.space(node)
-        if VIP in ip("-n", space, "address", "show", "dev", "eth0"):
-            ip("-n", space, "address", "del", f"{VIP}/32", "dev", "eth0")
+        host = self.network[node]
+        host.kill()
+        if VIP in host.run("ip", "address", "show", "dev", "eth0").expect():
+            host.ip(f"address del {VIP}/32 dev eth0")
         self.start_node(node)
 
 
@@ -106,14 +94,14 @@ class Triad(System):
         self.network.start(f"triad@{node}", node, [binary, "run", "--config", config, "--node", node])
 
     def kill_director(self, node):
-        kill(self.network.processes[f"triad@{node}"].pid, signal.SIGKILL)
+        kill(self.network.processes[f"triad@{node}"].popen.pid, signal.SIGKILL)
 
     # One process does both.
     kill_proxy = kill_director
 
     def stop(self, node):
         """As `systemctl stop` does."""
-        kill(self.network.processes[f"triad@{node}"].pid, signal.SIGTERM)
+        kill(self.network.processes[f"triad@{node}"].popen.pid, signal.SIGTERM)
 
 
 class FastTriad(Triad):
@@ -188,20 +176,19 @@ vrrp_instance vip {{
 
     def kill_director(self, node):
         """kill -9 of what moves the VIP: at once, so that none acts on another's end."""
-        family = [pid for pid in self.network.pids(node) if comm(pid).startswith("keepalived")]
+        family = [pid for pid in self.network[node].pids() if comm(pid).startswith("keepalived")]
         for pid in family:
             kill(pid, signal.SIGSTOP)
         for pid in family:
             kill(pid, signal.SIGKILL)
 
     def kill_proxy(self, node):
-        kill(self.network.processes[f"haproxy@{node}"].pid, signal.SIGKILL)
+        kill(self.network.processes[f"haproxy@{node}"].popen.pid, signal.SIGKILL)
 
     def stop(self, node):
         """First who moves the VIP, then the proxy, which ends when its clients have."""
-        kill(self.network.processes[f"keepalived@{node}"].pid, signal.SIGTERM)
-        wait("keepalived ends", lambda: self.network.processes[f"keepalived@{node}"].poll() is not None)
-        kill(self.network.processes[f"haproxy@{node}"].pid, signal.SIGUSR1)
+        self.network.processes[f"keepalived@{node}"].stop()
+        kill(self.network.processes[f"haproxy@{node}"].popen.pid, signal.SIGUSR1)
 
 
 class FastKeepalived(Keepalived):
