@@ -9,6 +9,7 @@ from pathlib import Path
 import pytest
 
 from harness import ROOT, VIP, Cluster, Ownership, Site
+from harness.browser import Browser
 from harness.network import can_create_namespaces, clean_environment, run
 
 clean_environment()
@@ -17,6 +18,7 @@ clean_environment()
 def pytest_addoption(parser: pytest.Parser) -> None:
     parser.addoption("--binary", type=Path, default=ROOT / ".build/release/triad", help="the triad to test")
     parser.addoption("--previous", type=Path, help="an earlier release of triad, for upgrades and downgrades")
+    parser.addoption("--pictures", type=Path, help="a folder for screenshots of the status page")
     parser.addoption("--seed", type=int, default=1, help="of randomized tests")
     parser.addoption("--scale", type=int, default=1, help="multiplies the rounds and inputs of randomized tests")
     parser.addoption("--operations", help="for the random test: a list with commas, or how many of them --seed chooses")
@@ -51,12 +53,16 @@ def pytest_runtest_call(item: pytest.Function) -> Generator[None]:
 def pytest_runtest_makereport(item: pytest.Function) -> Generator[None, pytest.TestReport, pytest.TestReport]:
     """Adds the end of every log to the report of a failed test."""
     report = yield
-    if report.failed and isinstance(folder := item.funcargs.get("tmp_path"), Path):
+    shared = item.funcargs.get("shared_cluster")
+    folder = shared.folder if isinstance(shared, Cluster) else item.funcargs.get("tmp_path")
+    if report.failed and isinstance(folder, Path):
         for log in sorted(folder.glob("*.log")):
             lines = log.read_text(errors="replace").splitlines()[-25:]
             report.sections.append((str(log), "\n".join(line[:300] for line in lines)))
     if report.failed and isinstance(ownership := item.funcargs.get("ownership"), Ownership):
         report.sections.append((f"owners of {ownership.vip}", ownership.timeline()))
+    if report.failed and report.when != "teardown" and isinstance(browser := item.funcargs.get("browser"), Browser):
+        report.sections.append(("browser", browser.report()))
     return report
 
 
@@ -83,11 +89,24 @@ def static_binary(binary: Path) -> Path | None:
     return None if "libswift" in run("objdump", "-p", binary).expect() else binary
 
 
-@pytest.fixture
-def cluster(binary: Path, tmp_path: Path, request: pytest.FixtureRequest) -> Iterator[Cluster]:
+def new_cluster(binary: Path, folder: Path) -> Cluster:
     if not can_create_namespaces():
         pytest.skip("needs root, iproute2 and permission to create network namespaces")
-    cluster = Cluster(binary, tmp_path)
+    return Cluster(binary, folder)
+
+
+@pytest.fixture(scope="module")
+def shared_cluster(binary: Path, tmp_path_factory: pytest.TempPathFactory, request: pytest.FixtureRequest) -> Iterator[Cluster]:
+    """One cluster for all tests of a file."""
+    assert request.node.get_closest_marker("xdist_group"), "mark the file with xdist_group, so that one process runs its tests"
+    cluster = new_cluster(binary, tmp_path_factory.mktemp(request.path.stem))
+    yield cluster
+    cluster.close()
+
+
+@pytest.fixture
+def cluster(binary: Path, tmp_path: Path, request: pytest.FixtureRequest) -> Iterator[Cluster]:
+    cluster = new_cluster(binary, tmp_path)
     # Slow tests run one at a time, and many measure promised times.
     if request.node.get_closest_marker("slow"):
         cluster.use_default_timings()

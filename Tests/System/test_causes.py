@@ -3,13 +3,12 @@
 import html
 import re
 import signal
-import sys
 import time
 from datetime import UTC, datetime, timedelta
 
 import pytest
 
-from harness import ROOT, VIP, wait
+from harness import VIP, program, wait
 from harness.network import run
 
 pytestmark = [pytest.mark.long, pytest.mark.needs("curl", "openssl")]
@@ -23,7 +22,7 @@ x509_extensions=names\n[any]\ncommonName=supplied\n[names]\nsubjectAltName=DNS:s
 def shop(cluster, tmp_path):
     for name, address in SHOPS.items():
         behave(cluster, "fine", name)
-        cluster.host(name, address).spawn(name, sys.executable, ROOT / "Tests/Page/shop.py", address, tmp_path / name)
+        cluster.host(name, address).spawn(name, *program("shop"), address, tmp_path / name)
     for site in ("shop", "other"):
         cluster.certify(site, f"DNS:{site}.example")
     cluster.add_nodes()

@@ -18,7 +18,8 @@ import brotli
 import pytest
 import requests
 
-from harness import ROOT, SERVERS, VIP, wait
+from harness import SERVERS, VIP, wait
+from harness.browser import Browser
 from harness.network import TIMEOUT
 
 if sys.version_info >= (3, 14):
@@ -189,9 +190,6 @@ def test_curl_and_requests_decode_every_encoding(stage, tmp_path):
 @pytest.mark.slow
 @pytest.mark.needs("chromium")
 def test_chromium_decodes_every_encoding(stage):
-    sys.path.append(str(ROOT / "Tests/Page"))
-    from browser import Browser
-
     ports = {(encoding, kind): 8000 + 10 * row + column for row, encoding in enumerate(ENCODINGS)
              for column, kind in enumerate(["clear", "http/1.1", "h2"])}  # fmt: skip
     frontends = [

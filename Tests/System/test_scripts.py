@@ -7,24 +7,20 @@ import pytest
 from harness import ROOT
 from harness.network import run
 
-# Some of them create named network namespaces. With a /run/netns of their own they can't disturb other tests.
-ISOLATED = ["unshare", "--mount", "--pid", "--fork", "--kill-child", "--mount-proc", "sh", "-ec"]
-ISOLATED += ['mkdir -p /run/netns; mount -t tmpfs none /run/netns; exec "$@"', "sh"]
+# In a PID namespace, none of their processes outlives the test.
+ISOLATED = ["unshare", "--mount", "--pid", "--fork", "--kill-child", "--mount-proc"]
 
 
-def script(command, *programs, mark=pytest.mark.long):
-    return pytest.param(command, marks=[mark, pytest.mark.needs(*programs)], id=command)
+def script(command, *programs):
+    return pytest.param(command, marks=[pytest.mark.long, pytest.mark.needs(*programs)], id=command)
 
 
 @pytest.mark.parametrize(
     "command",
     [
-        script("Tests/Page/run", "chromium", "curl", "openssl"),
         script("Tests/HotPath/run", "cc"),
-        script("Tests/Compatibility/run", "curl", "wrk", "hey", "ab"),
         script("Tests/Differential/run", "haproxy", "nginx"),
         script("cluster/soak --seconds 15"),
-        script("Tests/Page/metrics", "prometheus", "prometheus-haproxy-exporter", mark=pytest.mark.slow),
     ],
 )
 def test_script(cluster, command):

@@ -7,14 +7,14 @@ import os
 import re
 import signal
 import socket
-import sys
 import threading
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 import pytest
 
-from harness import ROOT, SERVERS, VIP, wait
+from harness import SERVERS, VIP, wait
+from harness.browser import Browser
 from harness.cluster import TOKEN
 from harness.network import TIMEOUT, run
 
@@ -338,9 +338,6 @@ def test_scrapers_may_use_any_name_and_a_web_page_cannot_pass_for_one(cluster, n
     url = "http://evil.example:8084/metrics"
     cluster.client.run(*renamed, "curl", "-sA", "Prometheus/2.45.0", url).expect("triad_")
     cluster.client.run(*renamed, "node", "-e", f"fetch('{url}').then(one => one.text()).then(console.log)").expect("triad_")
-
-    sys.path.append(str(ROOT / "Tests/Page"))
-    from browser import Browser
 
     with cluster.client.entered():
         browser = Browser(renamed)

@@ -11,12 +11,10 @@ from urllib.parse import parse_qs, urlencode, urlsplit
 
 import pytest
 
-from harness import ROOT, SERVERS, VIP, wait
+from harness import SERVERS, VIP, wait
+from harness.browser import Browser, Refused
 from harness.mirror import Handler, Server
 from harness.network import run
-
-sys.path.append(str(ROOT / "Tests/Page"))
-from browser import Browser, Refused
 
 pytestmark = [pytest.mark.slow, pytest.mark.needs("oauth2-proxy", "chromium", "openssl")]
 # The application shows who is logged in.

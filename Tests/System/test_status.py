@@ -6,13 +6,12 @@
 import shutil
 import signal
 import socket
-import sys
 import time
 from contextlib import ExitStack, contextmanager
 
 import pytest
 
-from harness import ROOT, SERVERS, VIP, program, wait
+from harness import SERVERS, VIP, program, wait
 
 pytestmark = pytest.mark.needs("nft", "openssl")
 VIP2, VIP6 = "10.80.0.101", "fd80::100"
@@ -261,7 +260,7 @@ def test_servers_that_keep_clients_out(cluster, tmp_path):
     api.kill()
     reported(cluster.nodes, "all servers down", errors, "connection refused")
     (tmp_path / "mood").write_text("errors")
-    cluster.servers.spawn("shop", sys.executable, ROOT / "Tests/Page/shop.py", SERVERS, tmp_path / "mood")
+    cluster.servers.spawn("shop", *program("shop"), SERVERS, tmp_path / "mood")
     wait("the server", lambda: all(one["health"] == "up" for node in cluster.nodes for one in node.servers()))
     cluster.load(rate=20)
     reported(cluster.nodes, "all servers respond with 500", errors, "status 500")
@@ -269,7 +268,7 @@ def test_servers_that_keep_clients_out(cluster, tmp_path):
 
 def start_shop(cluster, tmp_path, mood):
     (tmp_path / "mood").write_text(mood)
-    cluster.servers.spawn("shop", sys.executable, ROOT / "Tests/Page/shop.py", SERVERS, tmp_path / "mood")
+    cluster.servers.spawn("shop", *program("shop"), SERVERS, tmp_path / "mood")
     cluster.start()
 
 

@@ -1,4 +1,4 @@
-# When alerts fire and when they don't: promtool test rules Tests/Page/alerts.test.yml
+# When alerts fire and when they don't: promtool test rules Tests/System/alerts.test.yml
 rule_files: [../../cluster/alerts.yml]
 evaluation_interval: 15s
 tests:

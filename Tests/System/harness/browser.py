@@ -1,4 +1,5 @@
 """A headless Chromium, driven through its debugging pipe (Debian's package `chromium`; nothing else is needed)."""
+
 import base64
 import fcntl
 import json
@@ -9,9 +10,14 @@ import subprocess
 import sys
 import tempfile
 import time
+from collections.abc import Sequence
+from contextlib import suppress
+from typing import Any
+
+Message = dict[str, Any]
 
 
-def high(descriptor):
+def high(descriptor: int) -> int:
     """The same out of the way of 3 and 4."""
     other = fcntl.fcntl(descriptor, fcntl.F_DUPFD_CLOEXEC, 20)
     os.close(descriptor)
@@ -26,7 +32,7 @@ class Browser:
     # Chromium itself now and then crashes, or stands still, while it starts; nothing is tried yet then.
     STARTS = 3
 
-    def __init__(self, through=()):
+    def __init__(self, through: Sequence[str] = ()) -> None:
         for left in reversed(range(self.STARTS)):
             try:
                 self.start(through)
@@ -38,7 +44,7 @@ class Browser:
                     raise AssertionError(said) from None
                 print(f"{said}\nit is started again", file=sys.stderr, flush=True)
 
-    def start(self, through):
+    def start(self, through: Sequence[str]) -> None:
         self.profile = tempfile.mkdtemp(prefix="triadpage-browser-")
         self.log = os.path.join(self.profile, "said")
         # Chromium reads commands from descriptor 3 and answers on 4, each message ended by a zero byte.
@@ -47,50 +53,55 @@ class Browser:
         # The flags are Chromium's own; a namespace that isn't ours to sandbox in is why there is no sandbox.
         command = [*through, "chromium", "--headless=new", "--remote-debugging-pipe", "--no-sandbox", "--disable-gpu",
                    "--disable-dev-shm-usage", "--no-first-run", "--disable-background-networking",
-                   f"--user-data-dir={self.profile}", "about:blank"]
+                   f"--user-data-dir={self.profile}", "about:blank"]  # fmt: skip
         script = f'exec 3<&{to_read} 4>&{from_write} {to_read}<&- {from_write}>&-; exec "$@"'
         with open(self.log, "wb") as log:
             self.process = subprocess.Popen(
-                ["bash", "-c", script, "bash", *command], pass_fds=[to_read, from_write], stdin=subprocess.DEVNULL,
-                stdout=log, stderr=log, start_new_session=True)
+                ["bash", "-c", script, "bash", *command],
+                pass_fds=[to_read, from_write],
+                stdin=subprocess.DEVNULL,
+                stdout=log,
+                stderr=log,
+                start_new_session=True,
+            )
         os.close(to_read)
         os.close(from_write)
         self.buffer = b""
         self.number = 0
-        self.complaints = []
-        self.loaded = set()
-        self.session = None
+        self.complaints: list[str] = []
+        self.loaded: set[str] = set()
+        self.session: str | None = None
         target = self.call("Target.createTarget", url="about:blank")["targetId"]
         self.session = self.call("Target.attachToTarget", targetId=target, flatten=True)["sessionId"]
-        for domain in ["Page", "Runtime", "Log", "Network", "Accessibility"]:
+        for domain in ["Page", "Runtime", "Log", "Network"]:
             self.call(f"{domain}.enable")
         self.call("Page.setLifecycleEventsEnabled", enabled=True)
         # Else a picture lacks as much at its right edge as a scroll bar is wide.
         self.call("Emulation.setScrollbarsHidden", hidden=True)
 
-    def close(self):
+    def close(self) -> None:
         try:
             self.call("Browser.close", seconds=10)
             self.process.wait(10)
         except (OSError, AssertionError, subprocess.TimeoutExpired):
             pass
-        try:
+        with suppress(ProcessLookupError):
             # What is left of it, helpers included.
             os.killpg(self.process.pid, 9)
-        except ProcessLookupError:
-            pass
         self.process.wait()
         for pipe in (self.to, self.come):
             os.close(pipe)
         shutil.rmtree(self.profile, ignore_errors=True)
 
-    def report(self, lines=15):
+    def report(self, lines: int = 15) -> str:
         """What Chromium itself said last, and what it found wrong with the page."""
         with open(self.log, errors="replace") as file:
             said = file.read().rstrip().split("\n")[-lines:]
-        return "\n".join(["-- chromium:", *(one[:300] for one in said), *(f"on the console: {one[:300]}" for one in self.complaints[-10:])])
+        return "\n".join(
+            ["-- chromium:", *(one[:300] for one in said), *(f"on the console: {one[:300]}" for one in self.complaints[-10:])]
+        )
 
-    def call(self, method, seconds=120, **parameters):
+    def call(self, method: str, seconds: float = 120, **parameters: object) -> Message:
         self.number += 1
         message = {"id": self.number, "method": method, "params": parameters}
         if self.session and not method.startswith(("Target.", "Browser.")):
@@ -102,9 +113,9 @@ class Browser:
             if answer.get("id") == self.number:
                 if "error" in answer:
                     raise Refused(f"{method}: {answer['error']}")
-                return answer["result"]
+                return Message(answer["result"])
 
-    def receive(self, deadline):
+    def receive(self, deadline: float) -> Message:
         while b"\0" not in self.buffer:
             left = deadline - time.monotonic()
             assert left > 0 and select.select([self.come], [], [], left)[0], "the browser is silent"
@@ -112,11 +123,11 @@ class Browser:
             assert piece, "the browser ended"
             self.buffer += piece
         text, self.buffer = self.buffer.split(b"\0", 1)
-        message = json.loads(text)
+        message: Message = json.loads(text)
         self.listen(message.get("method"), message.get("params", {}))
         return message
 
-    def listen(self, method, said):
+    def listen(self, method: str | None, said: Message) -> None:
         """Which documents are whole, and whatever the browser finds wrong."""
         if method == "Page.lifecycleEvent" and said["name"] == "load":
             self.loaded.add(said["loaderId"])
@@ -127,7 +138,7 @@ class Browser:
         elif method == "Log.entryAdded" and said["entry"]["level"] in ("error", "warning"):
             self.complaints.append(f"{said['entry']['text']} {said['entry'].get('url', '')}")
 
-    def open(self, url):
+    def open(self, url: str) -> None:
         """Goes to a page, until its document is whole."""
         document = self.call("Page.navigate", url=url)
         assert not document.get("errorText"), f"{url}: {document['errorText']}"
@@ -135,32 +146,37 @@ class Browser:
         while document["loaderId"] not in self.loaded:
             self.receive(deadline)
 
-    def run(self, script):
+    def run(self, script: str) -> Any:  # noqa: ANN401 (a script returns any JSON value)
         answer = self.call("Runtime.evaluate", expression=script, returnByValue=True, awaitPromise=True)
         assert "exceptionDetails" not in answer, f"{script}: {answer['exceptionDetails']}"
         return answer["result"].get("value")
 
-    def press(self, key):
+    def press(self, key: str) -> None:
         """A key of the keyboard: `Tab`, `Enter`, `Escape`."""
         codes = {"Tab": 9, "Enter": 13, "Escape": 27}
-        text = {"text": "\r"} if key == "Enter" else {}
+        text: Message = {"text": "\r"} if key == "Enter" else {}
         for kind in ["keyDown", "keyUp"]:
             self.call("Input.dispatchKeyEvent", type=kind, key=key, code=key, windowsVirtualKeyCode=codes[key], **text)
             text = {}
 
-    def accessible(self):
+    def accessible(self) -> list[tuple[str, str]]:
         """What a screen reader is told: (role, name) of everything."""
+        # Only for now, because keeping this tree slows down every update of the page.
+        self.call("Accessibility.enable")
         nodes = self.call("Accessibility.getFullAXTree")["nodes"]
+        self.call("Accessibility.disable")
         return [(node["role"]["value"], node.get("name", {}).get("value", "")) for node in nodes if not node["ignored"]]
 
-    def size(self, width, height=900, phone=False):
+    def size(self, width: int, height: int = 900, phone: bool = False) -> None:
         self.call("Emulation.setDeviceMetricsOverride", width=width, height=height, deviceScaleFactor=1, mobile=phone)
 
-    def scheme(self, name):
+    def scheme(self, name: str) -> None:
         """`light` or `dark`."""
         self.call("Emulation.setEmulatedMedia", features=[{"name": "prefers-color-scheme", "value": name}])
 
-    def look(self, file, width=1280, height=900, dark=False, phone=False, whole=True):
+    def look(
+        self, file: str, width: int = 1280, height: int = 900, dark: bool = False, phone: bool = False, whole: bool = True
+    ) -> None:
         """A picture of the whole page, or of the first screen."""
         self.size(width, height, phone)
         self.run("scrollTo(0, 0)")

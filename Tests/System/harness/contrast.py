@@ -5,7 +5,8 @@
 unreadable = """(() => {
     const parse = text => { const n = text.match(/[\\d.]+/g).map(Number); return [n[0], n[1], n[2], n[3] ?? 1] }
     const over = (top, below) => [0, 1, 2].map(i => top[i] * top[3] + below[i] * (1 - top[3])).concat(1)
-    const light = c => { const l = c.slice(0, 3).map(v => { v /= 255; return v <= 0.03928 ? v / 12.92 : ((v + 0.055) / 1.055) ** 2.4 })
+    const light = c => { const l = c.slice(0, 3).map(v => {
+            v /= 255; return v <= 0.03928 ? v / 12.92 : ((v + 0.055) / 1.055) ** 2.4 })
         return 0.2126 * l[0] + 0.7152 * l[1] + 0.0722 * l[2] }
     const behind = element => {
         const layers = []
@@ -23,7 +24,8 @@ unreadable = """(() => {
         const size = parseFloat(style.fontSize)
         const isLarge = size >= 24 || size >= 18.66 && Number(style.fontWeight) >= 700
         if (ratio < (isLarge ? 3 : 4.5))
-            problems.add(`${element.localName}.${element.className} "${element.textContent.trim().slice(0, 20)}" ${ratio.toFixed(2)}`)
+            problems.add(
+                `${element.localName}.${element.className} "${element.textContent.trim().slice(0, 20)}" ${ratio.toFixed(2)}`)
     }
     return [...problems].join("; ")
 })()"""
