@@ -136,9 +136,10 @@ final class Counters: @unchecked Sendable {
         traffic.requests += read(.requests, slot: slot)
         // Most errors leave their request unanswered too.
         traffic.failures += read(.responses5, slot: slot) + max(read(.errors, slot: slot), load(.unanswered))
-        for metric in [ServerMetric.responses1, .responses2, .responses3, .responses4, .responses5] {
-            traffic.responses += read(metric, slot: slot)
-        }
+        let good = read(.responses1, slot: slot) + read(.responses2, slot: slot) + read(.responses3, slot: slot)
+        traffic.goodResponses += good
+        traffic.responses += good + read(.responses4, slot: slot) + read(.responses5, slot: slot)
+        traffic.strayResponses += load(.strayResponses)
         traffic.latencyUs &+= words[Self.latency(ofServer: slot)].load(ordering: .relaxed)
         traffic.clients |= UInt32(truncatingIfNeeded: load(.clients))
         traffic.failedClients |= UInt32(truncatingIfNeeded: load(.clients) >> 32)

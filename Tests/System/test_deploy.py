@@ -141,6 +141,19 @@ def test_a_failing_version_is_taken_back(cluster, is_timed):
     assert "deploy-failed" in [event["kind"] for event in node.status()["events"]]
 
 
+def test_only_a_stranger_may_get_nothing_but_404(cluster):
+    node, _ = start(cluster, 1)
+    release(cluster, 8001, "100", "404")
+    with closing(connect(cluster)) as regular, closing(connect(cluster, CLIENTS[1])) as stranger:
+        release(cluster, 8002, "0", "404")
+        assert post(regular).status == 200
+        for port, client, path, code in [(8001, regular, "/", 1), (8002, stranger, "/crash", 0)]:
+            command = node.spawn_triad("deploy", "api", at(port), "--watch", "2s")
+            wait("the result", lambda client=client, path=path, command=command: post(client, path) and not command.running)
+            assert command.popen.wait() == code
+            assert ("no request succeeded" if code else "missing pages") in command.output
+
+
 @slow
 def test_equal_versions_stay(cluster):
     cluster.lengthen_lease()

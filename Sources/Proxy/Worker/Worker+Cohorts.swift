@@ -21,4 +21,15 @@ extension Worker {
         guard servers[server].cohort == .new else { return }
         counters.mark(client: StableHash.of(exchanges[slot].client), hasFailed: hasFailed, slot: server)
     }
+
+    /// Tells a scanner's 404 from one for a site's only client, such as a proxy.
+    @inline(__always) mutating func countStray(_ slot: ExchangeSlot, _ server: Int, status: Int) {
+        let backend = Int(exchanges[slot].backend)
+        let client = exchanges[slot].client.high ^ exchanges[slot].client.low
+        if status < 400 {
+            backends[backend].lastServedClient = client
+        } else if status == 404, servers[server].cohort == .new, client != backends[backend].lastServedClient {
+            counters.add(attempts: .strayResponses, slot: server)
+        }
+    }
 }

@@ -1,5 +1,6 @@
-"""release_server.py PORT [PERCENT [hang]]: an application that responds with its port. /health always works, and so many
-percent of the other requests fail or hang. /slow takes half a second, /crash always fails, and an upgrade becomes an echo."""
+"""release_server.py PORT [PERCENT [hang|404]]: an application that responds with its port. /health always works, and so many
+percent of the other requests fail, hang or get 404. /slow takes half a second, /crash always fails, and an upgrade
+becomes an echo."""
 
 import random
 import socketserver
@@ -8,6 +9,7 @@ import time
 from contextlib import suppress
 
 PORT, PERCENT, HANGS = sys.argv[1], float([*sys.argv, "0"][2]), "hang" in sys.argv
+ERROR = 404 if "404" in sys.argv else 500
 
 
 class Connection(socketserver.StreamRequestHandler):
@@ -26,7 +28,7 @@ class Connection(socketserver.StreamRequestHandler):
             return
         fails = path == b"/crash" or path != b"/health" and random.random() * 100 < PERCENT
         time.sleep(3600 if fails and HANGS else 0.5 if path == b"/slow" else 0)
-        self.wfile.write(f"HTTP/1.1 {500 if fails else 200} -\r\nContent-Length: {len(PORT)}\r\n\r\n{PORT}".encode())
+        self.wfile.write(f"HTTP/1.1 {ERROR if fails else 200} -\r\nContent-Length: {len(PORT)}\r\n\r\n{PORT}".encode())
 
 
 class Server(socketserver.ThreadingTCPServer):

@@ -48,4 +48,32 @@ import Testing
         #expect(DeployAnalysis(old: Deploy.Baseline(polls), new: polls).stall(isOver: true) == nil)
         #expect(DeployAnalysis(old: Deploy.Baseline(), new: polls).stall(isOver: false) != nil)
     }
+
+    @Test func aVersionNeedsOneSuccess() {
+        func fails(
+            old: ServerTraffic.History = .succeeded, isOver: Bool = true,
+            _ change: (inout ServerTraffic) -> Void = { _ in }
+        ) -> Bool {
+            var new = ServerTraffic()
+            (new.requests, new.responses, new.clients) = (2, 2, 1)
+            change(&new)
+            let analysis = DeployAnalysis(old: Deploy.Baseline(), new: new, oldHistory: old)
+            return analysis.lackOfSuccess(after: .seconds(10), isOver: isOver) != nil
+        }
+        #expect(fails() && fails(old: .unused))
+        #expect(fails { $0.failures = 2 })
+        #expect(fails { ($0.strayResponses, $0.clients) = (2, 3) })
+        #expect(fails(isOver: false) { ($0.requests, $0.responses, $0.clients) = (50, 50, 0xff) })
+        #expect(!fails(isOver: false) && !fails(old: .onlyErrors))
+        #expect(!fails { $0.goodResponses = 1 })
+        #expect(!fails { $0.strayResponses = 2 }, "a scanner")
+        #expect(!fails { ($0.responses, $0.failures) = (0, 1) }, "one TCP connection of two")
+        #expect(!fails { $0 = ServerTraffic() })
+    }
+
+    @Test func aQuietSiteNoticesAHang() {
+        var new = ServerTraffic()
+        (new.requests, new.waiting) = (1, 1)
+        #expect(DeployAnalysis(old: Deploy.Baseline(), new: new, oldHistory: .succeeded).stall(isOver: true) != nil)
+    }
 }

@@ -10,18 +10,47 @@ struct DeployAnalysis {
     /// The log-likelihood ratio from which two failure rates differ beyond chance, although they are compared repeatedly.
     private static let evidenceMin = 6.0
     private static let clientsMin = 3
+    /// With this many clients and no success, the deploy doesn't wait for the end of the phase.
+    private static let crowdMin = 8
+    private static let crowdTime = Duration.seconds(10)
 
     let old: Deploy.Baseline
     let new: ServerTraffic
+    var oldHistory = ServerTraffic.History.unused
 
     var regression: String? { isWorse && isWidespread ? failures : nil }
+
+    /// Finds a version that serves nobody, even if it has too few requests for a comparison or responds with 4xx.
+    /// - Parameter elapsed: the time since the phase began.
+    func lackOfSuccess(after elapsed: Duration, isOver: Bool) -> String? {
+        let isEvident =
+            elapsed >= Self.crowdTime && new.requests >= Limit.requestsMin
+            && new.clients.nonzeroBitCount >= Self.crowdMin
+        guard isOver || isEvident, new.bestResult == .onlyErrors, !isScanner, !wasBrokenBefore else { return nil }
+        let refused = max(0, new.requests - new.waiting - new.failures)
+        return
+            "no request succeeded on the new servers (\(new.failures) failed, and \(refused) got status 4xx); see their logs, or on a quiet site request a working page during the deploy"
+    }
+
+    /// One stranger's 404s say nothing about a version.
+    private var isScanner: Bool {
+        new.responses > 0 && new.strayResponses >= new.responses && new.failures == 0
+            && new.clients.nonzeroBitCount <= 1
+    }
+
+    /// Old servers without a known request count as working, because the node that counted them may have failed.
+    private var wasBrokenBefore: Bool {
+        let failedLately = Double(old.failures) >= Limit.regressionsMin && old.failures >= old.requests
+        return oldHistory == .onlyErrors || failedLately
+    }
 
     /// A server that hangs causes no error until a timeout expires. Long polls wait on the old servers too.
     /// - Parameter isOver: the time is up, so even a few waiting requests count if none has finished.
     func stall(isOver: Bool) -> String? {
         let excess = Double(new.waiting) - 2 * Double(old.waiting)
+        let hasBaseline = old.requests >= Limit.requestsMin || oldHistory == .succeeded
         let isSilent =
-            isOver && new.waiting >= new.requests && new.responses == 0 && old.requests >= Limit.requestsMin
+            isOver && new.waiting >= new.requests && new.responses == 0 && hasBaseline
             && new.waiting > old.waiting
         guard isSilent || excess >= max(Limit.regressionsMin, Limit.unansweredShareMin * Double(new.requests)) else {
             return nil
@@ -32,6 +61,7 @@ struct DeployAnalysis {
 
     var verdict: String {
         if new.requests == 0 { return "not judged: the new servers got no requests" }
+        if isScanner { return "not judged: the new servers got only one client's requests for missing pages" }
         guard new.requests >= Limit.requestsMin else {
             return "not judged: the new servers got only \(StatusText.count(new.requests, "request"))"
         }

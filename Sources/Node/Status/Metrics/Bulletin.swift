@@ -97,7 +97,7 @@ package enum Bulletin: Equatable, Sendable {
         if kind == probesByte { bulletin = .probes(ProbeReport(from: &reader)) }
         if kind == pathsByte { bulletin = .paths(PathReport(from: &reader)) }
         if kind == checksByte { bulletin = .checks(reader.rows { CheckReport(from: &$0) }) }
-        if kind == usageByte { bulletin = .usage(reader.rows { UsageReport(from: &$0) }) }
+        if kind == usageByte { bulletin = .usage(UsageReport.reports(from: reader.rows { UsageReport(from: &$0) })) }
         if kind == flowsByte { bulletin = .flows(FlowMessage(from: &reader)) }
         if kind == mirrorByte { bulletin = .mirror(reader.raw(reader.remaining)) }
         if kind == problemsByte {
