@@ -62,6 +62,9 @@ final class DeployRequests: Component {
             show(name, ticket, view)
         case .start: begin(request, to: request.servers, backend: index, ticket, view)
         case .back:
+            if let last, last.progress.phase == .deployed, last.plan.origin == .back {
+                return repeatBack(last, backend: index, ticket, view)
+            }
             // An operator who is a moment too late to abort must not go back two versions.
             if let last, last.progress.phase != .deployed, last.plan.origin != .back, !last.previous.isEmpty {
                 let command = "triad deploy \(name) \(last.previous.joined(separator: " "))"
@@ -69,6 +72,19 @@ final class DeployRequests: Component {
             }
             begin(request, to: (last?.previous ?? []).compactMap { SocketAddress($0) }, backend: index, ticket, view)
         }
+    }
+
+    /// After a `--back`, the previous servers are the version that the operator has rejected.
+    private func repeatBack(_ last: Deploy, backend: Int, _ ticket: AdminTicket, _ view: NodeView) {
+        let name = last.plan.backend
+        let isBehind = view.peers.contains { $0.isAlive && ($0.applied ?? 0) > view.core.appliedIndex }
+        if isBehind { return respond(ticket, 503, "\(view.node.id) is catching up") }
+        let inUse = view.servers.list.backends[backend].filter { !$0.isBackup }.map(\.address.description)
+        if Set(inUse) == Set(last.plan.addresses(.new, .kept)) { return show(name, ticket, view) }
+        respond(
+            ticket, 409,
+            "the last deploy is already undone, and the servers have changed since; name the servers: `triad deploy \(name) ADDRESS:PORT…`"
+        )
     }
 
     /// A job that has missed the end of its deploy needs that result, including the old servers and any failure.
@@ -139,8 +155,14 @@ final class DeployRequests: Component {
         case .start
         where Set(request.servers.map(\.description)) == Set(deploy.plan.addresses(.new, .kept))
             && deploy.plan.origin != .file,
-            .back where deploy.plan.origin == .back, .status:
-            show(name, ticket, view)
+            .back where deploy.plan.origin == .back:
+            let others = deploy.plan.options.arguments(differingFrom: request.options)
+            if others.isEmpty { return show(name, ticket, view) }
+            respond(
+                ticket, 409,
+                "another deploy is running to these servers, with \(others.listed); repeat its options to follow it, or run `triad deploy \(name) --abort` and deploy again\n\(deploy.text)"
+            )
+        case .status: show(name, ticket, view)
         case .start where progress.phase == .halted:
             respond(ticket, 409, "another deploy must end first\n\(deploy.text)")
         case .start, .forget:
@@ -188,5 +210,23 @@ final class DeployRequests: Component {
             .map {
                 "backend \($0.id.backend) also uses \($0.address); deploy it too before you stop that server"
             }
+    }
+}
+
+extension Deploy.Options {
+    /// The options that make a deploy behave differently, as on the command line. The note has no effect.
+    fileprivate func arguments(differingFrom other: Self) -> [String] {
+        zip(arguments, other.arguments).filter { $0 != $1 }.map(\.0)
+    }
+
+    private var arguments: [String] {
+        [
+            steps.isEmpty ? "no --steps" : "--steps " + steps.map { "\($0)%" }.joined(separator: ","),
+            "--step-time \(Quantity.text(stepTime))",
+            "--watch \(Quantity.text(watch))",
+            "--start-timeout \(Quantity.text(startTimeout))",
+            "--drain-timeout \(Quantity.text(drainTimeout))",
+            "--on-failure \(haltsOnFailure ? "stop" : "back")",
+        ]
     }
 }

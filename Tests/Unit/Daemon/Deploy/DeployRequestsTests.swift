@@ -33,4 +33,30 @@ import Testing
         #expect(cluster["n1"].addresses == ["10.0.0.21:8080", "10.0.0.22:8080"])
         #expect(cluster["n1"].view.core.table.wireVersion < WireVersion.deploys)
     }
+
+    @Test func aSecondBackChangesNothing() throws {
+        let cluster = try SimulatedCluster.settled(nodes: 1)
+        let back = AdminRequest.deploy(try DeployRequest(.back, of: "api", servers: [], options: [:]))
+        for request in [try .deploy("api", ["10.0.0.31:80"], ["watch": "0s"]), back, back] {
+            #expect(try cluster.request(request).status == 200)
+            try cluster.run(to: .deployed)
+            try cluster.run(for: .seconds(2))
+        }
+        #expect(cluster["n1"].addresses == ["10.0.0.21:8080", "10.0.0.22:8080"])
+    }
+
+    @Test func onlyTheSameOptionsFollowARunningDeploy() throws {
+        let cluster = try SimulatedCluster.settled(nodes: 1)
+        try cluster.request(.deploy("api", ["10.0.0.31:80"]))
+        try cluster.run(to: .watching)
+        let others = [
+            ("onFailure", "stop", "--on-failure back"), ("watch", "5s", "--watch 30s"), ("steps", "10%", "no --steps"),
+            ("startTimeout", "5s", "--start-timeout"), ("drainTimeout", "5s", "--drain-timeout 30s"),
+        ]
+        for (field, value, running) in others {
+            let response = try cluster.request(.deploy("api", ["10.0.0.31:80"], [field: value]))
+            #expect(response.status == 409 && response.bodyText.contains(running))
+        }
+        #expect(try cluster.request(.deploy("api", ["10.0.0.31:80"], ["watch": "30s", "note": "v2"])).status == 200)
+    }
 }
