@@ -143,6 +143,24 @@ struct EvacuationSafety {
                 : "it has \(selected.name), the selected server of \(backend.name) (switch over first"
                     + (canSwitch ? ")" : ", or accept the outage with `--accept \(backend.name)`)")
         }
-        return isAccepted ? nil : list.shortage(in: index, without: hosts, doubt: doubt, minimum: backend.minServers)
+        if isAccepted { return nil }
+        return list.shortage(in: index, without: hosts, doubt: doubt, minimum: backend.minServers)
+            ?? backupHazard(to: index, without: hosts, doubt: doubt)
+    }
+
+    /// A backup may be only a maintenance page, so the last regular server waits for an evacuated one to return.
+    private func backupHazard(to index: Int, without hosts: Set<SocketAddress>, doubt: (ActiveServer) -> String?)
+        -> String?
+    {
+        let name = view.configuration.backends[index].name
+        let regular = view.servers.list.backends[index].filter { !$0.isBackup }
+        let others = regular.filter { !hosts.contains($0.address.at(0)) }
+        let evacuated = Set(others.compactMap(\.evacuatedWith)).sorted()
+        let losesServer = regular.contains { hosts.contains($0.address.at(0)) && $0.health != .down }
+        let keepsServer = others.contains { $0.isUsable && doubt($0) == nil }
+        let keepsSelection = view.core.table.selections[name] != nil
+        guard losesServer, !keepsServer, !keepsSelection, !evacuated.isEmpty else { return nil }
+        return
+            "\(name) would have only backup servers (wait for the return of \(evacuated.listed(atMost: 3)), or pass `--accept \(name)`)"
     }
 }

@@ -94,4 +94,27 @@ import Testing
         #expect(text.contains(isRestored ? "was restored meanwhile" : "is set to maint). It is back in service"))
         #expect(cluster["n1"].usable("api").first?.host == "10.0.0.21")
     }
+
+    @Test func twoEvacuationsDoNotLeaveOnlyBackups() throws {
+        let site = SimulatedCluster.site.replacing(
+            "servers: [", with: "servers: [{id: 'sorry', address: '10.0.0.23:80', backup: true}, ")
+        let cluster = try SimulatedCluster.settled(nodes: 1, site)
+        func ask(_ machine: String, accepting backends: [String] = []) throws -> String {
+            var request = EvacuationRequest(machine: machine)
+            request.isDryRun = true
+            request.accepted = backends
+            return try cluster.request(.evacuate(request)).bodyText
+        }
+        try cluster.evacuate("10.0.0.21")
+        #expect(try ask("10.0.0.22").contains("only backup servers (wait for the return of 10.0.0.21"))
+        #expect(try ask("10.0.0.22", accepting: ["api"]).contains("can be evacuated"))
+        #expect(try ask("10.0.0.23").contains("can be evacuated"))
+    }
+
+    @Test func aSingleServerLeavesItsClientsToItsBackup() throws {
+        let site = SimulatedCluster.site.replacing("id: \"b\",", with: "id: \"b\", backup: true,")
+        let cluster = try SimulatedCluster.settled(nodes: 1, site)
+        try cluster.evacuate("10.0.0.21")
+        #expect(cluster["n1"].usable("api").map(\.host) == ["10.0.0.22"])
+    }
 }
