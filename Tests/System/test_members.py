@@ -75,6 +75,7 @@ def test_five_nodes_become_three_without_the_owner(cluster, nodes):
     cluster.start()
     with cluster.no_request_fails():
         shrink(cluster)
+        wait("the report of n5", lambda: nodes[0].reports("n5 was removed from the cluster but still runs"))
 
 
 def test_old_files_partitions_and_empty_disks_disturb_nobody(cluster, nodes):
@@ -93,7 +94,7 @@ def test_old_files_partitions_and_empty_disks_disturb_nobody(cluster, nodes):
     shutil.rmtree(n2.folder / "data")
     n2.start()
     cluster.wait_until_healthy([n1, n2, n4])
-    wait("n2 to catch up", lambda: not n2.status()["problems"])
+    wait("n2 to catch up", lambda: all("was removed" in problem for problem in n2.status()["problems"]))
 
 
 def test_ports_change_once_the_firewalls_allow_it(cluster, three):

@@ -75,6 +75,7 @@ private func makeObservers(_ start: NodeStart, _ drivers: Drivers, _ outputs: Ou
         LastHour(start, drivers.reporter),
         PeerDiagnosis(start.gossip, formerBoot: drivers.storage.formerBoot),
         PeerStatusPorts(drivers.scout),
+        RemovedNodes(drivers.scout),
         Disposal(drivers.tasks),
         Systemd(ServiceNotifier(now: start.now)),
         // Last, so that they see all events of the tick.

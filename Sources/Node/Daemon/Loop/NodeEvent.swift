@@ -179,7 +179,7 @@ enum Proposer {
 }
 
 enum ScoutRequester: CaseIterable {
-    case servers, leadership, examination, statusPorts, deploys
+    case servers, leadership, examination, statusPorts, deploys, removedNodes
 }
 
 enum NodeExit {
