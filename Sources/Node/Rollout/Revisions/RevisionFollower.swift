@@ -79,7 +79,12 @@ package struct RevisionFollower: Sendable {
         guard let log = node.log, let last = log.last else { return .rest }
         do {
             guard let isNew = try mustApply(last, node, input) else { return .ask(node.living.map(\.id)) }
-            if isNew {
+            if isNew, try isForReplacedMachine(last, node, input) {
+                try skip(last, node)
+                updateDrift(from: last, node)
+                report(nil)
+                return .rest
+            } else if isNew {
                 try apply(last, log, node)
             } else if input.expiredRevision == last.number, last.awaitsConfirmation, record.left != last.number {
                 try undoAlone(last, log, node)
@@ -170,9 +175,31 @@ package struct RevisionFollower: Sendable {
                 throw ChangeError(description: "no other node says whether it is still in use")
             }
         }
-        record.taken = last.number
-        try node.file.history.write(record)
+        try skip(last, node)
         return false
+    }
+
+    /// Whether the revision lists this node at the address of the machine that it replaces. Peers may still use such a
+    /// revision, and a node that replays the log may take it for a new one.
+    private func isForReplacedMachine(_ revision: Revision, _ node: NodeSnapshot, _ input: Input) throws -> Bool {
+        let wasExamined = input.examinedAfter.map { revision.number > $0 } ?? false
+        let hasFirstFile = record.former == nil
+        guard hasFirstFile, !wasExamined else { return false }
+        func address(in text: [UInt8]) -> SocketAddress? {
+            let nodes = NodeList.nodes(in: (try? SavedText.decode(text)) ?? "")
+            return nodes.first { $0.id == node.id }.flatMap { SocketAddress(address: $0.address, port: 0) }
+        }
+        guard let listed = address(in: try node.content(revision.text, .text, from: revision.node)) else {
+            return false
+        }
+        let isLocal = node.inspectors.machine.addresses?.contains(listed) ?? false
+        return !isLocal && listed != address(in: node.configuration.source.text)
+    }
+
+    /// Takes a revision without changing any file.
+    private mutating func skip(_ revision: Revision, _ node: NodeSnapshot) throws {
+        record.taken = revision.number
+        try node.file.history.write(record)
     }
 
     private mutating func apply(_ revision: Revision, _ log: RevisionLog, _ node: NodeSnapshot) throws {

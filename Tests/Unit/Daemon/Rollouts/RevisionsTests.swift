@@ -2,7 +2,9 @@
 
 import Testing
 
+@testable import Gossip
 @testable import NodeDaemon
+@testable import NodeRollout
 
 @Suite struct RevisionsTests {
     private let cluster: SimulatedCluster
@@ -18,6 +20,21 @@ import Testing
         #expect(try cluster.applyChange().status == 200)
         try cluster.start("n3")
         try cluster.run { cluster.nodesWithChange.count == 3 }
+    }
+
+    @Test func aReplacementKeepsItsAddressWhileAPeerUsesTheRevision() throws {
+        cluster["n3"].kill(withFence: true)
+        try cluster.settle()
+        try cluster.applyChange()
+        let moved = SimulatedCluster.changedText.replacing("10.0.0.13", with: "10.0.0.33")
+        for node in cluster.nodes { node.write("triad.json5", moved) }
+        for id in ["n1", "n2"] { try cluster.request(.reload, on: id) }
+        try cluster.run(for: .seconds(3))
+        cluster["n2"].write("triad.json5", SimulatedCluster.changedText)
+        try cluster.request(.reload, on: "n2")
+        try cluster.start("n3")
+        try cluster.run { cluster["n3"].view.revisions.follower.driftedFrom == 2 }
+        #expect(try NodeFile(cluster["n3"].view.configuration).read().text == Array(moved.utf8))
     }
 
     @Test func aManualEditStaysAndCountsAsDrift() throws {
