@@ -148,6 +148,26 @@ def test_a_single_backend_never_has_two_servers_in_use(cluster, net):
     assert is_reset(first) and sessions_of(net.hosts["a"]) == []
 
 
+def test_a_node_that_misses_a_switch_forwards_nothing_to_the_former_server(cluster, net):
+    """It could get the VIP before its rules have caught up."""
+
+    def admits_former_server():
+        chain = absent.run("nft", "list ruleset").expect().partition("chain selected")[2].partition("drop")[0]
+        return net.hosts["a"].address in chain
+
+    net.start(frontends=[net.frontend("tcp")], backends=[net.backend(balance="single")])
+    absent = cluster.standbys()[0]
+    wait("the standby's rules", admits_former_server)
+    cluster.isolate(absent)
+    cluster.owner().triad("maint", "echo/a").expect()
+    wait("the end of its session lease", lambda: not admits_former_server())
+    wait("the other server", lambda: "b" in net.reached(1))
+    cluster.heal()
+    cluster.handover(absent)
+    assert "a" not in net.reached()
+    wait("the new owner to forward", lambda: net.reached() == {"b"})
+
+
 @pytest.mark.parametrize("cause", ["selection", "down", "ban"])
 def test_half_open_flows_end_too(cluster, net, cause):
     backend = net.backend(**{"selection": {"balance": "single"}, "down": {"onDown": "reset"}, "ban": {}}[cause])

@@ -73,6 +73,8 @@ package struct ForwardingPlan: Sendable, Equatable {
     let logsFlows: Bool
     /// The `SessionLease.number` of the selections in this plan.
     package var selection = 0
+    /// Without the lease these selections may be outdated, so their servers get no packets.
+    package var hasSessionLease = false
 
     /// - Parameters:
     ///   - table: the entries for `servers`, in the same order.

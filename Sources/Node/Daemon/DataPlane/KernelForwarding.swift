@@ -41,10 +41,10 @@ final class KernelForwarding: Component {
             machine.forwarder?.receive(payload, from: sender, boot: boot)
         case .acquiringVIP: updateOwnership(view)
         case .tick:
+            let isLeaseCurrent =
+                plan?.selection == view.selectionNumber && plan?.hasSessionLease == hasSessionLease(view)
             // The list and the table match only once they are published.
-            if isStale || state.isInUse && plan?.selection != view.selectionNumber, view.servers.isPublished {
-                updatePlan(view)
-            }
+            if isStale || state.isInUse && !isLeaseCurrent, view.servers.isPublished { updatePlan(view) }
             if !state.isRunning, state.isInUse || hasLeftovers, view.now >= restartAt { start(view) }
             if !state.isFit { state.unfitAt[view.me] = view.now }
             updateOwnership(view)
@@ -54,6 +54,11 @@ final class KernelForwarding: Component {
 
     override func shutDown(_ exit: NodeExit, _ view: NodeView) { machine.forwarder?.stop(keepsFlows: exit == .restart) }
 
+    private func hasSessionLease(_ view: NodeView) -> Bool {
+        guard let end = view.core.sessionLeaseEnd else { return false }
+        return view.now < end
+    }
+
     private func updatePlan(_ view: NodeView) {
         isStale = false
         guard plan != nil || hasLeftovers || view.configuration.frontends.contains(where: \.isForwardedByKernel)
@@ -62,6 +67,7 @@ final class KernelForwarding: Component {
             view.configuration, vips: view.vips.addresses, servers: view.servers.list, table: view.servers.table,
             closing: view.serverWatches.closing)
         fresh.selection = view.selectionNumber
+        fresh.hasSessionLease = hasSessionLease(view)
         (plan, state.isInUse) = (fresh, !fresh.isEmpty)
         // An equal plan is passed on too: after a reload, only its address lists follow their files.
         machine.forwarder?.use(fresh)

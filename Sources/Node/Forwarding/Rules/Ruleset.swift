@@ -333,7 +333,11 @@ struct Ruleset: Equatable {
     /// ending their flows takes time.
     private static func selectionRule(_ service: ForwardingPlan.Service, _ plan: ForwardingPlan) -> String? {
         guard plan.isExclusive(service) else { return nil }
-        let allowed = plan.servers(of: service).filter { !(service.port.isUDP ? $0.endsUDP : $0.endsTCP) }
+        let pools = service.backends.compactMap { plan.pools[$0] }.filter { !$0.isExclusive || plan.hasSessionLease }
+        let allowed = pools.flatMap(\.servers).filter { server in
+            let endsFlows = service.port.isUDP ? server.endsUDP : server.endsTCP
+            return !endsFlows && server.address.isIPv6 == service.port.address.isIPv6
+        }
         let list = Set(allowed.map { "\($0.address.host) . \($0.address.port)" }).sorted().joined(separator: ", ")
         let condition = list.isEmpty ? "" : "\(Family(of: service).ip) daddr . th dport != { \(list) } "
         return "ct direction original \(flows(of: service)) \(condition)drop"
