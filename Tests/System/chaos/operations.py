@@ -239,11 +239,14 @@ def drain(world: World, server: str) -> None:
     unless(not model.usable(world.facts) - {server})
     verb = "ready" if f"drained {server}" in world.facts else "drain"
     switched = model.SINGLE if verb == "drain" else set()
-    with world.history.toggling(f"drained {server}"), world.history.excusing(lambda one: one.request.service in switched):
-        for backend in world.cluster.config["backends"]:
-            if "servers" in backend and backend["name"] != "release":
-                world.command(verb, f"{backend['name']}/{server}")
-        wait_for_switch(world)
+    names = {backend["name"] for backend in world.cluster.config["backends"] if "servers" in backend} - {"release"}
+    with world.history.toggling(f"drained {server}"):
+        for name in sorted(names - switched):
+            world.command(verb, f"{name}/{server}")
+        with world.history.excusing(lambda one: one.request.service in switched):
+            for name in sorted(switched):
+                world.command(verb, f"{name}/{server}")
+            wait_for_switch(world)
 
 
 @operation(3, list(SERVERS), ["drop", "reject"])
