@@ -164,6 +164,10 @@ enum PageTables {
         page.open("th", ["role": "rowheader", "scope": "row"])
         page.text(server.id)
         page.element("small", server.address, ["class": "soft"])
+        if let origin = server.origin {
+            let label = "origin: \(origin)"
+            page.element("small", label, ["class": "soft", "title": PageTerms[label]])
+        }
         page.close("th")
         writeHealth(server, to: &page)
         let work = server.work

@@ -43,6 +43,11 @@ enum PageTerms {
         "requests": "Requests since the nodes started.",
         "last check": "The result of this node's latest health check of the server.",
         "weight": "The server's share of the requests, relative to the other servers of its backend.",
+        "origin: file": "The configuration file lists the server.",
+        "origin: added": "The server comes from triad add. triad show --effective prints a file that lists it.",
+        "origin: deploy": "The server comes from triad deploy. triad show --effective prints a file that lists it.",
+        "origin: discovery": "DNS lists the server under the name in the backend's discover key.",
+        "origin: docker": "The server is a container that its labels add.",
         // Frontends.
         "frontend": "A port that clients connect to.",
         "requests for": "The conditions of a rule or route, in the order in which they are evaluated.",

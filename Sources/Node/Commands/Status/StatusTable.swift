@@ -186,6 +186,8 @@ struct StatusTable {
                 rows.append([Cell("\(backend.name): \(scaling.text)", scaling.problem == nil ? .none : .odd)])
             }
             if let text = backend.deployText { rows.append([Cell(text)]) }
+            let added = backend.servers.filter { $0.origin == "added" }.map(\.id)
+            if !added.isEmpty { rows.append([Cell("\(backend.name): from `triad add`: \(added.listed(atMost: 5))")]) }
             if let text = backend.selectionText { rows.append([Cell("\(backend.name): \(text)")]) }
             if let text = backend.queueText { rows.append([Cell("\(backend.name): \(text)", .odd)]) }
         }

@@ -160,6 +160,7 @@ extension StatusReport.Server {
             writer.field("idle", idle?.rawValue)
             writer.field("evacuated", isEvacuated)
             writer.field("avoided", avoidance?.name)
+            writer.field("origin", origin)
         }
     }
 }

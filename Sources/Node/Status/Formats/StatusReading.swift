@@ -134,6 +134,7 @@ extension StatusReport.Server {
             isSlow: json["slow"].flag, idle: json["idle"].text.flatMap(StatusReport.Idleness.init))
         isEvacuated = json["evacuated"].flag
         avoidance = Avoidance.allCases.first { $0.name == json["avoided"].text }
+        origin = json["origin"].text
     }
 }
 

@@ -111,6 +111,7 @@ package struct ReportDraft: Sendable {
             maxConnections: server.connectionsMax, reason: reason(of: server, check), sinceSeconds: since, views: views,
             metrics: metrics, checkSeconds: check.flatMap { $0.checkedNs > 0 ? Double($0.latencyNs) / 1e9 : nil },
             work: work)
+        shown.origin = server.origin.rawValue
         shown.idle = server.idleness(reason: server.lastReason(checks))
         if server.evacuatedWith != nil { (shown.admin, shown.isEvacuated) = (server.operatorState.rawValue, true) }
         if server.health == .up, server.sinceMs > 0, backend.slowStartMs > 0 {

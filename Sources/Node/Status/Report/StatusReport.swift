@@ -271,6 +271,8 @@ package struct StatusReport: Sendable, Equatable {
         package var isEvacuated = false
         /// Why adaptive balancing avoids the server; nil if no node does.
         package var avoidance: Avoidance?
+        /// `file`, `added`, `deploy`, `discovery`, `docker`; nil in the status of an earlier version.
+        package var origin: String?
     }
 
     package struct View: Sendable, Equatable {
