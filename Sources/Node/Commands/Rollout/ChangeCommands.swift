@@ -28,10 +28,21 @@ package enum ChangeCommands {
 
     static let show = Subcommand(
         name: "show", summary: "print the configuration that a node uses, or an earlier revision",
-        positionals: [.init(name: "N", required: false)], options: AdminCommands.options,
+        positionals: [.init(name: "N", required: false)],
+        options: AdminCommands.options + [
+            .flag("effective", "print the file with the servers and weights that are in use")
+        ],
+        details: [
+            "Standard error names the servers that `triad deploy`, `add`, `remove` or `weight` override. --effective writes those changes",
+            "into the text, for version control or a backup; applying it has no effect on clients. It is refused while a deploy runs.",
+        ],
         run: { (arguments) throws(UsageError) in
-            guard let text = try text(of: try arguments.integer("N", in: numbers), "show", arguments) else { return 1 }
-            Console.raw(Terminal.size == nil ? text : Printable.lines(text))
+            let revision = try arguments.integer("N", in: numbers)
+            let isEffective = arguments.has("effective")
+            if isEffective, revision != nil { throw UsageError("--effective describes the servers in use now; omit N") }
+            guard let shown = try fetch(revision, isEffective: isEffective, "show", arguments) else { return 1 }
+            Console.raw(Terminal.size == nil ? shown.text : Printable.lines(shown.text))
+            printNotes(of: shown, "show")
             return 0
         })
 
@@ -39,16 +50,18 @@ package enum ChangeCommands {
         name: "diff", summary: "show what a configuration file would change",
         positionals: [.init(name: "FILE", values: .file)], options: AdminCommands.options,
         details: [
-            "Prints a unified diff (`diff -u`), or nothing if there is no difference. The exit code is 0 in both cases."
+            "Prints a unified diff (`diff -u`), or nothing if there is no difference. The exit code is 0 in both cases.",
+            "It compares files. Standard error names the servers that commands override, and `triad plan` shows the effect on them.",
         ],
         run: { (arguments) throws(UsageError) in
             let file = arguments.required("FILE")
             do {
                 // The node shows its text without a byte-order mark.
                 let fresh = try SavedText.decode(Array(read(file).utf8))
-                guard let text = try text(of: nil, "diff", arguments) else { return 1 }
-                if text == fresh { return 0 }
-                return try TextComparison.print(text, named: "in use", with: fresh, named: name(file))
+                guard let shown = try fetch(nil, "diff", arguments) else { return 1 }
+                defer { printNotes(of: shown, "diff") }
+                if shown.text == fresh { return 0 }
+                return try TextComparison.print(shown.text, named: "in use", with: fresh, named: name(file))
             } catch let problem as UsageError {
                 throw problem
             } catch {
@@ -80,13 +93,39 @@ package enum ChangeCommands {
             .configuration(ChangeRequest(verb: verb, body: writer.bytes)), verb.rawValue, arguments)
     }
 
-    private static func text(
-        of revision: Int?, _ name: String, _ arguments: Arguments
-    ) throws(UsageError) -> String? {
+    /// - Returns: nil if the request failed, and the reason was printed.
+    private static func fetch(
+        _ revision: Int?, isEffective: Bool = false, _ name: String, _ arguments: Arguments
+    ) throws(UsageError) -> AdminResponse? {
         var writer = JSONWriter()
-        writer.object { writer in if let revision { writer.field("revision", revision) } }
+        writer.object { writer in
+            if let revision { writer.field("revision", revision) }
+            if isEffective { writer.field("effective", true) }
+        }
         let request = AdminRequest.configuration(ChangeRequest(verb: .show, body: writer.bytes))
-        return AdminCommands.answer(to: request, name, try ClusterClient(arguments))
+        let cluster = try ClusterClient(arguments)
+        do {
+            let response = try AdminResponse(to: request, name, cluster)
+            // Earlier versions refuse the field, or ignore it and send the plain file without `notes`.
+            let isEarlierVersion =
+                response.isOK
+                ? response.json["notes"].isMissing : response.text == ResponseText.unknownField("effective")
+            if isEffective, isEarlierVersion {
+                Console.error("triad \(name): \(ClusterClient.earlierVersion(without: "--effective"))")
+                return nil
+            }
+            if response.isOK { return response }
+            response.print()
+        } catch {
+            Console.error("triad \(name): \(error)")
+        }
+        return nil
+    }
+
+    private static func printNotes(of response: AdminResponse, _ name: String) {
+        for note in response.json["notes"].elements.compactMap(\.text) {
+            Console.error("triad \(name): \(Printable.lines(note))")
+        }
     }
 
     static func name(_ file: String) -> String { file == "-" ? "standard input" : file }

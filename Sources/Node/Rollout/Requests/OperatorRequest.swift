@@ -54,10 +54,7 @@ extension NodeSnapshot {
             case .invite:
                 try fields.finish()
                 return .respond(JoinServer(self).invite(from: client))
-            case .show, .question, .join:
-                let revision = try fields.integer("revision", in: ChangeOrder.revisions)
-                try fields.finish()
-                return .respond(.admin(200, try show(revision)))
+            case .show, .question, .join: return .respond(try show(&fields))
             }
             let followsClient = try fields.flag("cancelOnDisconnect")
             try fields.finish()
@@ -67,12 +64,5 @@ extension NodeSnapshot {
         } catch {
             return .respond(ChangeOutcome(ChangeError(error, on: id)).response)
         }
-    }
-
-    /// The configuration of a revision; nil: the one that this node uses.
-    private func show(_ number: Int?) throws -> String {
-        guard let number else { return try SavedText.decode(configuration.source.text) }
-        let revision = try (log ?? RevisionLog()).revision(number)
-        return try SavedText.decode(content(revision.text, .text, from: revision.node))
     }
 }

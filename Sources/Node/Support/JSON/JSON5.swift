@@ -55,6 +55,9 @@ package struct JSON5: Sendable, Equatable {
 
     package var content: Content
     package var position: Position
+    /// The offsets of the value's first Unicode scalar and of the one after its last, for `JSON5Editor`.
+    var start = 0
+    var end = 0
     /// The string had a backslash before a character that needs none, as in `"\d"`. JSON5 removes such a backslash.
     package var losesBackslash = false
 

@@ -7,7 +7,7 @@ struct JSON5Parser {
     typealias Position = JSON5.Position
     typealias ParseError = JSON5.ParseError
 
-    private let scalars: [Unicode.Scalar]
+    let scalars: [Unicode.Scalar]
     private var index = 0
     private var position = Position(line: 1, column: 1)
     private var depth = 0
@@ -34,9 +34,25 @@ struct JSON5Parser {
         return value
     }
 
+    /// The first offset from this one on that is neither space nor part of a comment.
+    func offsetOfToken(from offset: Int) -> Int {
+        var parser = self
+        parser.index = offset
+        try? parser.skipBlank()
+        return parser.index
+    }
+
     // MARK: Values
 
     private mutating func value() throws(ParseError) -> JSON5 {
+        let start = index
+        var value = try valueWithoutOffsets()
+        value.start = start
+        value.end = index
+        return value
+    }
+
+    private mutating func valueWithoutOffsets() throws(ParseError) -> JSON5 {
         let start = position
         values += 1
         if values > valuesMax { throw problem("more than \(valuesMax) values") }
@@ -411,7 +427,7 @@ struct JSON5Parser {
         }
     }
 
-    private func isLineEnd(_ scalar: Unicode.Scalar) -> Bool {
+    func isLineEnd(_ scalar: Unicode.Scalar) -> Bool {
         scalar == "\n" || scalar == "\r" || scalar == "\u{2028}" || scalar == "\u{2029}"
     }
 

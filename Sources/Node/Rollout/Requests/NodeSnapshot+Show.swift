@@ -1,0 +1,52 @@
+// NodeSnapshot+Show: the response to `triad show` and `triad diff`: a configuration's text, and notes for the operator.
+
+import NodeAdminAPI
+import NodeConfiguration
+import NodeSupport
+
+extension NodeSnapshot {
+    private static let namedServersMax = 6
+
+    func show(_ fields: inout AdminFields) throws -> StatusResponse {
+        let number = try fields.integer("revision", in: ChangeOrder.revisions)
+        let isEffective = try fields.flag("effective")
+        try fields.finish()
+        guard let number else { return try isEffective ? showEffective() : showFile() }
+        if isEffective {
+            throw ChangeError(status: 400, description: "\"effective\" describes the present; omit \"revision\"")
+        }
+        let revision = try (log ?? RevisionLog()).revision(number)
+        return Self.response(try SavedText.decode(content(revision.text, .text, from: revision.node)), notes: [])
+    }
+
+    private func showFile() throws -> StatusResponse {
+        let overrides = try EffectiveFile(configuration, table: agreed).overrides
+        let note =
+            "commands override servers of the cluster's file: \(overrides.listed(atMost: Self.namedServersMax)). "
+            + "`triad show --effective` prints a file with the servers in use"
+        return Self.response(try SavedText.decode(configuration.source.text), notes: overrides.isEmpty ? [] : [note])
+    }
+
+    private func showEffective() throws -> StatusResponse {
+        let effective = try EffectiveFile(configuration, table: agreed)
+        if let refusal = effective.refusal { throw ChangeError(status: 409, description: refusal) }
+        var notes: [String] = []
+        if !effective.omissions.isEmpty {
+            notes.append(
+                "a file can't express \(effective.omissions.listed(atMost: Self.namedServersMax)). "
+                    + "An apply keeps these settings; after a restore, repeat their commands")
+        }
+        if !hasQuorum { notes.append("\(id) has no quorum, so it may have missed changes; see `triad status`") }
+        return Self.response(effective.text, notes: notes)
+    }
+
+    private static func response(_ text: String, notes: [String]) -> StatusResponse {
+        var writer = JSONWriter()
+        writer.object { writer in
+            writer.field("ok", true)
+            writer.field("text", text)
+            writer.array("notes") { writer in for note in notes { writer.element(note) } }
+        }
+        return StatusResponse(200, type: "application/json", body: writer.bytes + [10])
+    }
+}
