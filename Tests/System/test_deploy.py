@@ -370,8 +370,8 @@ def test_a_deploy_token_is_limited_to_its_backends_and_networks(cluster):
     deploy("api", "--forget").expect("needs the admin token", code=1)
     assert any(event["kind"] == "deploy" and "by token ci" in event["text"] for event in node.status()["events"])
     node.triad("deploy", "api", "--forget").expect()
-    file = cluster.save(backends=[backend(8001), backend(8000, name="other")])
-    node.triad("plan", file).expect("api/s0 was removed at run time")
+    file = cluster.save(backends=[backend(8002), backend(8000, name="other")])
+    node.triad("plan", file).expect(f"traffic goes to s0 ({at(8002)})")
 
 
 def test_a_downgrade_keeps_the_deployed_servers(cluster, previous):

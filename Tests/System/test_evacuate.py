@@ -225,7 +225,8 @@ def test_neither_a_guest_nor_a_rollback_changes_the_evacuation_of_a_hypervisor(c
     n1.apply("--at-once", nodes=members).expect()
     n1.triad("evacuate", "pve2", "--wait", "1m").expect("Afterwards run `triad restore pve2`")
     n1.triad("evacuate", "n2", "--token-file", n2.folder / "n2.token").expect("pve2 is out: an operator", code=1)
-    n1.triad("rollback").expect("would go out of service with the evacuated pve2", code=1)
+    n1.triad("rollback", "--overwrite").expect("no server that works", "is evacuated with pve2", code=1)
+    n1.triad("rollback", "--at-once").expect("would go out of service with the evacuated pve2", code=1)
     assert out(n1) == {"pve2": "`triad restore pve2`"}
 
 

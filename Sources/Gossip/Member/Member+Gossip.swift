@@ -348,6 +348,7 @@ extension Command {
         switch self {
         case .setAdmin(let server, _), .setWeight(let server, _), .verdict(let server, _, _, _): server
         case .establish, .add, .remove, .scale, .locate, .stage, .publish, .discard, .enlarge, .select, .bans, .deploy,
+            .endOverride,
             .evacuation:
             nil
         }

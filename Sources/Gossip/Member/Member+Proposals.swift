@@ -44,7 +44,7 @@ extension Member {
         case .establish, .verdict, .scale, .locate, .enlarge, .select: "only the leader can make this change"
         case .stage(let piece) where piece.name == Roster.document: "only the leader can make this change"
         case .setAdmin(let id, _), .remove(let id): isServer(id) ? nil : unknown(id)
-        case .stage, .publish, .discard, .deploy, .evacuation:
+        case .stage, .publish, .discard, .deploy, .evacuation, .endOverride:
             command.wireVersion <= wireVersion
                 ? nil : "not all nodes run a version that supports this change; upgrade them first"
         // The change waits until the leader knows that all members can read it.

@@ -263,6 +263,11 @@ extension Member {
             logEvent(.adminChange, "\(id) has weight \(weight)", about: .setting(.weight, of: id))
         case .add(let id, let address):
             logEvent(.adminChange, "\(id) added at \(address)", about: .setting(.presence, of: id))
+        case .endOverride(let id, let override):
+            let isWeight = if case .weight = override { true } else { false }
+            logEvent(
+                .adminChange, "\(id) follows the file instead of its run-time \(override.noun)",
+                about: .setting(isWeight ? .weight : .presence, of: id))
         case .remove(let id): logEvent(.adminChange, "\(id) removed", about: .setting(.presence, of: id))
         case .verdict(let id, let health, let reason, let atMs):
             let loss: LogEvent.Kind = fitness.evacuatedServers.hasSorted(id) ? .evacuation : .serverDown

@@ -5,7 +5,7 @@
 // can compare whole tables by eight bytes.
 
 /// The source that defines a server and its address.
-public enum ServerOrigin: Equatable, Sendable {
+public enum RecordOrigin: Equatable, Sendable {
     /// The configuration file, which each node reads for itself.
     case file
     /// An operator, at run time (`triad add`).
@@ -16,8 +16,8 @@ public enum ServerOrigin: Equatable, Sendable {
 
 /// The agreed state of one server. A configured server without a record has these defaults.
 ///
-/// An operator sets admin state and weight by server name, whatever the server's origin. No other source changes them,
-/// and they persist while no source lists the server. Only an operator's `remove` or `add` clears them.
+/// An operator sets admin state and weight by server name, whatever the server's origin. They persist while no source lists
+/// the server. An operator's `remove` or `add` clears them, and `endOverride` clears the weight.
 public struct ServerRecord: Equatable, Sendable {
     public let id: ServerID
     /// `ADDRESS:PORT`, if the server was added at run time or resolved from a host name.
@@ -39,9 +39,11 @@ public struct ServerRecord: Equatable, Sendable {
 
     init(id: ServerID) { self.id = id }
 
-    public var origin: ServerOrigin { address == nil ? .file : isLocated ? .name : .operator }
+    public var origin: RecordOrigin { address == nil ? .file : isLocated ? .name : .operator }
     /// An operator has removed the server or set its admin state or weight.
     public var hasOrders: Bool { isRemoved || admin != .ready || weight != nil }
+    /// A command has set something that the file could also say.
+    public var hasOverride: Bool { isRemoved || origin == .operator || weight != nil }
 }
 
 /// How many servers one backend should have.
@@ -215,9 +217,33 @@ public struct BackendTable: Equatable, Sendable {
             return documents.publish(name, upload: upload, replacing: replaced, at: index)
         case .discard(let name, let revision): return documents.discard(name, revision: revision)
         case .evacuation(let change): return evacuations.apply(change, basis: evacuationBasis, at: index)
+        case .endOverride(let id, let override): return end(override, of: id)
         case .enlarge:
             capacity = .large
             return .done
+        }
+    }
+
+    /// The server keeps its health and its admin state, as in any change of the file.
+    private mutating func end(_ override: Override, of id: ServerID) -> Outcome {
+        guard let record = agreed(id), deploys[id.backend]?.isRunning != true else { return .done }
+        switch override {
+        case .address(let address) where record.origin == .operator && record.address == address:
+            return change(id) {
+                $0.address = nil
+                $0.isReplacement = false
+            }
+        case .weight(let weight) where record.weight == weight: return change(id) { $0.weight = nil }
+        case .removal(let name) where record.isRemoved:
+            guard let name, let predecessor = agreed(ServerID(backend: id.backend, server: name)) else {
+                return forget(id)
+            }
+            return change(id) {
+                $0 = ServerRecord(id: id)
+                $0.admin = predecessor.admin
+                $0.weight = predecessor.weight
+            }
+        default: return .done
         }
     }
 

@@ -94,6 +94,8 @@ public enum Command: Equatable, Sendable {
     case deploy(DeployChange)
     /// Takes a machine out of service, or puts it back. Since wire version 8.
     case evacuation(EvacuationChange)
+    /// Lets the configuration file decide again. Since wire version 9.
+    case endOverride(ServerID, Override)
 }
 
 /// A DNS result for one server; see `Command.locate`.
@@ -325,6 +327,10 @@ extension Command {
         case .evacuation(let change):
             writer.byte(17)
             change.write(to: &writer)
+        case .endOverride(let id, let override):
+            writer.byte(21)
+            id.write(to: &writer)
+            override.write(to: &writer)
         case .enlarge: writer.byte(20)
         case .select(let backend, let server):
             writer.byte(11)
@@ -369,6 +375,9 @@ extension Command {
             self = .discard(document: document, revision: reader.ordinal())
         case 17: self = .evacuation(EvacuationChange(from: &reader))
         case 20: self = .enlarge
+        case 21:
+            let id = ServerID(from: &reader)
+            self = .endOverride(id, Override(from: &reader))
         case 11:
             let backend = reader.name()
             self = .select(backend: backend, reader.flag() ? SelectedServer(from: &reader) : nil)

@@ -14,6 +14,7 @@ public struct Deploy: Equatable, Sendable {
         public enum Role: Sendable, CaseIterable {
             case new, kept, old
             /// Removed earlier, and no longer in the file. Its record would hide a later server of that name.
+            /// With an address: see `Deploy.rejected`.
             case obsolete
         }
 
@@ -123,6 +124,9 @@ public struct Deploy: Equatable, Sendable {
         let isSame = before.allSatisfy(after.contains) && after.allSatisfy(before.contains)
         return progress.phase == .deployed && !isSame ? before : plan.previous
     }
+
+    /// The addresses that the operator's last deploy took its clients back from. Deploys of a changed file pass them on.
+    public var rejected: [String] { plan.addresses(progress.phase == .returned ? .new : .obsolete) }
 
     /// The servers that get no requests now, not even retries.
     public var withheld: Server.Role? {

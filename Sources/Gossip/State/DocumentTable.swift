@@ -60,7 +60,9 @@ public struct DocumentTable: Equatable, Sendable {
     }
 
     /// The names of documents whose upload is in progress or was abandoned.
-    public var unfinished: [String] { staged.map(\.name).filter { $0 != Roster.document && $0 != Self.vips } }
+    public var unfinished: [String] {
+        staged.map(\.name).filter { ![Roster.document, Self.vips, FileBaseline.document].contains($0) }
+    }
 
     /// The name of the VIP list. Like the roster it is only staged, because older versions would try to decrypt a
     /// published document.

@@ -10,10 +10,15 @@
 //       and leadership checks (Message.checkRequest)
 //   7   several bans of one network (BanChange.sparesOthers), and Summary.Condition.lacksRevision
 //   8   deploys (Command.deploy), and evacuated machines (Command.evacuation)
+//   9   the end of an override (Command.endOverride); snapshots don't change
 
 public enum WireVersion {
     /// The newest version that this code writes, once all members can read it.
-    public static let current = 8
+    public static let current = 9
+    /// The first version in which the file can end an override.
+    public static let overrides = 9
+    /// The newest version that a snapshot can have.
+    public static let newestTable = 8
     /// The first version with deploys.
     public static let deploys = 8
     /// The first version with evacuated machines.
@@ -49,6 +54,7 @@ extension Command {
         case .stage, .publish, .discard: WireVersion.documents
         case .enlarge: WireVersion.largeTables
         case .evacuation: WireVersion.evacuations
+        case .endOverride: WireVersion.overrides
         case .select: WireVersion.selections
         case .deploy: WireVersion.deploys
         case .bans(let change): change.sparesOthers ? WireVersion.banOwners : WireVersion.bans

@@ -33,6 +33,8 @@ package struct NodeSnapshot: Sendable {
     package var ports = OwnPorts()
     /// The nodes that keep the cluster from selecting a server for `balance: "single"`.
     package var nodesWithoutSelections: [String] = []
+    /// The nodes that keep the file from ending an override.
+    package var nodesWithoutOverrides: [String] = []
     package var agreed = BackendTable()
     /// Milliseconds since 1970.
     package var wallMs: Int64 = 0

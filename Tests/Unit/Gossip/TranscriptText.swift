@@ -112,6 +112,7 @@ struct TranscriptText {
     func describe(_ command: Command) -> String {
         switch command {
         case .establish: "establish"
+        case .endOverride(let id, let override): "end \(override) of \(id)"
         case .enlarge: "enlarge"
         case .deploy: "deploy"
         case .evacuation(let change): change.text

@@ -10,6 +10,7 @@ enum Readers {
         "Gossip/State/Command": "log entries of peers and disks",
         "Gossip/State/DocumentTable": "documents of peers",
         "Gossip/State/EvacuationTable": "evacuated machines of peers and disks",
+        "Gossip/State/Override": "overrides of peers and disks",
         "Gossip/State/SelectionTable": "selected servers of peers and disks",
         "Gossip/State/ViewTable": "what peers say of servers",
         "Gossip/Wire/ByteCoding": "everything that peers say",

@@ -58,7 +58,7 @@ enum ApplyCommands {
     static let rollback = Subcommand(
         name: "rollback", summary: "return all nodes to an earlier revision of the configuration",
         positionals: [.init(name: "N", required: false)],
-        options: options + [.flag("at-once", "ignored: a rollback is always immediate")],
+        options: options + [.flag("at-once", "skip the checks of the servers that the revision brings back")],
         details: [
             "N is a number from `triad history`; by default the revision before the current one. It becomes a new revision at once,",
             "without a plan or a canary. Files are restored only if a later revision replaced them and nothing changed them since.",

@@ -26,6 +26,9 @@ package struct ActiveServer: Sendable, Equatable {
     package let health: Health
     package let reason: String
     package let sinceMs: Int64
+    package fileprivate(set) var origin = ServerOrigin.file
+    /// The id of the file's entry for the server, which may differ from the server's; nil without an entry.
+    package fileprivate(set) var listedID: String?
     var deploy = DeployPart()
     /// The evacuated machine that the server is on.
     package fileprivate(set) var evacuatedWith: String?
@@ -86,6 +89,8 @@ package struct ServerList: Sendable, Equatable {
     let discovers: [Bool]
     /// The configured servers that have a host name, with or without an address.
     private(set) var withHostName: Set<ServerID> = []
+    /// The backends with a removed server that a change of the file is about to bring back.
+    package private(set) var awaitingServers: Set<String> = []
     /// The `panicThreshold` of each backend.
     let thresholds: [Int?]
     /// By backend: its last servers still get requests when they fail their checks.
@@ -103,42 +108,11 @@ package struct ServerList: Sendable, Equatable {
         thresholds = configuration.backends.map(\.panicThreshold)
         failsOpen = configuration.backends.map { configuration.isAdaptive($0) && $0.mayFailOpen }
         let added = Dictionary(grouping: table.added, by: \.id.backend)
-        var withHostName: Set<ServerID> = []
-        var machines = MachineMap(configuration.nodes)
-        backends = configuration.backends.map { backend in
-            var servers: [ActiveServer] = []
-            for server in backend.servers {
-                let id = ServerID(backend: backend.name, server: server.id)
-                let record = table[id]
-                let address = record?.address.flatMap { SocketAddress($0) } ?? server.address
-                // The file says where an address is, also after a deploy has replaced its server.
-                if !backend.isDiscovered, address.unusableKind == nil {
-                    machines.place(address, on: server.machine, isListed: server.hostName == nil)
-                }
-                if record?.isRemoved ?? false { continue }
-                if server.hostName != nil { withHostName.insert(id) }
-                // The host name isn't resolved yet.
-                if address.unusableKind != nil { continue }
-                servers.append(
-                    Self.server(
-                        id, address, server.names, weight: server.weight, isBackup: server.isBackup,
-                        isSpare: server.isSpare || backend.autoscale != nil,
-                        connectionsMax: server.maxConnections ?? backend.maxConnections, record))
-            }
-            let named = Set(servers.map(\.id))
-            for record in added[backend.name] ?? [] where !named.contains(record.id) {
-                guard let address = record.address.flatMap({ SocketAddress($0) }) else { continue }
-                let names = ServerNames(host: record.origin == .name ? backend.discovery?.host : nil)
-                servers.append(
-                    Self.server(
-                        record.id, address, names, weight: 1, isBackup: false, isSpare: backend.autoscale != nil,
-                        connectionsMax: backend.maxConnections,
-                        record))
-            }
-            return table.deploys[backend.name]?.applied(to: servers) ?? servers
+        let overrides = BackendOverrides.all(in: configuration, table)
+        machines = MachineMap(configuration.nodes)
+        for backend in configuration.backends {
+            append(backend, added[backend.name] ?? [], overrides[backend.name], table)
         }
-        self.withHostName = withHostName
-        self.machines = machines
         for record in table.evacuations.records {
             for host in machines.hosts(of: record) { evacuatedHosts[host] = record.machine }
         }
@@ -151,6 +125,54 @@ package struct ServerList: Sendable, Equatable {
             }
         }
         panics = zip(thresholds, backends).map { Panic($1, threshold: $0) }
+    }
+
+    private mutating func append(
+        _ backend: Configuration.Backend, _ added: [ServerRecord], _ overrides: BackendOverrides?, _ table: BackendTable
+    ) {
+        func origin(of record: ServerRecord) -> ServerOrigin {
+            record.origin == .name ? .discovery : overrides?.isDeployed(record) == true ? .deploy : .added
+        }
+        var servers: [ActiveServer] = []
+        for entry in backend.servers {
+            let id = overrides?.aliases[entry.id] ?? ServerID(backend: backend.name, server: entry.id)
+            let record = table[id]
+            let address = record?.socketAddress ?? entry.address
+            // The file says where an address is, also after a deploy has replaced its server.
+            if !backend.isDiscovered, address.unusableKind == nil {
+                machines.place(address, on: entry.machine, isListed: entry.hostName == nil)
+            }
+            if record?.isRemoved ?? false { continue }
+            if entry.hostName != nil { withHostName.insert(id) }
+            // The host name isn't resolved yet.
+            if address.unusableKind != nil { continue }
+            var server = Self.server(
+                id, address, entry.names, weight: entry.weight, isBackup: entry.isBackup,
+                isSpare: entry.isSpare || backend.autoscale != nil,
+                connectionsMax: entry.maxConnections ?? backend.maxConnections, record)
+            server.origin = backend.isDiscovered ? .docker : backend.discovers(entry) ? .discovery : .file
+            if server.origin == .file { server.listedID = entry.id }
+            if let record, record.origin == .operator, entry.target != .address(address) {
+                server.origin = origin(of: record)
+            }
+            servers.append(server)
+        }
+        let named = Set(servers.map(\.id))
+        for record in added where !named.contains(record.id) {
+            guard let address = record.socketAddress else { continue }
+            let names = ServerNames(host: record.origin == .name ? backend.discovery?.host : nil)
+            var server = Self.server(
+                record.id, address, names, weight: 1, isBackup: false, isSpare: backend.autoscale != nil,
+                connectionsMax: backend.maxConnections, record)
+            server.origin = origin(of: record)
+            servers.append(server)
+        }
+        let deploy = table.deploys[backend.name]
+        let isFollowingFile = deploy?.isRunning == true && deploy?.plan.origin == .file
+        if let overrides, isFollowingFile || overrides.unused.contains(where: overrides.isRelisted) {
+            awaitingServers.insert(backend.name)
+        }
+        backends.append(deploy?.applied(to: servers) ?? servers)
     }
 
     private static func server(
@@ -170,6 +192,12 @@ package struct ServerList: Sendable, Equatable {
 
     package func position(of id: ServerID) -> Position? { positions[id] }
 
+    /// The id in use of the server that an operator means, who may know it by its id in the file.
+    package func resolve(_ id: ServerID) -> ServerID {
+        guard positions[id] == nil, let backend = names.firstIndex(of: id.backend) else { return id }
+        return backends[backend].first { $0.listedID == id.server }?.id ?? id
+    }
+
     /// The servers at these IP addresses, sorted by id.
     package func servers(at hosts: Set<SocketAddress>) -> [ActiveServer] {
         hosts.flatMap { byHost[$0] ?? [] }.map { backends[$0.backend][$0.number] }.sorted { $0.id < $1.id }
@@ -180,11 +208,14 @@ package struct ServerList: Sendable, Equatable {
     package mutating func update(_ id: ServerID, _ record: ServerRecord?) -> (position: Position, isPanicNew: Bool)? {
         guard let position = position(of: id) else { return nil }
         let old = backends[position.backend][position.number]
-        backends[position.backend][position.number] = Self.server(
+        var server = Self.server(
             id, old.address, old.names, weight: old.ownWeight, isBackup: old.isBackup, isSpare: old.isSpare,
             connectionsMax: old.connectionsMax, record
         ).with(old.deploy)
-        backends[position.backend][position.number].evacuate(with: old.evacuatedWith)
+        server.origin = old.origin
+        server.listedID = old.listedID
+        server.evacuate(with: old.evacuatedWith)
+        backends[position.backend][position.number] = server
         let panic = Panic(backends[position.backend], threshold: thresholds[position.backend])
         defer { panics[position.backend] = panic }
         return (position, panic != panics[position.backend])
@@ -238,7 +269,9 @@ package struct ServerList: Sendable, Equatable {
                 own[server.id] = backend.probe(with: server.check)
             }
             return servers.map {
-                ProbeTarget(id: $0.name, address: $0.address, settings: own[$0.id.server] ?? settings, names: $0.names)
+                ProbeTarget(
+                    id: $0.name, address: $0.address, settings: own[$0.listedID ?? $0.id.server] ?? settings,
+                    names: $0.names)
             }
         }
     }

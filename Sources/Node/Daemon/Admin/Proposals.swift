@@ -3,6 +3,7 @@
 
 import Gossip
 import NodeAdminAPI
+import NodeConfiguration
 
 final class Proposals: Component {
     private var count: UInt64 = 0
@@ -16,7 +17,7 @@ final class Proposals: Component {
             let proposer = waiting.removeValue(forKey: request) ?? .nobody
             switch (proposer, outcome) {
             case (.nobody, _): break
-            case (.deploy, _), (.documents, _), (.request, _): announce(.decided(proposer, outcome))
+            case (.deploy, _), (.documents, _), (.overrides, _), (.request, _): announce(.decided(proposer, outcome))
             case (.client(let ticket, let code, let text), .done): respond(ticket, code, text)
             case (.client(let ticket, _, _), .refused(let reason)): respond(ticket, 409, reason)
             case (.client(let ticket, _, _), .unacknowledged(let reason)): respond(ticket, 503, reason)
@@ -35,6 +36,7 @@ final class Proposals: Component {
     private func changeServer(_ request: AdminRequest, _ ticket: AdminTicket, _ view: NodeView) {
         let backends = view.configuration.backends
         func isDiscovered(_ id: ServerID) -> Bool { backends.contains { $0.name == id.backend && $0.isDiscovered } }
+        let list = view.servers.list
         let command: Command
         switch request {
         case .setAdmin where backends.isEmpty, .setWeight where backends.isEmpty, .add where backends.isEmpty:
@@ -45,14 +47,14 @@ final class Proposals: Component {
         case .add(let id, _) where isDiscovered(id), .remove(let id) where isDiscovered(id):
             return respond(
                 ticket, 409, "the servers of \(id.backend) come from labels; start or stop a container instead")
-        case .add(let id, let address): command = .add(id, address: address.description)
-        case .setAdmin(let id, let state): command = .setAdmin(id, state)
-        case .setWeight(let id, let weight): command = .setWeight(id, weight: weight)
-        case .remove(let id): command = .remove(id)
+        case .add(let id, let address): command = .add(list.resolve(id), address: address.description)
+        case .setAdmin(let id, let state): command = .setAdmin(list.resolve(id), state)
+        case .setWeight(let id, let weight): command = .setWeight(list.resolve(id), weight: weight)
+        case .remove(let id): command = .remove(list.resolve(id))
         default: return
         }
         var text = "done: a majority of the nodes has it on disk"
-        if case .setAdmin(let id, .ready) = request, let position = view.servers.list.position(of: id),
+        if case .setAdmin(let id, .ready) = command, let position = view.servers.list.position(of: id),
             let machine = view.servers.list.backends[position.backend][position.number].evacuatedWith
         {
             text += "; \(id) gets no requests until `triad restore \(machine)`"

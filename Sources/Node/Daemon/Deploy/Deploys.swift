@@ -40,7 +40,6 @@ final class Deploys: Component {
         case .tick:
             if assign(view.core.table.deploys.digest, to: &digest) { adoptDeploys(view) }
             if !running.isEmpty, view.now >= reviewAt { review(view) }
-        case .secondElapsed where digest != 0: followFile(view)
         case .decided(.deploy(let backend, nil), _): proposed.remove(backend)
         default: break
         }
@@ -112,6 +111,7 @@ final class Deploys: Component {
         (seen.new, seen.old) = (new.traffic, old.traffic)
         (seen.awaited, seen.ignored) = (Set(new.awaited + old.awaited).sorted(), old.ignored)
         seen.servers = deploy.plan.servers.map { ($0.role, condition(of: $0, in: deploy, view)) }
+        seen.isFileExamined = deploy.plan.origin == .file && view.revisions.log?.ends(with: view.configuration) == true
         return seen
     }
 
@@ -138,19 +138,6 @@ final class Deploys: Component {
                 "\(view.node.id) can't reach \(server.address) (\(scout.views[check]?.reason ?? "not checked yet"))")
         }
         return .usable
-    }
-
-    /// Ends a deploy's override once the file's servers have changed on all nodes, and for good.
-    private func followFile(_ view: NodeView) {
-        guard view.maintainsDocuments, view.nodesWithOtherBackends.isEmpty,
-            view.revisions.log?.last?.awaitsConfirmation != true
-        else { return }
-        for (index, backend) in view.configuration.backends.enumerated() {
-            guard let last = view.core.table.deploys[backend.name], !last.isRunning, last.overridesFile,
-                last.plan.fileDigest != backend.serversDigest, !proposed.contains(backend.name)
-            else { continue }
-            if propose(view.deployPlanner(index).planToFile, for: nil, view) { proposed.insert(backend.name) }
-        }
     }
 }
 

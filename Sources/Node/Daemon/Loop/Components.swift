@@ -57,6 +57,7 @@ private func makeFeatures(_ start: NodeStart, _ drivers: Drivers, _ outputs: Out
         Deploys(scout, outputs.deploys),
         DeployRequests(machine),
         Names(scout, outputs.names),
+        Overrides(),
         FormerServers(),
         Autoscaling(),
         Evacuations(drivers),

@@ -169,7 +169,7 @@ struct FileProposal: Sendable {
 
 /// The recipient of a proposal's outcome. Components get it as `decided`.
 enum Proposer {
-    case nobody, documents
+    case nobody, documents, overrides
     /// The leader's own steps have no ticket.
     case deploy(backend: String, AdminTicket?)
     /// The component that is handling this request.
@@ -179,7 +179,7 @@ enum Proposer {
 }
 
 enum ScoutRequester: CaseIterable {
-    case servers, leadership, examination, statusPorts, deploys, removedNodes
+    case servers, leadership, examination, statusPorts, deploys, removedNodes, reload
 }
 
 enum NodeExit {

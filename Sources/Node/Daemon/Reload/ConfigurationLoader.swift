@@ -1,9 +1,11 @@
 // ConfigurationLoader: the slow parts of a reload: reading files, preparing the data plane's settings, and describing
 // errors and changes. Its functions run in the background.
 
+import Gossip
 import NodeCertificates
 import NodeConfiguration
 import NodeRollout
+import NodeScout
 import NodeSupport
 import Proxy
 
@@ -19,6 +21,13 @@ final class ConfigurationLoader: Sendable {
         case candidate(session: UInt64, Result<Candidate, ChangeError>)
     }
 
+    /// What the servers of a file are judged by.
+    struct AgreedServers {
+        let table: BackendTable
+        let names: [HostName: NameAnswer]
+        let log: RevisionLog?
+    }
+
     private let used: Configuration
     private let workers: Int
     /// What `limits.connections` can grow to.
@@ -28,7 +37,7 @@ final class ConfigurationLoader: Sendable {
         (self.used, workers, connectionsMax) = (used, dataPlane.workers, dataPlane.connectionSlots)
     }
 
-    func readFile(after previous: FileProposal, _ keyring: Keyring) -> Outcome {
+    func readFile(after previous: FileProposal, _ keyring: Keyring, _ servers: AgreedServers?) -> Outcome {
         switch NodeFile(used).load() {
         case .failure(let problems): return .invalidFile(Self.text(problems))
         case .success(let fresh):
@@ -38,7 +47,17 @@ final class ConfigurationLoader: Sendable {
             let keys = after.whatNeedsRestart(comparedTo: fresh)
             after.adoptDigests(of: fresh, without: Configuration.sections(named: keys))
             before.vips = previous.vips
-            let prepared = PreparedConfiguration(after, workers: workers, changes: before.changes(to: after))
+            var preview: ServerPreview?
+            // A revision was judged before the cluster agreed on it.
+            if let servers, servers.log?.ends(with: fresh) != true, after.witness == nil,
+                after.backends != used.backends
+            {
+                preview = ServerPreview(
+                    from: used.located(by: servers.names), to: after.located(by: servers.names), servers.table,
+                    label: "reload", scope: .overridden)
+            }
+            let prepared = PreparedConfiguration(
+                after, workers: workers, changes: before.changes(to: after), preview: preview)
             return .file(fresh, prepared, awaitsRestart: keys)
         }
     }
@@ -121,8 +140,14 @@ final class PreparedConfiguration: Sendable {
     let changes: String
     /// Replaces the candidate of a canary that is still running.
     let candidate: Candidate?
+    /// The checks that a manual edit must pass first.
+    let preview: ServerPreview?
 
-    init(_ configuration: Configuration, workers: Int, changes: String = "", candidate: Candidate? = nil) {
+    init(
+        _ configuration: Configuration, workers: Int, changes: String = "", candidate: Candidate? = nil,
+        preview: ServerPreview? = nil
+    ) {
+        self.preview = preview
         (self.configuration, self.changes, self.candidate) = (configuration, changes, candidate)
         (proxy, statusTLS) = (configuration.ownProxySettings(workers: workers), configuration.statusTLS)
     }

@@ -3,12 +3,15 @@
 //
 //   waiting ──▶ running (`ConfigurationLoader`) ──▶ `install` ──▶ `configurationChanged`
 //                  └─▶ rejected: nothing changes ◀─────┴ `installFailed`
+//
+// A file that was edited by hand waits before `install` for the checks of `ServerPreview`.
 
 import Gossip
 import NodeAdminAPI
 import NodeCertificates
 import NodeConfiguration
 import NodeRollout
+import NodeScout
 import NodeStatus
 import NodeSupport
 import Proxy
@@ -30,6 +33,9 @@ final class Reload: Component {
     /// Rejected certificates are reread, since one may have become valid, or the one in use may expire.
     private static let certificateRetry = Duration.seconds(300)
 
+    private static let checkTimeout = Duration.seconds(4)
+
+    private let scout: any ScoutDriver
     private let machine: any Machine
     private let dataPlane: any DataPlaneDriver
     private let statusPort: any StatusPortDriver
@@ -40,6 +46,7 @@ final class Reload: Component {
     @Output private var state: ReloadState
     private var waiting: Set<Job> = []
     private var installing: ConfigurationLoader.Outcome?
+    private var checking: (outcome: ConfigurationLoader.Outcome, preview: ServerPreview, until: Instant)?
     /// The operators' requests that wait for the reload's result.
     private var tickets: [AdminTicket] = []
     private var canary: (session: CanarySession, text: @Sendable (String) throws -> [UInt8])?
@@ -53,6 +60,7 @@ final class Reload: Component {
     init(_ start: NodeStart, _ drivers: Drivers, _ output: Output<ReloadState>) {
         (machine, dataPlane, statusPort) = (drivers.machine, drivers.dataPlane, drivers.statusPort)
         (keyring, task, _state) = (start.keyring, BackgroundTask("reload", on: drivers.tasks), output)
+        scout = drivers.scout
         certificateFiles = FileWatcher(interval: .seconds(2), waitsForAll: true, on: drivers.tasks)
         certificateFiles.watch(start.configuration.source.files)
         super.init()
@@ -61,7 +69,7 @@ final class Reload: Component {
         record(.reload, "the file can't be used; this node uses its last good configuration: \(error)", level: .error)
     }
 
-    override func deadline(now: Instant) -> Instant? { certificateFiles.deadline }
+    override func deadline(now: Instant) -> Instant? { earlier(certificateFiles.deadline, checking?.until) }
 
     override func step(_ event: NodeEvent, _ view: NodeView) {
         switch event {
@@ -89,6 +97,7 @@ final class Reload: Component {
         case .installFailed(let reason): abortInstalling(reason, view)
         case .tick:
             if !certificateFiles.poll(now: view.now).isEmpty { announce(.certificateFilesChanged) }
+            if checking != nil { return finishChecking(view) }
             // The next job must see this one's effects.
             guard let outcome = task.take() else { return startNext(view) }
             handle(outcome, view)
@@ -112,7 +121,12 @@ final class Reload: Component {
         let noThread = "no thread can be started"
         switch job {
         case .file:
-            if task.start({ [keyring, file = view.file] in loader.readFile(after: file, keyring) }) { return }
+            // Without a quorum, the servers' health is unknown and a manual edit is the only way.
+            let servers =
+                view.hasQuorum
+                ? ConfigurationLoader.AgreedServers(table: view.core.table, names: view.names, log: view.revisions.log)
+                : nil
+            if task.start({ [keyring, file = view.file] in loader.readFile(after: file, keyring, servers) }) { return }
             finish(problem: "the file can't be read now: \(noThread)")
         case .candidate:
             guard view.servers.canary.loading == .loading, let (session, text) = canary, let hash = session.text else {
@@ -152,9 +166,28 @@ final class Reload: Component {
         case .invalidFile(let errors): finish(problem: "the file is not valid: \(errors)")
         case .file(let file, let prepared, _):
             if let error = machine.error(in: file, view) { return finish(problem: error) }
-            installing = outcome
-            announce(.install(prepared, from: .file(FileProposal(file))))
+            guard let preview = prepared.preview else { return installFile(outcome) }
+            checking = (outcome, preview, view.now.advanced(by: Self.checkTimeout))
+            if !preview.isChecked { return announce(.check(preview.candidates, MachineChecks(), for: .reload)) }
+            finishChecking(view)
         }
+    }
+
+    private func finishChecking(_ view: NodeView) {
+        checking?.preview.record(scout.views)
+        guard let (outcome, preview, until) = checking, preview.isChecked || view.now >= until else { return }
+        checking = nil
+        if !preview.candidates.isEmpty { announce(.check([], MachineChecks(), for: .reload)) }
+        if waiting.contains(.file) { return startNext(view) }
+        let losses = preview.losses + preview.untested.map { "\($0) didn't respond to its check in time" }
+        if losses.isEmpty { return installFile(outcome) }
+        finish(problem: "\(losses.prefix(5).joined(separator: "; ")). If that is intended, use `triad apply --at-once`")
+    }
+
+    private func installFile(_ outcome: ConfigurationLoader.Outcome) {
+        guard case .file(let file, let prepared, _) = outcome else { return }
+        installing = outcome
+        announce(.install(prepared, from: .file(FileProposal(file))))
     }
 
     private func finishInstalling(_ view: NodeView) {
@@ -171,6 +204,7 @@ final class Reload: Component {
             awaitsRestart = keys
             state.hasChanges = prepared.changes != Configuration.noChanges
             var text = prepared.changes
+            for state in prepared.preview?.endedStates.prefix(5) ?? [] { text += "; \(state)" }
             if !keys.isEmpty {
                 text += "; these changes take effect only after a restart: \(keys.joined(separator: ", "))"
             }

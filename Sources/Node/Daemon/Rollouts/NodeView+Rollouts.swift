@@ -37,6 +37,7 @@ extension NodeView {
         (node.peers, node.log, node.hasQuorum) = (peerEndpoints, revisions.log, hasQuorum)
         (node.ports, node.documentKeys, node.wallMs) = (addresses.ports, documentKeys, wallMs)
         node.nodesWithoutSelections = support(for: WireVersion.selections).lacking.map(name)
+        node.nodesWithoutOverrides = support(for: WireVersion.overrides).lacking.map(name)
         node.agreed = core.table
         return node
     }

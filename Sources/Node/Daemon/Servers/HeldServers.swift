@@ -15,6 +15,8 @@ struct HeldServers: Sendable, Equatable {
     private(set) var byBackend: [String: [ServerEntry]] = [:]
     /// The host names of each backend. A server isn't in the list until its name is resolved.
     private var names: [String: [HostName]] = [:]
+    /// `ServerList.awaitingServers`.
+    private var awaiting: Set<String> = []
 
     /// Records each backend's previous servers: its own, or those of the backend that its frontends used before.
     /// - Parameter table: the table that the workers used until now.
@@ -43,6 +45,7 @@ struct HeldServers: Sendable, Equatable {
         -> ServerTable
     {
         guard !byBackend.isEmpty else { return table }
+        awaiting = servers.awaitingServers
         var completed = table
         for index in table.backends.indices {
             completed.backends[index] = complete(table.backends[index], servers.backends[index], answers)
@@ -58,7 +61,7 @@ struct HeldServers: Sendable, Equatable {
         var backend = BackendServers(name: entries.name, servers: Array(entries.servers.prefix(own.count)))
         let isUndecided =
             own.contains { $0.health == .unknown && $0.admin == .ready && $0.weight > 0 }
-            || names[backend.name, default: []].contains { answers[$0] == nil }
+            || awaiting.contains(backend.name) || names[backend.name, default: []].contains { answers[$0] == nil }
         if isUndecided, !backend.servers.contains(where: { $0.usable && $0.weight > 0 }) {
             let ids = Set(own.map(\.name))
             backend.servers += former.filter { !ids.contains($0.id) }

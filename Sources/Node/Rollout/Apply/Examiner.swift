@@ -149,8 +149,13 @@ package struct Examiner: Sendable {
         let (used, fresh) = (node.configuration, candidate.effective)
         // A witness may reach neither the servers nor the VIPs' network.
         if fresh.witness != nil { findings.leadership = .ineligible }
+        let changes = ServerChange.all(from: used, to: fresh, node.agreed)
+        // A plan tells these, but not every change has a plan.
+        if proposal.isAtOnce || isRollback { findings.warnings += changes.flatMap(\.endedStates).prefix(20) }
+        recordDelay(of: fresh)
         if fresh.witness != nil || proposal.isAtOnce { return .done(findings) }
         let names = fresh.names.subtracting(used.names)
+        if isRollback, changes.allSatisfy(\.lost.isEmpty), names.isEmpty { return .done(findings) }
         return .resolve(
             names,
             then: next { examiner, known in
@@ -159,7 +164,9 @@ package struct Examiner: Sendable {
                         ["new names", "servers", "leadership checks"], because: "the node was examining another change")
                     return try examiner.conclude(candidate, losses: [])
                 }
-                var preview = ServerPreview(from: used.located(by: answers), to: fresh.located(by: answers), table)
+                var preview = ServerPreview(
+                    from: used.located(by: answers), to: fresh.located(by: answers), table,
+                    scope: examiner.isRollback ? .moved : .all)
                 for name in names.sorted(by: { $0.name < $1.name }) where answers[name]?.latest.isEmpty ?? true {
                     preview.record(unresolved: name, answers[name]?.problem ?? "no response", in: fresh)
                 }
@@ -167,9 +174,26 @@ package struct Examiner: Sendable {
             })
     }
 
+    /// A rollback checks only the servers.
+    private var isRollback: Bool { proposal.rollbackTarget != nil }
+
+    private mutating func recordDelay(of fresh: Configuration) {
+        if node.nodesWithoutOverrides.isEmpty { return }
+        let results = [true, false].map { canEnd in
+            let list = ServerList(configuration: fresh, table: node.agreed.following(fresh, canEndOverrides: canEnd))
+            return list.backends.joined().map { [$0.address: $0.weight] }
+        }
+        if results[0] == results[1] { return }
+        findings.warnings.append(
+            "earlier `triad add`, `remove` or `weight` commands override this file until you upgrade or start "
+                + node.nodesWithoutOverrides.listed)
+    }
+
     private func check(_ candidate: Candidate, _ preview: ServerPreview) -> ExaminationStep {
         let leadership = LeadershipPreview(
-            from: node.configuration, to: candidate.effective, with: candidate.files, on: node.id)
+            from: node.configuration, to: isRollback ? node.configuration : candidate.effective,
+            with: isRollback ? FileChanges(before: CarriedFiles([]), after: CarriedFiles([])) : candidate.files,
+            on: node.id)
         return .check(
             preview.candidates + preview.portChecks, leadership.checks,
             then: next { examiner, views in
@@ -203,6 +227,7 @@ package struct Examiner: Sendable {
     }
 
     private mutating func conclude(_ candidate: Candidate, losses: [String]) throws -> ExaminationStep {
+        if isRollback, losses.isEmpty { return .done(findings) }
         let problem = losses.isEmpty ? conflict(ofVIPsIn: candidate.file) : losses.prefix(5).joined(separator: "; ")
         if let problem { throw ChangeError(description: "\(problem). \(Examination.override)") }
         return .done(findings)

@@ -27,7 +27,8 @@ extension NodeSnapshot {
         var proposal = Proposal(
             text: try file.history.keep(text, as: .text), coordinator: id,
             name: target.map { "revision \($0.number)" } ?? order.name, known: [log.last?.text ?? running],
-            isAtOnce: order.isAtOnce || order.isPlan, isPrivileged: order.client.restriction == nil)
+            isAtOnce: order.isAtOnce && !order.checksServers || order.isPlan,
+            isPrivileged: order.client.restriction == nil)
         proposal.rollbackTarget = target?.number
         // Each node works out the files of a rollback itself. Older versions can't, so they get this node's result.
         let files =
@@ -48,7 +49,7 @@ extension NodeSnapshot {
         let former = try formerText(text, findings, log, overwrites: order.overwrites)
         let changed = Set(findings.values.flatMap(\.changedFiles)).sorted().map(\.printable)
         let target = proposal.rollbackTarget.flatMap { log[$0] }
-        if target != nil, !order.overwrites { try requireServersKept(proposal, text) }
+        if target != nil, !order.overwrites { try requireServersKept(proposal, text, isForced: !order.checksServers) }
         // New files need a revision even if all reachable nodes have them: other nodes get them from the log.
         if let last = log.last, last.text == proposal.text, proposal.files == nil || proposal.files == last.ownFiles,
             changed.isEmpty, order.confirmSeconds == 0,
@@ -126,7 +127,7 @@ extension NodeSnapshot {
     }
 
     /// A rollback has no plan that could ask for consent.
-    private func requireServersKept(_ proposal: Proposal, _ text: [UInt8]) throws {
+    private func requireServersKept(_ proposal: Proposal, _ text: [UInt8], isForced: Bool) throws {
         let deployed = agreed.deploys.all.filter { $0.isRunning || $0.overridesFile }
         if deployed.isEmpty, agreed.evacuations.isEmpty { return }
         let new = try filePlan(for: proposal, text).plan.net.preview(text, of: file) { try $0.get() }
@@ -134,13 +135,17 @@ extension NodeSnapshot {
         if let loss = ServerList(configuration: new, table: agreed).newlyEvacuated(since: before).first {
             throw ChangeError(description: "with \(proposal.name), \(loss). If that is intended, use --overwrite")
         }
-        let lost = deployed.map(\.plan).filter { plan in
-            new.backends.contains { $0.name == plan.backend && $0.serversDigest != plan.fileDigest }
+        let replaced = ServerChange.all(from: configuration, to: new, agreed).filter(\.replacesDeployed).flatMap(
+            \.before)
+        let lost = deployed.filter { deploy in
+            let plan = deploy.plan
+            guard deploy.isRunning else { return replaced.contains { $0.id.backend == plan.backend } }
+            return new.backends.contains { $0.name == plan.backend && $0.serversDigest != plan.fileDigest }
         }
-        if lost.isEmpty { return }
+        if lost.isEmpty || isForced { return }
         throw ChangeError(
             description:
-                "\(proposal.name) has other `servers` for \(lost.map(\.backend).listed), which would replace the deployed ones. If that is intended, use --overwrite"
+                "\(proposal.name) has other `servers` for \(lost.map(\.plan.backend).listed), which would replace the deployed ones. If that is intended, use --overwrite"
         )
     }
 

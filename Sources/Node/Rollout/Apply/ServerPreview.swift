@@ -7,6 +7,15 @@ package import NodeSupport
 package import Proxy
 
 package struct ServerPreview: Sendable {
+    /// The backends to judge.
+    package enum Scope {
+        case all
+        /// Those that lose a working server: a rollback must not wait for other checks.
+        case moved
+        /// Those of `moved` whose file doesn't tell the servers in use. A reload has no option to force it.
+        case overridden
+    }
+
     private static let candidatesMax = 300
 
     private let before: ServerList
@@ -20,16 +29,38 @@ package struct ServerPreview: Sendable {
     private let targets: [String: ProbeTarget]
     /// The servers at new addresses whose health check doesn't connect to their own port, and a check that does.
     private let portTargets: [String: ProbeTarget]
+    private let changes: [ServerChange]
+    /// By backend: `Deploy.rejected`.
+    private let rejected: [String: [String]]
+    /// The backends that are judged.
+    private let judged: Set<String>
     private let label: String
     private var views: Prober.Views = [:]
 
     /// - Parameter label: keeps the checks of two previews apart.
-    package init(from old: Configuration, to new: Configuration, _ table: BackendTable, label: String = "new") {
+    package init(
+        from old: Configuration, to new: Configuration, _ table: BackendTable, label: String = "new",
+        scope: Scope = .all
+    ) {
         self.label = label
-        (before, after) = (ServerList(configuration: old, table: table), ServerList(configuration: new, table: table))
+        before = ServerList(configuration: old, table: table)
+        after = ServerList(configuration: new, table: table.following(new))
+        changes = ServerChange.all(from: old, before, to: new, after)
+        rejected = Dictionary(table.deploys.all.map { ($0.plan.backend, $0.rejected) }) { first, _ in first }
+        let moved = changes.filter { $0.lost.contains(where: \.isUp) }.filter { change in
+            scope != .overridden
+                || change.before.contains {
+                    $0.origin == .added || $0.evacuatedWith != nil || table.deploys[$0.id.backend] != nil
+                }
+        }
+        let judged = Set(scope == .all ? after.names : moved.map(\.backend))
+        self.judged = judged
+        let checked = Set(after.backends.joined().filter { judged.contains($0.id.backend) }.map(\.name))
         let known = Dictionary(before.probeTargets(configuration: old).map { ($0.id, $0) }) { first, _ in first }
         targets = Dictionary(
-            after.probeTargets(configuration: new).filter { known[$0.id] != $0 }.map { ($0.id, $0) }
+            after.probeTargets(configuration: new).filter { known[$0.id] != $0 && checked.contains($0.id) }.map {
+                ($0.id, $0)
+            }
         ) { first, _ in first }
         let datagrams = Set(new.frontends.filter(\.isUDP).flatMap(\.connectionBackends))
         var portTargets: [String: ProbeTarget] = [:]
@@ -40,8 +71,14 @@ package struct ServerPreview: Sendable {
         }
         self.portTargets = portTargets
         open = Set(
-            zip(new.backends, after.backends).filter { $0.discovery != nil || $1.count < $0.servers.count }
-                .map(\.0.name))
+            zip(new.backends, after.backends).filter { backend, servers in
+                let listed = Set(servers.map(\.listedID))
+                let isUnresolved = backend.servers.contains {
+                    $0.address.unusableKind != nil && !listed.contains($0.id)
+                }
+                return backend.discovery != nil || isUnresolved
+            }
+            .map(\.0.name))
         let former = new.formerBackends(in: old)
         let working = Set(before.backends.indices.filter { [before] in before.backends[$0].contains(where: \.isUp) })
         let indices = Dictionary(grouping: before.names.indices) { [before] in before.names[$0] }
@@ -92,7 +129,7 @@ package struct ServerPreview: Sendable {
     }
 
     /// The candidates that have no result.
-    var untested: [String] {
+    package var untested: [String] {
         first(of: targets).filter { target in
             let verdict = views[name(of: target.id)]?.verdict ?? .unknown
             return verdict == .unknown
@@ -124,22 +161,54 @@ package struct ServerPreview: Sendable {
         return after.restrict(table, to: selections, isProposed: true)
     }
 
-    /// The servers that work today and would fail, and the backends that would have no working server.
-    var losses: [String] {
-        var losses: [String] = []
-        for (name, servers) in zip(after.names, after.backends) {
-            let failing = servers.filter { view(of: $0)?.verdict == .down && $0.admin == .ready }
-            let lost = failing.filter { isUp($0.id) }
-            losses += lost.map(describe)
-            let hasHope =
-                open.contains(name) || servers.contains { view(of: $0).map { $0.verdict != .down } ?? $0.isUp }
-            if served.contains(name), !hasHope, lost.isEmpty {
-                let reasons = (failing.map(describe) + unresolved[name, default: []]).prefix(3)
-                let why = reasons.isEmpty ? "" : ": \(reasons.joined(separator: "; "))"
-                losses.append("backend \(name) would have no server that works\(why)")
-            }
+    /// The `maint` and `drain` states that end.
+    package var endedStates: [String] { changes.flatMap(\.endedStates) }
+
+    /// Why the change would harm the servers in use; empty if it wouldn't.
+    package var losses: [String] {
+        let changes = Dictionary(changes.map { ($0.backend, $0) }) { first, _ in first }
+        return zip(after.names, after.backends).filter { judged.contains($0.0) }.flatMap { name, servers in
+            let failures = failures(of: servers, in: name)
+            guard let change = changes[name] else { return failures }
+            let losses = failures.isEmpty ? [badReplacement(change)].compactMap(\.self) : failures
+            let isOverridden =
+                rejected[name] != nil || change.before.contains { $0.origin == .added || $0.origin == .deploy }
+            let needsRemedy = !losses.isEmpty && !change.lost.isEmpty && (isOverridden || failures.isEmpty)
+            return needsRemedy ? Array(losses.prefix(3)) + [change.remedy] : losses
         }
-        return losses
+    }
+
+    /// The servers that work today and would fail, or that the backend would have no working server.
+    private func failures(of servers: [ActiveServer], in name: String) -> [String] {
+        let failing = servers.filter { view(of: $0)?.verdict == .down && $0.admin == .ready }
+        let lost = failing.filter { isUp($0.id) }
+        let hasHope = open.contains(name) || servers.contains(where: mayWork)
+        guard served.contains(name), !hasHope, lost.isEmpty else { return lost.map(describe) }
+        let evacuated = servers.compactMap { server in
+            server.evacuatedWith.map { "\(server.name) is evacuated with \($0)" }
+        }
+        let reasons = (failing.map(describe) + unresolved[name, default: []] + evacuated).prefix(3)
+        let why = reasons.isEmpty ? "" : ": \(reasons.joined(separator: "; "))"
+        return ["backend \(name) would have no server that works\(why)"]
+    }
+
+    private func mayWork(_ server: ActiveServer) -> Bool {
+        server.isEligible && (view(of: server).map { $0.verdict != .down } ?? (server.health == .up))
+    }
+
+    private func badReplacement(_ change: ServerChange) -> String? {
+        let lost = change.lost.filter(\.isUp)
+        if lost.isEmpty { return nil }
+        let replaces = "backend \(change.backend) would replace \(lost.map(\.label).listed(atMost: 3))"
+        let refused = Set(lost.flatMap { rejected[$0.id.backend] ?? [] })
+        let bad = change.gained.filter { refused.contains($0.address.description) }
+        if !bad.isEmpty {
+            return "\(replaces) with \(bad.map(\.label).listed(atMost: 3)), which the last deploy rejected; "
+                + "use `triad deploy` for a corrected version"
+        }
+        let stopped = change.gained.filter { view(of: $0)?.verdict == .down && !$0.isSpare }
+        guard !stopped.isEmpty, change.gained.count(where: mayWork) < lost.count else { return nil }
+        return "\(replaces) with stopped servers: \(stopped.prefix(3).map(describe).joined(separator: "; "))"
     }
 
     /// The new servers that pass their health check, and would get requests that they can't accept.

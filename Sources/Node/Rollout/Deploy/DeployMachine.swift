@@ -35,6 +35,8 @@ package struct DeployMachine {
         /// The nodes whose traffic is missing, and the unreachable ones that no longer count.
         package var awaited: [String] = []
         package var ignored: [String] = []
+        /// The file is the last revision, so its servers were checked, or the operator has forced it.
+        package var isFileExamined = false
 
         package init() {}
 
@@ -113,11 +115,7 @@ package struct DeployMachine {
     // MARK: Checking
 
     private func check(_ seen: Observation, isOver: Bool) -> Deploy.Progress? {
-        if deploy.plan.origin == .file, seen.canFinish {
-            // As in any reload, some servers may be down, and sessions on the former ones may finish.
-            let isDecided = isOver || !seen.conditions(.new, .kept).contains(where: \.isPending)
-            return isDecided ? progress.entering(.deployed, percent: 100) : nil
-        }
+        if deploy.plan.origin == .file { return followFile(seen, isOver: isOver) }
         if let obstacle = obstacle(seen) {
             return isOver ? progress.undone(because: "after \(Quantity.text(options.startTimeout)), \(obstacle)") : nil
         }
@@ -126,6 +124,20 @@ package struct DeployMachine {
         var next = advanced(skipsSteps: false)
         next.baseline = Deploy.Baseline(seen.old)
         return next
+    }
+
+    /// As in any reload, some servers may be down, and sessions on the former ones may finish.
+    private func followFile(_ seen: Observation, isOver: Bool) -> Deploy.Progress? {
+        let done = progress.entering(.deployed, percent: 100)
+        if seen.conditions(.new, .old).isEmpty { return done }
+        let lost = seen.conditions(.old).count { $0 == .usable }
+        let replacesWithStopped = [seen.conditions(.new), seen.conditions(.new, .kept)].contains { servers in
+            servers.contains(where: \.isDown) && servers.count { $0 == .usable } < lost
+        }
+        let isSafe = seen.isFileExamined ? seen.canFinish || lost == 0 : seen.canFinish && !replacesWithStopped
+        if isSafe { return isOver || !seen.conditions(.new, .kept).contains(where: \.isPending) ? done : nil }
+        guard isOver, let obstacle = obstacle(seen) else { return nil }
+        return progress.undone(because: "after \(Quantity.text(options.startTimeout)), \(obstacle)")
     }
 
     private func obstacle(_ seen: Observation) -> String? {

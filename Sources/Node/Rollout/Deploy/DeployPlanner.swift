@@ -5,7 +5,6 @@
 package import Gossip
 package import NodeConfiguration
 import NodeNetlink
-import NodeScout
 import NodeSupport
 package import Proxy
 
@@ -83,15 +82,26 @@ package struct DeployPlanner {
         return plan(servers, origin: origin)
     }
 
-    /// The deploy that makes the file's servers apply again.
-    package var planToFile: Deploy.Plan {
-        let names = Set(backend.servers.map(\.id))
-        let listed = configured.map {
-            let address = $0.address.unusableKind == nil ? $0.address.description : ""
-            return Deploy.Server($0.id, at: address, isRemoved($0.id) ? .new : .kept, isConfigured: true)
+    /// The deploy that follows a changed file. Without returning and leaving servers, it only records the file.
+    func planToFile(returning: Set<String>, leaving: Set<String>) -> Deploy.Plan {
+        let regular = active.filter { !$0.isBackup }
+        var servers = configured.filter { returning.contains($0.id) }.map {
+            Deploy.Server(
+                $0.id, at: $0.address.unusableKind == nil ? $0.address.description : "", .new, isConfigured: true)
         }
-        let others = active.filter { !names.contains($0.id.server) && table[$0.id]?.origin == .operator }
-        return plan(listed + others.map { .init($0.id.server, at: $0.address.description, .old) }, origin: .file)
+        servers += regular.map {
+            Deploy.Server($0.id.server, at: $0.address.description, leaving.contains($0.id.server) ? .old : .kept)
+        }
+        // A host name without an address may get one later.
+        servers += unresolved.map { Deploy.Server($0.id, at: "", .kept) }
+        let used = Set(servers.map(\.address))
+        let rejected = (table.deploys[backend.name]?.rejected ?? []).filter { !used.contains($0) }
+        return plan(servers + rejected.map { Deploy.Server("rejected-address", at: $0, .obsolete) }, origin: .file)
+    }
+
+    private var unresolved: [Configuration.Server] {
+        let listed = Set(active.map { $0.listedID ?? $0.id.server })
+        return configured.filter { !listed.contains($0.id) && !isRemoved($0.id) }
     }
 
     private func isRemoved(_ name: String) -> Bool {
@@ -106,7 +116,8 @@ package struct DeployPlanner {
         var plan = Deploy.Plan(backend: backend.name, origin: origin)
         (plan.servers, plan.previous, plan.fileDigest) = (servers, last?.previous ?? [], backend.serversDigest)
         plan.overridesBefore = last?.overridesFile == true
-        plan.overridesAfter = Set(plan.ids(.new, .kept).map(\.server)) != Set(configured.map(\.id))
+        let listedIDs = Dictionary(active.map { ($0.id, $0.listedID ?? $0.id.server) }) { first, _ in first }
+        plan.overridesAfter = Set(plan.ids(.new, .kept).map { listedIDs[$0] ?? $0.server }) != Set(configured.map(\.id))
         if !plan.overridesAfter { plan.servers += obsolete.map { .init($0.id.server, at: "", .obsolete) } }
         return plan
     }

@@ -1,6 +1,7 @@
 // Comparison+Sessions: changes that move clients away from their server, or give a database a second writer, although
 // each changed key is harmless elsewhere.
 
+import Gossip
 import NodeConfiguration
 import NodeSupport
 import Proxy
@@ -12,7 +13,7 @@ extension Comparison {
         let pairs = (used.sorted().map { (old: $0, new: $0) } + successors).compactMap { pair in
             old.backend(named: pair.old).flatMap { was in new.backend(named: pair.new).map { (was: was, will: $0) } }
         }
-        return pairs.compactMap(Self.renaming) + pairs.filter { tcp.contains($0.was.name) }.compactMap(Self.promotion)
+        return pairs.compactMap(renaming) + pairs.filter { tcp.contains($0.was.name) }.compactMap(Self.promotion)
             + unsentCookies(pairs)
             + (abandonedSelections + rivalSelections + poolsBesideSelections).map {
                 Plan.Change($0, can: Impact.addsWriter)
@@ -77,13 +78,14 @@ extension Comparison {
     }
 
     /// Sticky cookies and the hash identify a server by its name, which includes the backend's.
-    private static func renaming(_ was: Configuration.Backend, _ will: Configuration.Backend) -> Plan.Change? {
+    private func renaming(_ was: Configuration.Backend, _ will: Configuration.Backend) -> Plan.Change? {
         guard was.stickCookie != nil || was.balance == .hash, was.hasChoice else { return nil }
         if was.name != will.name {
             return Plan.Change("backend \(was.name) would become \(will.name)", can: Impact.movesSessions)
         }
         let (ids, locations) = (Set(will.servers.map(\.id)), Set(will.servers.map(\.location)))
         let renamed = was.servers.filter { !ids.contains($0.id) && locations.contains($0.location) }.map(\.id)
+            .filter { new.servers.position(of: old.servers.resolve(ServerID(backend: was.name, server: $0))) == nil }
         if renamed.isEmpty { return nil }
         return Plan.Change("backend \(was.name) would rename \(renamed.listed)", can: Impact.movesSessions)
     }

@@ -182,7 +182,7 @@ extension Comparison {
             }
             let address = record.address.flatMap { SocketAddress($0) } ?? files[id]?.address
             guard let heir = address.flatMap({ byAddress[$0] }) ?? (hasBackend ? nil : byName[id.server]) else {
-                guard record.origin == .operator, !record.isRemoved else { return nil }
+                guard record.origin == .operator, !hasBackend else { return nil }
                 let text = "server \(id), which was added at run time, would go with its backend"
                 return Plan.Change(kind: .serverState, text: text)
             }

@@ -38,6 +38,8 @@ package struct Plan: Sendable {
 
     /// The largest share comes first.
     private(set) var changes: [Change] = []
+    /// The effects on the servers in use.
+    private(set) var servers: [ServerChange] = []
     /// Every key that differs, whatever the samples show.
     private(set) var keys: [KeyChange] = []
     /// The warnings of `triad check` that only the new configuration has.
@@ -65,8 +67,9 @@ package struct Plan: Sendable {
         if new.agreedCertificates.isEmpty { new.agreedCertificates = old.agreedCertificates }
         new.discover(from: old.discovery.source)
         var tally = PlanTally(samples.flatMap(\.entries))
+        let following = table?.following(new)
         var comparison = Comparison(
-            old: Routing(old, table: table), new: Routing(new, table: table), hosts: tally.hosts)
+            old: Routing(old, table: table), new: Routing(new, table: following), hosts: tally.hosts)
         tally.compare(by: &comparison)
         (requests, connections) = (tally.count(isTCP: false), tally.count(isTCP: true))
         traffic = old.frontends.contains(where: \.isForwardedByKernel) ? "proxied traffic" : "traffic"
@@ -76,7 +79,8 @@ package struct Plan: Sendable {
         changes +=
             comparison.unusedListenerChanges(tally.localAddresses) + comparison.serverChanges(table)
             + comparison.evacuationChanges(table) + comparison.selectionChanges(table)
-        changes += comparison.deployChanges(table) + comparison.ignoredAddresses(table)
+        servers = ServerChange.all(from: old, comparison.old.servers, to: new, comparison.new.servers)
+        changes += comparison.deployChanges(table, following, servers)
         let difference = comparison.keyDifference(replacedFiles: replacedFiles)
         keys = comparison.keyChanges(in: difference)
         changes += keys.compactMap { key in key.harm.map { Change("\(key.path): \(key.text)", can: $0) } }
@@ -114,6 +118,8 @@ package struct Plan: Sendable {
                         + (changes.isEmpty ? "" : " Other effects:")
         ]
         lines += changes.map { "  \($0.isDisruptive ? "!" : "-") \($0.text)" }
+        let effects = servers.flatMap(\.lines)
+        if !effects.isEmpty { lines += ["Servers in use:"] + effects.map { "    \($0)" } }
         let others = keys.filter { $0.harm == nil }
         if !others.isEmpty { lines.append(others.count == keys.count ? "Changed keys:" : "Other changed keys:") }
         lines += others.map { "    \($0.path): \($0.text) (\($0.check.rawValue))" }
@@ -133,6 +139,7 @@ package struct Plan: Sendable {
         writer.array("changes") { writer in
             for change in changes { writer.object { Self.write(change, to: &$0) } }
         }
+        writer.array("servers") { writer in for line in servers.flatMap(\.lines) { writer.element(line) } }
         writer.array("keys") { writer in
             for key in keys {
                 writer.object { writer in

@@ -30,6 +30,8 @@ package struct ChangeOrder: Sendable {
     var overwrites = false
     /// No plan, no checks of servers and no canary.
     package var isAtOnce = false
+    /// A rollback without `--at-once`: it has no plan and no canary, but checks the servers that it brings back.
+    var checksServers = false
     var skipsCanary = false
     /// The operator accepts that current traffic is refused or redirected.
     package var acceptsPlan = false
@@ -63,7 +65,9 @@ extension ChangeOrder {
         from = try Self.author(&fields, client)
         confirmSeconds = try fields.integer("confirmSeconds", in: 0...Self.confirmSecondsMax) ?? 0
         ifRevision = try fields.integer("ifRevision", in: Self.revisions)
-        isAtOnce = try fields.flag("atOnce") && !isPlan || isRollback
+        let isForced = try fields.flag("atOnce")
+        isAtOnce = isForced && !isPlan || isRollback
+        checksServers = isRollback && !isForced
         (overwrites, acceptsPlan) = (try fields.flag("overwrite"), try fields.flag("yes"))
         (skipsCanary, precedesApply) = (try fields.flag("noCanary"), try fields.flag("precedesApply"))
     }

@@ -81,7 +81,7 @@ package enum InstalledBinary {
         // An earlier version can't name the features that it doesn't know.
         let remedy =
             reason.contains(StorageError.newerVersionMark) && output?.end == .exited(1)
-            ? dataError(in: directory, forWireVersion: WireVersion.current - 1) : nil
+            ? dataError(in: directory, forWireVersion: WireVersion.newestTable - 1) : nil
         throw PeerRequestError(description: "the installed binary can't open the data: \(remedy ?? reason)")
     }
 

@@ -31,8 +31,3 @@ extension Configuration {
         return located
     }
 }
-
-extension SocketAddress {
-    /// The id of a discovered server: `10.0.0.5_8080`.
-    package var serverID: String { "\(host.replacing(":", with: "-"))_\(port)" }
-}

@@ -137,7 +137,13 @@ extension SimulatedCluster {
         try cluster.request(.deploy("api", ["10.0.0.31:80"], ["watch": "0s"]))
         try cluster.run(to: .deployed)
         cluster.world.failingServers = ["10.0.0.21:1", "10.0.0.22:1"]
-        var seen = try addresses(withPort: 8080, after: 4) + addresses(withPort: 1, after: 63)
+        var seen = try addresses(withPort: 8080, after: 4) + addresses(withPort: 1, after: 1)
+        #expect(cluster["n1"].events(.reload).mention("to keep the servers in use, list 10.0.0.31:80"))
+        // A start can't refuse the file.
+        cluster["n1"].kill()
+        try cluster.start("n1")
+        try cluster.run(for: .seconds(70))
+        #expect(cluster["n1"].addresses == ["10.0.0.31:80"])
         #expect(try cluster.problems().mention("keeps its deployed servers"))
         seen += try addresses(withPort: 2, after: 4)
         #expect(seen == ["10.0.0.31:80", "10.0.0.31:80", "10.0.0.21:2", "10.0.0.22:2"])

@@ -1,0 +1,91 @@
+// ServerChange: what a change of the file does to one backend's servers in use. Servers are compared by address, which is
+// what clients notice. Plan, apply, rollback and reload share it. Pure.
+
+import Gossip
+import NodeConfiguration
+import NodeSupport
+import Proxy
+
+struct ServerChange: Sendable {
+    let backend: String
+    let before: [ActiveServer]
+    let after: [ActiveServer]
+    /// The servers that stop or start being eligible for requests.
+    let lost: [ActiveServer]
+    let gained: [ActiveServer]
+
+    /// The backends whose servers differ. A renamed backend is compared with the one that its frontends used.
+    static func all(from old: Configuration, _ before: ServerList, to new: Configuration, _ after: ServerList)
+        -> [ServerChange]
+    {
+        let indices = Dictionary(zip(before.names, before.names.indices)) { first, _ in first }
+        let former = new.formerBackends(in: old)
+        let kept = Set(after.names)
+        return after.names.enumerated().compactMap { index, name in
+            let source = indices[name] ?? former[index]?.first { !kept.contains(before.names[$0]) }
+            guard let source, !new.backends[index].isDiscovered, before.backends[source] != after.backends[index] else {
+                return nil
+            }
+            return ServerChange(name, before.backends[source], after.backends[index])
+        }
+    }
+
+    static func all(from old: Configuration, to new: Configuration, _ table: BackendTable) -> [ServerChange] {
+        all(
+            from: old, ServerList(configuration: old, table: table), to: new,
+            ServerList(configuration: new, table: table.following(new)))
+    }
+
+    private init(_ backend: String, _ before: [ActiveServer], _ after: [ActiveServer]) {
+        self.backend = backend
+        self.before = before
+        self.after = after
+        lost = before.filter(\.isEligible).absent(from: after.filter(\.isEligible))
+        gained = after.filter(\.isEligible).absent(from: before.filter(\.isEligible))
+    }
+
+    var replacesDeployed: Bool { before.absent(from: after).contains { $0.origin == .deploy } }
+
+    /// The effects on traffic.
+    var lines: [String] {
+        let weights = Dictionary(before.filter(\.isEligible).map { ($0.id, $0.weight) }) { first, _ in first }
+        let reweighted = after.filter { $0.isEligible && weights[$0.id, default: $0.weight] != $0.weight }
+        let parts = [
+            ("traffic leaves", lost.map(\.label)), ("traffic goes to", gained.map(\.label)),
+            ("the weight becomes", reweighted.map { "\($0.weight) for \($0.label)" }),
+        ]
+        return parts.filter { !$1.isEmpty }.map { "backend \(backend): \($0) \($1.listed(atMost: 8))" } + endedStates
+    }
+
+    /// The operator's `maint` and `drain` that no server has afterwards.
+    var endedStates: [String] {
+        let known = Set(before.map(\.id))
+        let held = after.filter { $0.operatorState != .ready }
+        return before.filter { server in
+            server.operatorState != .ready
+                && !held.contains { $0.id == server.id || $0.id.server == server.listedID && !known.contains($0.id) }
+        }.map {
+            "the \($0.operatorState.rawValue) of \($0.name) (\($0.address)) ends, because the file replaces or removes it"
+        }
+    }
+
+    /// What to write instead of a harmful change.
+    var remedy: String {
+        "to keep the servers in use, list \(before.map(\.address.description).listed(atMost: 8)), as `triad show --effective` does"
+    }
+}
+
+extension ActiveServer {
+    /// The server gets requests while it is up.
+    var isEligible: Bool { admin == .ready && weight > 0 }
+
+    var label: String { "\(id.server) (\(address))" }
+}
+
+extension [ActiveServer] {
+    /// The servers whose addresses the others lack.
+    func absent(from others: [ActiveServer]) -> [ActiveServer] {
+        let addresses = Set(others.map(\.address))
+        return filter { !addresses.contains($0.address) }
+    }
+}
