@@ -100,7 +100,7 @@ private final class RuleRun {
         apply(table.commands(storing: FileFollower(configuration, table).baselines))
         var progress = Deploy.Progress()
         progress.phase = end
-        apply([table.deploys["api"]!.command(.advance(progress))])
+        apply([try #require(table.deploys["api"]).command(.advance(progress))])
         model.rejected = end == .returned ? Set(targets).subtracting(model.used.keys) : []
         if end == .deployed, pick([true, true, false]) { model.stopped.formUnion(model.used.keys) }
         if end == .deployed { model.deploy(targets) }
@@ -238,14 +238,14 @@ private final class RuleRun {
             let health: DeployMachine.Condition = table[server.id]?.health == .up ? .usable : .down("down")
             seen.servers.append((member.role, isEnabled ? health : .disabled("disabled")))
         }
-        var machine = DeployMachine(table.deploys["api"]!, now: Instant(nanoseconds: 0))
+        var machine = DeployMachine(try #require(table.deploys["api"]), now: Instant(nanoseconds: 0))
         let progress = machine.step(seen, now: machine.since)
         try require(progress?.phase == .deployed, "the deploy of the file waits")
-        apply([machine.deploy.command(.advance(progress!))])
+        apply([machine.deploy.command(.advance(try #require(progress)))])
     }
 
     private func begin(_ plan: Deploy.Plan) {
-        apply(DeployChange.begin(plan, after: table.deploys["api"], by: MemberID(0), atMs: 0)!)
+        apply(DeployChange.begin(plan, after: table.deploys["api"], by: MemberID(0), atMs: 0) ?? [])
     }
 
     private func apply(_ commands: [Command]) {
@@ -277,10 +277,12 @@ private final class RuleRun {
 }
 
 extension ServerModel.Address {
-    fileprivate var socket: SocketAddress { SocketAddress(description)! }
+    fileprivate var socket: SocketAddress { SocketAddress(description) ?? .unspecified }
 }
 
 extension ActiveServer {
-    fileprivate var place: ServerModel.Address { .init(host: Int(address.host.suffix(1))!, port: Int(address.port)) }
+    fileprivate var place: ServerModel.Address {
+        .init(host: Int(address.host.suffix(1)) ?? 0, port: Int(address.port))
+    }
     fileprivate var modelled: ServerModel.Server { .init(origin: origin, weight: weight, admin: operatorState) }
 }
