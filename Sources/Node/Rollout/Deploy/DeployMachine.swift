@@ -74,7 +74,7 @@ package struct DeployMachine {
         case .checking: return check(seen, isOver: isOver)
         case .shifting, .watching:
             if let reason = outage(seen) ?? seen.conditions(.new).first(where: \.isDown)?.text
-                ?? regression(seen, now: now)
+                ?? regression(seen, now: now) ?? lackOfSuccess(seen, now: now)
             {
                 return fail(reason, seen)
             }
@@ -163,11 +163,11 @@ package struct DeployMachine {
 
     private func analysis(_ seen: Observation) -> DeployAnalysis {
         guard progress.phase == .shifting, seen.old.requests >= CanaryAnalysis.Limit.requestsMin else {
-            return DeployAnalysis(old: progress.baseline, new: seen.new)
+            return DeployAnalysis(old: progress.baseline, new: seen.new, oldHistory: seen.old.history)
         }
         var baseline = Deploy.Baseline(seen.old)
         baseline.waiting = max(baseline.waiting, progress.baseline.waiting)
-        return DeployAnalysis(old: baseline, new: seen.new)
+        return DeployAnalysis(old: baseline, new: seen.new, oldHistory: seen.old.history)
     }
 
     private func outage(_ seen: Observation) -> String? {
@@ -180,6 +180,12 @@ package struct DeployMachine {
         stalledSince = stall == nil ? nil : stalledSince ?? now
         return analysis.regression
             ?? ((stalledSince ?? now).duration(to: now) >= CanaryAnalysis.Limit.stall ? stall : nil)
+    }
+
+    private func lackOfSuccess(_ seen: Observation, now: Instant) -> String? {
+        // A missing report may hold the successes.
+        guard seen.awaited.isEmpty else { return nil }
+        return analysis(seen).lackOfSuccess(after: since.duration(to: now), isOver: now >= deadline)
     }
 
     private func fail(_ reason: String, _ seen: Observation) -> Deploy.Progress {
