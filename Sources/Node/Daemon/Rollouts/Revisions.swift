@@ -16,6 +16,8 @@ struct RevisionState {
     /// Grows with every write of the log.
     var version: UInt64 = 0
     var follower = RevisionFollower.Status()
+    /// This node has nothing left to do for the last revision, so its file isn't about to be replaced.
+    var isSettled = false
 }
 
 final class Revisions: Component {
@@ -97,7 +99,10 @@ final class Revisions: Component {
         guard version != state.version || view.documentKeys != keys else { return }
         keys = view.documentKeys
         let log = RevisionLog(document, keys: keys)
-        if log.map(\.last) != state.log.map(\.last) { needsPass = true }
+        if log.map(\.last) != state.log.map(\.last) {
+            needsPass = true
+            state.isSettled = false
+        }
         (state.log, state.version) = (log, document?.revision ?? 0)
     }
 
@@ -153,6 +158,7 @@ final class Revisions: Component {
         phase = .idle(
             until: view.now.advanced(by: hasFailed ? Self.retryPause : Self.pruneInterval), hasFailed: hasFailed)
         if let follower { state.follower = follower.status }
+        state.isSettled = !hasFailed && !needsPass
         // After a reload, the snapshot may be the last owner of a large configuration.
         if let node = snapshot.take(), needsPass { announce(.discard(node)) }
     }

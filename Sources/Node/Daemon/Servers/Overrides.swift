@@ -5,6 +5,7 @@ import Gossip
 import NodeConfiguration
 import NodeRollout
 import NodeScout
+import NodeStatus
 
 final class Overrides: Component {
     /// Short, so that a script's next step finds the previous one recorded.
@@ -33,13 +34,20 @@ final class Overrides: Component {
     private func review(_ view: NodeView) {
         let mayRollBack = view.revisions.log?.last?.awaitsConfirmation == true
         guard view.maintainsDocuments, !mayRollBack else { return }
-        guard view.nodesWithOtherBackends.isEmpty else { return reviewAt = view.now.advanced(by: Self.interval) }
+        let isFileFinal = view.revisions.isSettled && view.nodesWithOtherBackends.isEmpty
+        guard isFileFinal, !awaitsVersions(view) else { return reviewAt = view.now.advanced(by: Self.interval) }
         needsReview = false
         let commands = nextCommands(view)
         isProposing = !commands.isEmpty
         for (index, command) in commands.enumerated() {
             announce(.propose(command, index == commands.count - 1 ? .overrides : .nobody))
         }
+    }
+
+    /// The steps depend on the nodes' versions, which are unknown for a moment after a start.
+    private func awaitsVersions(_ view: NodeView) -> Bool {
+        let hasJustStarted = view.uptime < PeerFact.settlingTime
+        return view.support(for: WireVersion.overrides).unknown.contains { hasJustStarted || view.isAlive($0) }
     }
 
     private func nextCommands(_ view: NodeView) -> [Command] {
