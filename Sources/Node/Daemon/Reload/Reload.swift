@@ -22,6 +22,8 @@ struct ReloadState {
     var requested = 0
     /// Why the last reload was rejected.
     var problem: String?
+    /// The hash of the last file that was rejected for its effect on the servers, until a reload succeeds.
+    var refusedText: String?
     /// Whether the last successful reload changed a setting in use.
     var hasChanges = false
 }
@@ -181,6 +183,7 @@ final class Reload: Component {
         if waiting.contains(.file) { return startNext(view) }
         let losses = preview.losses + preview.untested.map { "\($0) didn't respond to its check in time" }
         if losses.isEmpty { return installFile(outcome) }
+        if case .file(let file, _, _) = outcome { state.refusedText = file.source.hash }
         finish(problem: "\(losses.prefix(5).joined(separator: "; ")). If that is intended, use `triad apply --at-once`")
     }
 
@@ -228,6 +231,7 @@ final class Reload: Component {
 
     private func finish(problem: String?, changes: String = "") {
         state.problem = problem
+        if problem == nil { state.refusedText = nil }
         let text = problem.map { "nothing changed, \($0)" } ?? changes
         record(.reload, text, level: problem == nil ? .info : .error)
         for ticket in exchange(&tickets, with: []) { respond(ticket, problem == nil ? 200 : 409, text) }

@@ -120,6 +120,7 @@ final class Revisions: Component {
     private func beginPass(prunes: Bool, _ view: NodeView) {
         (snapshot, hadQuorum, needsPass) = (view.snapshot(inspectors), view.hasQuorum, false)
         (input.prunes, input.reloadProblem, input.peerProgress) = (prunes, view.reload.problem, nil)
+        input.refusedText = view.reload.refusedText
         reconcile(view)
     }
 

@@ -114,6 +114,8 @@ struct NodeRecord: Sendable, Equatable {
     var former: String?
     /// The hash of a manual edit that a revision replaced.
     var edited: String?
+    /// The hash of the file, while it is one that a reload has refused for its effect on the servers.
+    var refused: String?
     /// `NodeFile.standIn` is used while the usual file has this hash; nil: it isn't used.
     var standsFor: String?
     /// By revision: the files that it changed on this node. Revisions that an older version took have no entry.
@@ -137,6 +139,7 @@ struct NodeRecord: Sendable, Equatable {
         (taken, left) = (number("taken"), number("left"))
         (running, former, edited) = (json["running"].text, json["former"].text, json["edited"].text)
         standsFor = json["standsFor"].text
+        refused = json["refused"].text
         func hashes(_ list: JSONValue) -> [String] { list.elements.compactMap(\.text).filter(History.isHash) }
         for member in json["fileChanges"].members {
             if let number = Int(member.key) { fileChanges[number] = hashes(JSONValue(member.value)) }
@@ -154,6 +157,7 @@ struct NodeRecord: Sendable, Equatable {
             writer.field("running", running)
             writer.field("former", former)
             writer.field("edited", edited)
+            writer.field("refused", refused)
             writer.field("standsFor", standsFor)
             writer.object("fileChanges") { writer in
                 for (number, hashes) in fileChanges.sorted(by: { $0.key < $1.key }) {

@@ -128,11 +128,22 @@ extension NodeFile {
             let standIn = Configuration.read(text, of: usual, readPath: file.standIn)
             if case .success = standIn { return Start(configuration: standIn) }
         }
-        guard case .failure(let problems) = found,
+        guard let problem = problem(with: found, record),
             let text = record.running.flatMap({ file.history.bytes($0, .text) }),
             case .success(let former) = Configuration.read(text, of: usual)
         else { return Start(configuration: found) }
-        return Start(configuration: .success(former), problem: problems.description)
+        return Start(configuration: .success(former), problem: problem)
+    }
+
+    private static func problem(with file: Result<Configuration, ConfigurationProblems>, _ record: NodeRecord)
+        -> String?
+    {
+        switch file {
+        case .failure(let problems): problems.description
+        case .success(let configuration) where configuration.source.hash == record.refused:
+            "a reload found that it would replace working servers; `triad reload` checks it again"
+        case .success: nil
+        }
     }
 
     /// The data directory: `TRIAD_DATA`, else `data` in the configuration file at `usual`, else the default. This must

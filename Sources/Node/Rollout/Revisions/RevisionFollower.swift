@@ -20,6 +20,8 @@ package struct RevisionFollower: Sendable {
     package struct Input: Sendable {
         /// Why the last reload was refused.
         package var reloadProblem: String?
+        /// The hash of the file that the last reload refused for its effect on the servers.
+        package var refusedText: String?
         /// The unconfirmed revision that this node has to undo alone.
         package var expiredRevision: Int?
         /// The last revision when this process first examined a configuration. It takes all later revisions.
@@ -75,6 +77,7 @@ package struct RevisionFollower: Sendable {
         events = []
         if input.prunes { prune(node) }
         storeRunning(node)
+        storeRefusal(of: input.refusedText ?? record.refused, node)
         if node.log == nil { report("a later version of Triad wrote the cluster's revisions: upgrade this node") }
         guard let log = node.log, let last = log.last else { return .rest }
         do {
@@ -160,6 +163,15 @@ package struct RevisionFollower: Sendable {
         // A full disk may have room later.
         guard (try? node.file.history.keep(node.configuration.source.text, as: .text)) != nil else { return }
         if (try? node.file.history.write(fresh)) != nil { record = fresh }
+    }
+
+    /// A starting node can't check servers, so it needs this verdict.
+    private mutating func storeRefusal(of text: String?, _ node: NodeSnapshot) {
+        guard let text else { return }
+        let isStillRefused = text != node.running && text == node.fileDigest()
+        var fresh = record
+        fresh.refused = isStillRefused ? text : nil
+        if fresh != record, (try? node.file.history.write(fresh)) != nil { record = fresh }
     }
 
     /// - Returns: nil if that depends on the peers' progress.

@@ -51,6 +51,30 @@ import Testing
         #expect(cluster["n1"].view.core.table.wireVersion < WireVersion.overrides)
     }
 
+    @Test func aRefusedFileStaysRefusedAfterARestart() throws {
+        let cluster = try SimulatedCluster.settled(nodes: 1)
+        var listedPort: Int { Int(cluster["n1"].view.configuration.backends[0].servers[0].address.port) }
+        func restart() throws {
+            try cluster.run(for: .seconds(1))
+            cluster["n1"].kill()
+            try cluster.start("n1")
+            try cluster.settle()
+        }
+        try cluster.request(.deploy("api", ["10.0.0.21:8082"], ["watch": "0s"]))
+        try cluster.run(to: .deployed)
+        try cluster.run(for: .seconds(3))
+        cluster.world.failingServers = ["10.0.0.21:8083", "10.0.0.22:8083"]
+        cluster["n1"].write("triad.json5", Self.text(nodes: 1, port: 8083))
+        #expect(try cluster.request(.reload).status == 409)
+        try restart()
+        #expect(listedPort == 8080 && cluster["n1"].view.reload.problem != nil)
+
+        cluster.world.failingServers = []
+        #expect(try cluster.request(.reload).status == 200)
+        try restart()
+        #expect(listedPort == 8083 && cluster["n1"].view.reload.problem == nil)
+    }
+
     @Test func olderNodesGetNoEntryThatTheyCannotRead() throws {
         let cluster = try SimulatedCluster.settled(nodes: 1)
         try cluster.request(.deploy("api", ["10.0.0.21:8082"], ["watch": "0s"]))
