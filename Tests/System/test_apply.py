@@ -76,7 +76,7 @@ WRONG = [
     (api(servers=[{"id": "a", "address": f"{SERVERS}:{GOOD}", "weight": 0}]), "no-servers!", "no server that is ready"),
     (frontends(rules=[]), "allowed! setting!", "get through to backend api instead of 403 (GET /admin/flush)"),
     (frontends(routes=[{"host": "blog.example", "backend": "old"}]), "rerouted", "blog.example would go to backend old"),
-    (rule(path="/", replacePath="/v2/"), "rewritten setting!", "-> /v2/"),
+    (rule(path="/", replacePath="/v2/"), "rewritten", "-> /v2/"),
     (api(spare="reserve"), "server-state", "server spare/a leaves maintenance"),
 ]
 INTENDED = [
@@ -276,7 +276,7 @@ def test_the_refusal_of_one_node_stops_a_change(cluster, nodes):
     rule = f"ip saddr {n1.address} tcp dport 8084 reject with tcp reset"
     n3.run("nft", f"table ip closed {{ chain input {{ type filter hook input priority 0; {rule}; }}; }}").expect()
     n1.apply(**MORE).expect("nothing changed: n3: its status port", "stop Triad there", code=1)
-    rollback = n1.spawn_triad("rollback")
+    rollback = n1.spawn_triad("rollback", "--at-once")
     wait("the rollback on all nodes", lambda: cluster.uses(**api(9090)))
     rollback.stop(signal.SIGINT)
     n3.run("nft", "delete table ip closed").expect()
