@@ -113,7 +113,9 @@ def test_ip_fails_on_the_node_that_takes_over(cluster, ownership, fencing, timed
         second.triad("handover", "--to", third.name)
         wait(f"{third} to try", lambda: failures_left(third) < 1000000)
         owner = ownership.owner(besides=third)
-    wait(f"{owner} to say why", lambda: owner.reports(f"node {third} can't answer clients"))
+        # The problem ends soon after the node has stopped trying.
+        reason = f"node {third} can't answer clients"
+        wait(f"{owner} to say why", lambda: reason in owner.process.output or owner.reports(reason))
     (third.folder / "ip").unlink()
     settle(cluster)
 

@@ -8,6 +8,7 @@ frontend web
     bind 127.0.0.1:$web
     default_backend app
 backend app
+    timeout check 5s
 """
 
 
