@@ -132,7 +132,8 @@ struct EvacuationSafety {
     private func hazard(
         to index: Int, without hosts: Set<SocketAddress>, doubt: (ActiveServer) -> String?, isAccepted: Bool
     ) -> String? {
-        let (backend, list) = (view.configuration.backends[index], view.servers.list)
+        let backend = view.configuration.backends[index]
+        let list = view.servers.list
         if let selected = view.core.table.selections[backend.name], let address = SocketAddress(selected.address),
             hosts.contains(address.at(0))
         {

@@ -197,7 +197,8 @@ extension MachineContents {
             return view.isAlive(member) && vacatedIndex < record.grant
         }
         if usage.isDrained, busy.isEmpty { return nil }
-        let (open, awaited) = (connections(of: record, view), Set(usage.awaited + busy.map(view.name)).sorted())
+        let open = connections(of: record, view)
+        let awaited = Set(usage.awaited + busy.map(view.name)).sorted()
         if open > 0 { return "\(StatusText.count(open, "connection")) to end" }
         return awaited.isEmpty ? "a quorum" : "\(awaited.listed) to confirm the drain"
     }

@@ -103,7 +103,8 @@ final class Revisions: Component {
             needsPass = true
             state.isSettled = false
         }
-        (state.log, state.version) = (log, document?.revision ?? 0)
+        state.log = log
+        state.version = version
     }
 
     private func tick(_ view: NodeView) {
