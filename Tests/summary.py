@@ -12,7 +12,7 @@ texts = {path.stem: path.read_text(errors="replace").rstrip() for path in folder
 reports = {stem: ElementTree.fromstring(text) for stem, text in texts.items() if text.endswith("</testsuites>")}
 cases = [case for report in reports.values() for case in report.iter("testcase")]
 # The time of a unit test includes its wait for a thread.
-timed = [case for stem in reports.keys() & {"system", "busy", "simulations"} for case in reports[stem].iter("testcase")]
+timed = [case for stem in reports.keys() & {"system", "alone", "busy", "simulations"} for case in reports[stem].iter("testcase")]
 failed = [(case, found) for case in cases for found in [*case.findall("failure"), *case.findall("error")][:1]]
 skipped = Counter(found.get("message") or found.text or "no reason given" for case in cases for found in case.findall("skipped"))
 

@@ -26,6 +26,15 @@ def pytest_addoption(parser: pytest.Parser) -> None:
     parser.addoption("--keep-going", action="store_true", help="the random test continues after a violation")
 
 
+def pytest_configure(config: pytest.Config) -> None:
+    """Gives each parallel process a session, and with it an equal share of the CPU (autogroup).
+
+    Otherwise a test with many processes, or a node's threads of raised priority, would starve the other tests.
+    """
+    if hasattr(config, "workerinput"):
+        os.setsid()
+
+
 @pytest.hookimpl(trylast=True)
 def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
     """Spreads the long tests over the first three quarters of the run. Together they would starve each other."""

@@ -203,11 +203,11 @@ def test_a_former_owner_can_be_a_canary_node(cluster, sessions):
         wait("the traffic split", lambda: "jhash" in owner.run("nft", "list", "ruleset").out or not command.running)
         assert command.running, command.output
         saved = owner.run("nft", "list ruleset").expect()
-        cluster.host("rebooted", "10.80.0.60").run("nft", "-f", "-", stdin=saved).expect()
         sessions.echo()
         owner.triad("cancel").expect()
         wait("the end of the split", lambda: "split_" not in owner.run("nft", "list", "tables").out)
     sessions.echo()
+    cluster.host("rebooted", "10.80.0.60").run("nft", "-f", "-", stdin=saved).expect()
 
 
 @pytest.mark.parametrize("count", SIZES)

@@ -53,7 +53,7 @@ def test_64_vips_move_together(cluster):
     wait("all VIPs to respond again", lambda: all(cluster.serves(vip) for vip in VIPS))
 
 
-@pytest.mark.long
+@pytest.mark.alone
 @pytest.mark.parametrize(
     "size", [(300, 4_200, 600, 300), pytest.param((4_096, 16_384, 16_384, 4_096), marks=pytest.mark.slow)], ids=["large", "most"]
 )
@@ -87,7 +87,7 @@ def test_many_sites_are_applied_and_replicated(cluster, size):
     wait("the last site on the new owner", serves_last_site)
 
 
-@pytest.mark.long
+@pytest.mark.alone
 @pytest.mark.parametrize("lease", ["long", pytest.param("default", marks=pytest.mark.slow)])
 def test_reading_everything_about_4096_servers_does_not_disturb_the_owner(cluster, ownership, lease):
     def read_five_times(path):
