@@ -111,25 +111,35 @@ package struct FileFollower {
     /// A deploy replaces a group of entries, so an edit of one of them is an instruction about all deployed servers.
     private mutating func planToFile(_ index: Int, _ overrides: BackendOverrides) -> Deploy.Plan? {
         let backend = configuration.backends[index]
-        guard let last = table.deploys[backend.name] else { return nil }
-        // Beside older versions, only a deploy can replace a deployed server that the file has listed since.
-        let movesListed = !canEndOverrides
-        let deployed = overrides.records.filter {
-            overrides.isDeployed($0) && overrides.entry(of: $0.id) == nil && (movesListed || !overrides.wasListed($0))
-        }
-        guard last.overridesFile || !deployed.isEmpty, last.plan.fileDigest != backend.serversDigest else { return nil }
-        let replaced = overrides.records.filter(\.isRemoved).map(\.id).filter {
-            overrides.entry(of: $0)?.isBackup != true && (movesListed || overrides.predecessor(of: $0) == nil)
-        }
+        guard let last = table.deploys[backend.name], last.plan.fileDigest != backend.serversDigest else { return nil }
+        let deployed = unlistedDeployedServers(overrides)
+        guard last.overridesFile || !deployed.isEmpty else { return nil }
+        let replaced = replacedEntries(overrides)
         let edited = replaced.filter { overrides.baseline(of: $0) == nil || overrides.isRelisted($0) }
-        let isRetry = last.plan.origin == .file && last.progress.phase == .failed
-        let leaving = isRetry || !edited.isEmpty || deployed.contains(where: overrides.wasListed) ? deployed : []
         let unused = Set(overrides.unused).intersection(replaced)
+
+        let isRetry = last.plan.origin == .file && last.progress.phase == .failed
+        let isFileLater = isRetry || !edited.isEmpty || deployed.contains(where: overrides.wasListed)
+        let leaving = isFileLater ? deployed : []
+        // Unedited entries return only in place of servers that leave.
         let returning = leaving.isEmpty ? unused.intersection(edited) : unused
         var plan = DeployPlanner(configuration, backend: index, servers, table)
             .planToFile(returning: Set(returning.map(\.server)), leaving: Set(leaving.map(\.id.server)))
         plan.overridesAfter = leaving.count < deployed.count || returning != unused
         return plan
+    }
+
+    /// The deployed servers without an entry. One that had an entry is left to `endOverride`, if all nodes know that.
+    private func unlistedDeployedServers(_ overrides: BackendOverrides) -> [ServerRecord] {
+        let unlisted = overrides.records.filter { overrides.isDeployed($0) && overrides.entry(of: $0.id) == nil }
+        return canEndOverrides ? unlisted.filter { !overrides.wasListed($0) } : unlisted
+    }
+
+    /// The entries that are out of use. One that was an alias is left to `endOverride`, if all nodes know that.
+    private func replacedEntries(_ overrides: BackendOverrides) -> [ServerID] {
+        let removed = overrides.records.filter { $0.isRemoved && overrides.entry(of: $0.id)?.isBackup != true }.map(
+            \.id)
+        return canEndOverrides ? removed.filter { overrides.predecessor(of: $0) == nil } : removed
     }
 
     private mutating func mayLeave(_ ids: Set<ServerID>, _ index: Int) -> Bool {
