@@ -310,6 +310,7 @@ def test_only_a_change_of_its_servers_overrides_a_deploy(cluster):
         node.apply("--no-canary", "--yes", backends=[backend(8002)]).expect()
         expect_servers(cluster, 8002)
         node.triad("deploy", "api", "--back").expect(f"done: switched to {at(8001)}")
+        node.triad("deploy", "api", "--back").expect("nothing changed", f"api uses {at(8001)}")
         node.triad("rollback").expect("would replace the deployed ones", code=1)
         node.triad("deploy", "api", at(8001), at(8002), "--watch", "0s").expect()
     assert {status for status, _, _ in seen} == {200}

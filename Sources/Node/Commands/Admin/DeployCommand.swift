@@ -48,6 +48,7 @@ package struct DeployCommand {
     private let cluster: ClusterClient
     private var deploy: DeployStatus?
     private var warning: String?
+    private var shownNotes: Set<String> = []
     private var inUse: [String]?
     private var detailAt: UInt64 = 0
 
@@ -117,6 +118,14 @@ package struct DeployCommand {
         deploy = status
         if assign(response.json["warning"].text, to: &warning), let warning {
             Console.error("warning: \(warning)")
+        }
+        for note in response.json["notes"].elements.compactMap(\.text) where shownNotes.insert(note).inserted {
+            Console.error("warning: \(note)")
+        }
+        if response.json["alreadyUndone"].flag, status.failure.isEmpty {
+            let servers = (inUse ?? []).listed(atMost: 4)
+            let text = "nothing changed: the last deploy is already undone, and \(request.backend) uses \(servers)"
+            return end(status.phase.rawValue, text, isOK: true)
         }
         if status.phase.isFinal || status.phase == .halted {
             let undoes = request.action == .abort || request.action == .back && status.origin != "back"

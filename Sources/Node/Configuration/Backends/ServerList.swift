@@ -198,6 +198,16 @@ package struct ServerList: Sendable, Equatable {
         return backends[backend].first { $0.listedID == id.server }?.id ?? id
     }
 
+    /// The servers in `maint` or `drain` that this list no longer has. Those that DNS or Docker withdrew don't count, because
+    /// they return with their state.
+    package func endedStates(since before: ServerList) -> [ActiveServer] {
+        before.backends.joined().filter { server in
+            guard server.operatorState != .ready, positions[server.id] == nil else { return false }
+            let isDiscovered = server.origin == .discovery && names.contains(server.id.backend)
+            return !isDiscovered && server.origin != .docker && !withHostName.contains(server.id)
+        }
+    }
+
     /// The servers at these IP addresses, sorted by id.
     package func servers(at hosts: Set<SocketAddress>) -> [ActiveServer] {
         hosts.flatMap { byHost[$0] ?? [] }.map { backends[$0.backend][$0.number] }.sorted { $0.id < $1.id }

@@ -77,10 +77,11 @@ final class DeployRequests: Component {
     /// After a `--back`, the previous servers are the version that the operator has rejected.
     private func repeatBack(_ last: Deploy, backend: Int, _ ticket: AdminTicket, _ view: NodeView) {
         let name = last.plan.backend
-        let isBehind = view.peers.contains { $0.isAlive && ($0.applied ?? 0) > view.core.appliedIndex }
-        if isBehind { return respond(ticket, 503, "\(view.node.id) is catching up") }
+        if view.isBehindPeers { return respond(ticket, 503, "\(view.node.id) is catching up") }
         let inUse = view.servers.list.backends[backend].filter { !$0.isBackup }.map(\.address.description)
-        if Set(inUse) == Set(last.plan.addresses(.new, .kept)) { return show(name, ticket, view) }
+        if Set(inUse) == Set(last.plan.addresses(.new, .kept)) {
+            return show(name, ticket, view, isAlreadyUndone: true)
+        }
         respond(
             ticket, 409,
             "the last deploy is already undone, and the servers have changed since; name the servers: `triad deploy \(name) ADDRESS:PORT…`"
@@ -94,7 +95,7 @@ final class DeployRequests: Component {
             && view.wallMs - last.progress.atMs < Self.repeatMs
             && Set(last.plan.addresses(.new, .kept).compactMap { SocketAddress($0) }) == targets
             && Set(servers.map(\.address)) == targets && servers.allSatisfy { $0.health == .up }
-            && view.peers.compactMap(\.applied).allSatisfy { $0 <= view.core.appliedIndex }
+            && !view.isBehindPeers
     }
 
     private func begin(
@@ -185,7 +186,7 @@ final class DeployRequests: Component {
         }
     }
 
-    private func show(_ backend: String, _ ticket: AdminTicket, _ view: NodeView) {
+    private func show(_ backend: String, _ ticket: AdminTicket, _ view: NodeView, isAlreadyUndone: Bool = false) {
         let status = view.deployStatus(of: backend)
         var writer = JSONWriter()
         writer.object { writer in
@@ -193,6 +194,8 @@ final class DeployRequests: Component {
             writer.field("text", status?.summary ?? "backend \(backend) has no deploy")
             status?.write(to: &writer)
             writer.field("warning", view.core.table.deploys[backend].flatMap { sharingWarning($0.plan, view) })
+            writer.field("alreadyUndone", isAlreadyUndone)
+            writer.array("notes") { writer in for note in endingStates(in: backend, view) { writer.element(note) } }
             writer.array("inUse") { writer in
                 for server in view.servers.list.backends.joined() where server.id.backend == backend && !server.isBackup
                 { writer.element(server.address.description) }
@@ -202,6 +205,15 @@ final class DeployRequests: Component {
             }
         }
         emit(.respond(ticket, StatusResponse(200, type: "application/json", body: writer.bytes + [10])))
+    }
+
+    /// The `maint` and `drain` of the servers that the running deploy replaces.
+    private func endingStates(in backend: String, _ view: NodeView) -> [String] {
+        guard let deploy = view.core.table.deploys[backend], deploy.isRunning, deploy.progress.phase != .returning
+        else { return [] }
+        let old = Set(deploy.plan.ids(.old))
+        return view.servers.list.backends.joined().filter { $0.operatorState != .ready && old.contains($0.id) }
+            .map { $0.endOfState(because: "the deploy replaces it; the new servers start as ready") }
     }
 
     private func sharingWarning(_ plan: Deploy.Plan, _ view: NodeView) -> String? {

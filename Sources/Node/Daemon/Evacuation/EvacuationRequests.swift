@@ -117,10 +117,8 @@ final class EvacuationRequests: Component {
             "\(machine) has no evacuation of its own now, but stays out with \($0.machine); run `triad restore \($0.machine)`"
         }
         if view.core.wireVersion < WireVersion.evacuations {
-            let isBehind = view.peers.contains { peer in
-                let mayBeAhead = peer.applied.map { $0 > view.core.appliedIndex } ?? true
-                return peer.isAlive && mayBeAhead
-            }
+            let awaitsReport = view.peers.contains { $0.isAlive && $0.applied == nil }
+            let isBehind = view.isBehindPeers || awaitsReport
             return respond(
                 ticket, isBehind ? 503 : 200, isBehind ? "\(view.node.id) is catching up" : "\(machine) is in service")
         }

@@ -26,6 +26,9 @@ extension NodeView {
     /// This node leads a cluster that supports documents, and has applied all earlier writes.
     var maintainsDocuments: Bool { core.hasAppliedOwnTerm && hasQuorum && core.wireVersion >= WireVersion.documents }
 
+    /// A live peer has applied entries that this node lacks.
+    var isBehindPeers: Bool { peers.contains { $0.isAlive && ($0.applied ?? 0) > core.appliedIndex } }
+
     var possibleOwners: [MemberID] { members.filter { isAlive($0) && !isWitness($0) } }
 
     var nodesWithOtherBackends: [String] {

@@ -101,8 +101,14 @@ final class Servers: Component {
         forced =
             view.core.isForced
             ? ForcedTable(view.core, view.configuration.located(by: view.names), ownCheck: ownCheck) : nil
-        state.list = list(of: view.configuration, view)
+        replaceList(with: list(of: view.configuration, view))
         stale = nil
+    }
+
+    /// Every server leaves here, whether by a command, a deploy or the file, and whichever version the leader has.
+    private func replaceList(with list: ServerList) {
+        recordEndedStates(of: list.endedStates(since: state.list))
+        state.list = list
     }
 
     private func update(_ id: ServerID, _ record: ServerRecord?) {
@@ -190,7 +196,9 @@ final class Servers: Component {
             } else {
                 try dataPlane.apply(prepared.proxy, table)
             }
-            (state.list, state.table, state.held) = (list, table, held)
+            replaceList(with: list)
+            state.table = table
+            state.held = held
         }
         stale = nil
         emit(.reconfigure(.settings(prepared.configuration, from: source)))
@@ -249,5 +257,15 @@ final class Servers: Component {
     private func table(of preview: ServerPreview, _ view: NodeView) -> ServerTable {
         version += 1
         return preview.table(version: version, selections: view.core.table.selections, ownHealth: ownHealth)
+    }
+}
+
+extension Component {
+    func recordEndedStates(of servers: [ActiveServer]) {
+        for server in servers {
+            record(
+                .admin, server.endOfState(because: "it was replaced or removed"), about: .setting(.state, of: server.id)
+            )
+        }
     }
 }

@@ -149,13 +149,17 @@ package struct Examiner: Sendable {
         let (used, fresh) = (node.configuration, candidate.effective)
         // A witness may reach neither the servers nor the VIPs' network.
         if fresh.witness != nil { findings.leadership = .ineligible }
-        let changes = ServerChange.all(from: used, to: fresh, node.agreed)
-        // A plan tells these, but not every change has a plan.
-        if proposal.isAtOnce || isRollback { findings.warnings += changes.flatMap(\.endedStates).prefix(20) }
-        recordDelay(of: fresh)
-        if fresh.witness != nil || proposal.isAtOnce { return .done(findings) }
         let names = fresh.names.subtracting(used.names)
-        if isRollback, changes.allSatisfy(\.lost.isEmpty), names.isEmpty { return .done(findings) }
+        recordDelay(of: fresh)
+        // Other changes have a plan, which tells these effects.
+        if proposal.isAtOnce || isRollback {
+            let changes = ServerChange.all(from: used, to: fresh, node.agreed)
+            findings.warnings += changes.flatMap(\.endedStates).prefix(20)
+            if isRollback { findings.warnings += changes.flatMap(\.trafficLines).prefix(20) }
+            let keepsServers = changes.allSatisfy(\.lost.isEmpty) && names.isEmpty
+            if proposal.isAtOnce || keepsServers { return .done(findings) }
+        }
+        if fresh.witness != nil { return .done(findings) }
         return .resolve(
             names,
             then: next { examiner, known in
@@ -179,11 +183,14 @@ package struct Examiner: Sendable {
 
     private mutating func recordDelay(of fresh: Configuration) {
         if node.nodesWithoutOverrides.isEmpty { return }
-        let results = [true, false].map { canEnd in
-            let list = ServerList(configuration: fresh, table: node.agreed.following(fresh, canEndOverrides: canEnd))
-            return list.backends.joined().map { [$0.address: $0.weight] }
-        }
-        if results[0] == results[1] { return }
+        let planned = ServerList(configuration: fresh, table: node.agreed.following(fresh))
+        let actual = ServerList(configuration: fresh, table: node.agreed.following(fresh, canEndOverrides: false))
+        let ready = Set(actual.backends.joined().filter { $0.operatorState == .ready }.map(\.id))
+        let reset = planned.backends.joined().filter { $0.operatorState != .ready && ready.contains($0.id) }
+        let reason = "\(node.nodesWithoutOverrides.listed) may run an earlier version; repeat the command"
+        findings.warnings += reset.prefix(20).map { $0.endOfState(because: reason) }
+        let weights = [planned, actual].map { list in list.backends.joined().map { [$0.address: $0.weight] } }
+        if weights[0] == weights[1] { return }
         findings.warnings.append(
             "earlier `triad add`, `remove` or `weight` commands override this file until you upgrade or start "
                 + node.nodesWithoutOverrides.listed)

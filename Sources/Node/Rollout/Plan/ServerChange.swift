@@ -2,7 +2,7 @@
 // what clients notice. Plan, apply, rollback and reload share it. Pure.
 
 import Gossip
-import NodeConfiguration
+package import NodeConfiguration
 import NodeSupport
 import Proxy
 
@@ -46,15 +46,19 @@ struct ServerChange: Sendable {
 
     var replacesDeployed: Bool { before.absent(from: after).contains { $0.origin == .deploy } }
 
+    var keepsAddresses: Bool { Set(before.map(\.address)) == Set(after.map(\.address)) }
+
+    var lines: [String] { trafficLines + endedStates }
+
     /// The effects on traffic.
-    var lines: [String] {
+    var trafficLines: [String] {
         let weights = Dictionary(before.filter(\.isEligible).map { ($0.id, $0.weight) }) { first, _ in first }
         let reweighted = after.filter { $0.isEligible && weights[$0.id, default: $0.weight] != $0.weight }
         let parts = [
             ("traffic leaves", lost.map(\.label)), ("traffic goes to", gained.map(\.label)),
             ("the weight becomes", reweighted.map { "\($0.weight) for \($0.label)" }),
         ]
-        return parts.filter { !$1.isEmpty }.map { "backend \(backend): \($0) \($1.listed(atMost: 8))" } + endedStates
+        return parts.filter { !$1.isEmpty }.map { "backend \(backend): \($0) \($1.listed(atMost: 8))" }
     }
 
     /// The operator's `maint` and `drain` that no server has afterwards.
@@ -64,10 +68,11 @@ struct ServerChange: Sendable {
         return before.filter { server in
             server.operatorState != .ready
                 && !held.contains { $0.id == server.id || $0.id.server == server.listedID && !known.contains($0.id) }
-        }.map {
-            "the \($0.operatorState.rawValue) of \($0.name) (\($0.address)) ends, because the file replaces or removes it"
-        }
+        }.map { $0.endOfState(because: "the file replaces or removes it") }
     }
+
+    /// Whether stopped servers take the place of working ones. A stopped server beside enough working ones does no harm.
+    static func replacesWithStopped(lost: Int, working: Int, stopped: Int) -> Bool { stopped > 0 && working < lost }
 
     /// What to write instead of a harmful change.
     var remedy: String {
@@ -80,6 +85,11 @@ extension ActiveServer {
     var isEligible: Bool { admin == .ready && weight > 0 }
 
     var label: String { "\(id.server) (\(address))" }
+
+    /// Tells the operator that the server's `maint` or `drain` ends.
+    package func endOfState(because reason: String) -> String {
+        "the \(operatorState.rawValue) of \(name) (\(address)) ends, because \(reason)"
+    }
 }
 
 extension [ActiveServer] {

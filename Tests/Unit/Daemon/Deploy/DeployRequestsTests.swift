@@ -34,6 +34,16 @@ import Testing
         #expect(cluster["n1"].view.core.table.wireVersion < WireVersion.deploys)
     }
 
+    @Test func aDeployTellsWhichStatesItEnds() throws {
+        let cluster = try SimulatedCluster.settled(nodes: 1)
+        let ending = "(10.0.0.22:8080) ends"
+        try cluster.request(.setAdmin(ServerID(backend: "api", server: "b"), .maint))
+        #expect(!cluster["n1"].events(.admin).mention(ending))
+        #expect(try cluster.request(.deploy("api", ["10.0.0.22:8082"], ["watch": "0s"])).bodyText.contains(ending))
+        try cluster.run(to: .deployed)
+        #expect(cluster["n1"].events(.admin).count { $0.contains("the maint of api/b \(ending)") } == 1)
+    }
+
     @Test func aSecondBackChangesNothing() throws {
         let cluster = try SimulatedCluster.settled(nodes: 1)
         let back = AdminRequest.deploy(try DeployRequest(.back, of: "api", servers: [], options: [:]))
