@@ -96,7 +96,7 @@ INTENDED = [
     (frontends(HTTPS | {"http2": False}), *UNSEEN),
     ({"frontends": [*MORE["frontends"], HTTPS, DB]}, *UNSEEN),
     ({"certificates": [BLOG, SHOP]}, *UNSEEN),
-    (api(OTHER), *UNSEEN),
+    (api(OTHER), "", "Plan for recent traffic"),
     (api(balance="leastconn", check={"type": "tcp"}), *UNSEEN),
     ({"timeouts": {"server": "40s", "drain": "6s"}}, *UNSEEN),
     ({"timeouts": {"connect": "2s"}, "log": {"access": {"to": "stderr"}}}, *UNSEEN),

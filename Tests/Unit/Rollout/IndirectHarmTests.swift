@@ -43,6 +43,21 @@ import Testing
         return Plan(from: sides[0], to: sides[1], samples: [], table: table, replacedFiles: [], outdated: outdated)
     }
 
+    @Test func anOnlyServerKeepsItsNameWhenASecondOneArrives() throws {
+        let base = Self.base.replacing(#", { id: "c2", address: "10.0.2.2:80" }"#, with: "")
+        #expect(try !plan(#""c1""#, #""c3""#, in: base).needsConsent)
+        #expect(try !plan(#"{ id: "c1""#, #""10.0.2.2:80", { id: "c1""#, in: base).needsConsent)
+        #expect(
+            try plan(#"{ id: "c1""#, #""10.0.2.2:80", { id: "c3""#, in: base).text.contains(
+                "! backend cart would rename c1"))
+    }
+
+    @Test func spellingOutAShortFormRenamesNothing() throws {
+        let base = Self.base.replacing(#"{ id: "c2", address: "10.0.2.2:80" }"#, with: #""10.0.2.2:80""#)
+        let plan = try plan(#""10.0.2.2:80""#, #"{ id: "10.0.2.2_80", address: "10.0.2.2:80", weight: 2 }"#, in: base)
+        #expect(plan.keys.map(\.path) == ["backends[cart].servers[10.0.2.2_80].weight"])
+    }
+
     @Test(arguments: [
         (":90", ":91", "the login service sso"),
         ("/*web*/", #"{ path: "/v", stripPath: "/v" }"#, "backends[web].rules[0]: a new way"),

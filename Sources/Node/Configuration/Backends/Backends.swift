@@ -430,12 +430,19 @@ extension ConfigurationReader {
         guard case .string = setting.value.content else { return object(setting, Configuration.Server.keyTable)?.value }
         guard let target = Form.serverTarget.read?(setting, &self) else { return nil }
         var server = Configuration.Server.keyTable.initial
-        let parts = target.description.filter { $0 != "[" && $0 != "]" }.split(
-            separator: ":", omittingEmptySubsequences: false)
-        (server.id, server.target) = ("\(parts.dropLast().joined(separator: "-"))_\(parts.last ?? "")", target)
+        server.id = Configuration.Server.id(ofShortForm: target.description)
+        server.target = target
         if Limits.isName(server.id) { return server }
         report.add(setting, "is too long for the server's id; write { id: \"web_1\", address: \"\(target)\" }")
         return nil
+    }
+}
+
+extension Configuration.Server {
+    /// The id of a server that is written as `HOST:PORT` alone.
+    static func id(ofShortForm target: String) -> String {
+        let parts = target.filter { $0 != "[" && $0 != "]" }.split(separator: ":", omittingEmptySubsequences: false)
+        return "\(parts.dropLast().joined(separator: "-"))_\(parts.last ?? "")"
     }
 }
 

@@ -194,7 +194,8 @@ package struct ConfigurationDifference {
         _ old: [KeyValue], _ new: [KeyValue], of table: DocumentedSection, in site: Site
     ) -> [KeyChange] {
         let identity = identities[table.path] ?? []
-        let (old, new) = table.path == "backends[].servers[]" ? (old.map(asServer), new.map(asServer)) : (old, new)
+        let (old, new) =
+            table.path == "backends[].servers[]" ? (expanded(old, beside: new), expanded(new, beside: old)) : (old, new)
         let pairing = ListPairing(old, new, identity: identity)
         let isRules = site.key.name == "rules"
         let roles = isRules ? RuleRole.roles(of: old) : old.map { _ in .other }
@@ -228,9 +229,13 @@ package struct ConfigurationDifference {
         return changes
     }
 
-    /// Expands the short form of a server.
-    private static func asServer(_ value: KeyValue) -> KeyValue {
-        value.text == nil ? value : .object(["id": value, "address": value])
+    /// Expands the short form of servers. Each is named as written, unless the other list spells out its id.
+    private static func expanded(_ servers: [KeyValue], beside others: [KeyValue]) -> [KeyValue] {
+        let ids = Dictionary(others.map { ($0["id"].text, $0["id"]) }) { first, _ in first }
+        return servers.map { value in
+            guard let target = value.text else { return value }
+            return .object(["id": ids[Configuration.Server.id(ofShortForm: target)] ?? value, "address": value])
+        }
     }
 
     /// The new ways to a backend that a frontend's rules protect: a rule before a guard, or a default backend.

@@ -17,6 +17,10 @@ extension Comparison {
                 return Plan.Change(kind: .deploy, text: state + text, isDisruptive: isDisruptive)
             }
             guard let after = new.backend(named: name) else {
+                let heirs = servers.filter { $0.before.first?.id.backend == name }
+                if !deploy.isRunning, !heirs.isEmpty, heirs.allSatisfy(\.keepsAddresses) {
+                    return change("; the file lists these for backend \(heirs.map(\.backend).listed)")
+                }
                 return change("; under another name, it would use the file's servers again", isDisruptive: true)
             }
             if deploy.isRunning, after.serversDigest != deploy.plan.fileDigest {

@@ -79,7 +79,10 @@ extension Comparison {
 
     /// Sticky cookies and the hash identify a server by its name, which includes the backend's.
     private func renaming(_ was: Configuration.Backend, _ will: Configuration.Backend) -> Plan.Change? {
-        guard was.stickCookie != nil || was.balance == .hash, was.hasChoice else { return nil }
+        // The clients of an only server have cookies too, which matter once there is a second one.
+        let pinsByCookie = was.stickCookie != nil && (was.hasChoice || will.hasChoice)
+        let pinsByHash = was.balance == .hash && was.hasChoice
+        guard pinsByCookie || pinsByHash else { return nil }
         if was.name != will.name {
             return Plan.Change("backend \(was.name) would become \(will.name)", can: Impact.movesSessions)
         }

@@ -109,10 +109,11 @@ package struct Plan: Sendable {
     /// Lines without a final line end.
     var text: String {
         let counts = [(requests, "request"), (connections, "TCP connection")].filter { $0.0 > 0 }.map(Self.counted)
+        let movesTraffic = servers.contains { !$0.lost.isEmpty } || changes.contains { $0.example != nil }
         var lines = [
             counts.isEmpty
                 ? "Plan: no \(traffic) has been sampled, so the effect on clients is unknown."
-                : changes.contains { $0.example != nil || $0.isDisruptive }
+                : movesTraffic || needsConsent
                     ? "Plan for recent \(traffic) (\(counts.listed)):"
                     : "Plan: routing and access do not change for recent \(traffic) (\(counts.listed))."
                         + (changes.isEmpty ? "" : " Other effects:")

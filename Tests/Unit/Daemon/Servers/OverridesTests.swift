@@ -75,6 +75,26 @@ import Testing
         #expect(listedPort == 8083 && cluster["n1"].view.reload.problem == nil)
     }
 
+    @Test func aRenamedBackendMayListItsDeployedServers() throws {
+        let cluster = try SimulatedCluster.settled(nodes: 1)
+        try cluster.request(.deploy("api", ["10.0.0.21:8082", "10.0.0.22:8082"], ["watch": "0s"]))
+        try cluster.run(to: .deployed)
+        let view = cluster["n1"].view
+        for port in [8080, 8082] {
+            let text = Self.text(nodes: 1, port: port).replacing("api", with: "shop")
+            let new = try Configuration.read(Array(text.utf8), of: view.configuration.file).get()
+            let plan = Plan(from: view.configuration, to: new, samples: [], table: view.core.table, replacedFiles: [])
+            #expect(plan.text.contains("under another name") == (port == 8080), "\(plan.text)")
+        }
+    }
+
+    @Test func aRollbackNamesTheServersThatItRemoves() throws {
+        let cluster = try SimulatedCluster.settled(nodes: 1)
+        #expect(try cluster.request(.change(.apply, ["text": Self.text(nodes: 1, port: 8082)])).status == 200)
+        try cluster.run(for: .seconds(1))
+        #expect(try cluster.request(.change(.rollback)).bodyText.contains("traffic leaves a (10.0.0.21:8082)"))
+    }
+
     @Test func olderNodesGetNoEntryThatTheyCannotRead() throws {
         let cluster = try SimulatedCluster.settled(nodes: 1)
         try cluster.request(.deploy("api", ["10.0.0.21:8082"], ["watch": "0s"]))
