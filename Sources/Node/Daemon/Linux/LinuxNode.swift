@@ -45,6 +45,8 @@ final class LinuxNode {
         var start = try NodeStart(
             file, node: node, storage, GossipPorts(inputs), SystemClock(), promises: former?.promises)
         start.fileError = fileError
+        // The node may start with its last good configuration (`EditedFile`).
+        if start.configuration.hasPrivateKeys { System.forbidCoreDumps() }
         boot = MachineBoot(data: file.data, isAfterCrash: former != nil)
         machine = try LinuxMachine(start, inputs, boot: boot.number)
         try inputs.add(signals, as: .signals)

@@ -13,7 +13,7 @@ struct StartError: Error, CustomStringConvertible {
 }
 
 struct NodeStart {
-    /// The file's settings, with the nodes indexed by member id.
+    /// The settings to start with, with the nodes indexed by member id.
     private(set) var configuration: Configuration
     let file: FileProposal
     let me: MemberID
@@ -24,6 +24,7 @@ struct NodeStart {
     let inventory: Inventory
     /// Why the node starts with its last good configuration instead of the file.
     var fileError: String?
+    let editedFile: EditedFile?
 
     /// - Parameter promises: those of a previous run that crashed.
     /// - Throws: if the file's gossip address can't be bound. A failure at the agreed address becomes a problem.
@@ -42,10 +43,13 @@ struct NodeStart {
             try? MembersFile.write(roster, in: file.data)
         }
         (configuration, self.file, self.me, now) = (file, FileProposal(file), me, clock.now)
+        let table = recovered.latestTable
+        let keys = keyring.documentKeys(file.gossip.keys)
+        editedFile = EditedFile(file, node: node, table, keys: keys)
+        if case .deferred(_, let interim, _) = editedFile { configuration = interim }
         configuration.nodes = file.nodes.seated(roster)
         // The first clients must not get 404 for the sites of containers.
-        inventory = Inventory(
-            recovered.latestTable.documents.published, Vault(gossipKeys: keyring.documentKeys(file.gossip.keys)))
+        inventory = Inventory(table.documents.published, Vault(gossipKeys: keys))
         configuration.discover(from: inventory)
         core = Member(
             configuration.clusterConfiguration(roster, me: me, wanted: file.wantedNodes), recovered: storage.recovered,

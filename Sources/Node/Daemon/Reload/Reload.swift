@@ -4,7 +4,8 @@
 //   waiting ──▶ running (`ConfigurationLoader`) ──▶ `install` ──▶ `configurationChanged`
 //                  └─▶ rejected: nothing changes ◀─────┴ `installFailed`
 //
-// A file that was edited by hand waits before `install` for the checks of `ServerPreview`.
+// A file that was edited by hand waits before `install` for the checks of `ServerPreview`. A file that the start
+// has deferred (`EditedFile`) is checked until it passes, and is then reloaded.
 
 import Gossip
 import NodeAdminAPI
@@ -49,6 +50,7 @@ final class Reload: Component {
     private var waiting: Set<Job> = []
     private var installing: ConfigurationLoader.Outcome?
     private var checking: (outcome: ConfigurationLoader.Outcome, preview: ServerPreview, until: Instant)?
+    private var deferred: (file: Configuration, preview: ServerPreview)?
     /// The operators' requests that wait for the reload's result.
     private var tickets: [AdminTicket] = []
     private var canary: (session: CanarySession, text: @Sendable (String) throws -> [UInt8])?
@@ -66,6 +68,14 @@ final class Reload: Component {
         certificateFiles = FileWatcher(interval: .seconds(2), waitsForAll: true, on: drivers.tasks)
         certificateFiles.watch(start.configuration.source.files)
         super.init()
+        switch start.editedFile {
+        case .accepted(let ending): recordEndedStates(of: ending)
+        case .deferred(let file, _, let preview):
+            deferred = (file, preview)
+            record(.reload, "the file replaces servers in use; this node checks the new ones before it loads the file")
+            announce(.check(preview.candidates, MachineChecks(), for: .reload))
+        case nil: break
+        }
         guard let error = start.fileError else { return }
         state.problem = "it can't be used, so this node keeps its last good configuration: \(error)"
         record(.reload, "the file can't be used; this node uses its last good configuration: \(error)", level: .error)
@@ -89,7 +99,10 @@ final class Reload: Component {
         case .canary(let demand, let text) where demand.session != canary?.session:
             canary = demand.session.map { ($0, text) }
             waiting.insert(.candidate)
-        case .secondElapsed where certificateError != nil:
+        case .healthChanged: reviewDeferredFile(view)
+        case .secondElapsed:
+            reviewDeferredFile(view)
+            guard certificateError != nil else { return }
             // The owner may have accepted the files.
             guard view.now >= certificateRetryAt || ownersDigest != view.ownersDigest else { return }
             certificateRetryAt = view.now.advanced(by: Self.certificateRetry)
@@ -123,6 +136,7 @@ final class Reload: Component {
         let noThread = "no thread can be started"
         switch job {
         case .file:
+            if deferred.take() != nil { announce(.check([], MachineChecks(), for: .reload)) }
             // Without a quorum, the servers' health is unknown and a manual edit is the only way.
             let servers =
                 view.hasQuorum
@@ -181,10 +195,20 @@ final class Reload: Component {
         checking = nil
         if !preview.candidates.isEmpty { announce(.check([], MachineChecks(), for: .reload)) }
         if waiting.contains(.file) { return startNext(view) }
-        let losses = preview.losses + preview.untested.map { "\($0) didn't respond to its check in time" }
-        if losses.isEmpty { return installFile(outcome) }
+        guard let objection = preview.objection else { return installFile(outcome) }
         if case .file(let file, _, _) = outcome { state.refusedText = file.source.hash }
-        finish(problem: "\(losses.prefix(5).joined(separator: "; ")). If that is intended, use `triad apply --at-once`")
+        finish(problem: "\(objection). If that is intended, use `triad apply --at-once`")
+    }
+
+    private func reviewDeferredFile(_ view: NodeView) {
+        deferred?.preview.record(scout.views)
+        guard let (file, preview) = deferred, preview.isChecked || view.uptime >= Self.checkTimeout else { return }
+        // The preview knows only the state before the start. The reload judges by the present one.
+        let isOutdated =
+            view.hasCaughtUp && (preview.restoresService(in: view.servers.list) || view.peerUsesBackends(of: file))
+        guard let objection = preview.objection, !isOutdated else { return announce(.reloadFile) }
+        guard assign(objection, to: &state.problem) else { return }
+        record(.reload, "this node keeps its last good configuration for now: \(objection)", level: .error)
     }
 
     private func installFile(_ outcome: ConfigurationLoader.Outcome) {
@@ -248,7 +272,21 @@ final class Reload: Component {
     }
 }
 
+extension ServerPreview {
+    /// Why the file must not be loaded; nil if it may.
+    fileprivate var objection: String? {
+        let reasons = losses + untested.map { "\($0) didn't respond to its check in time" }
+        return reasons.isEmpty ? nil : reasons.prefix(5).joined(separator: "; ")
+    }
+}
+
 extension NodeView {
+    /// A witness doesn't count, because it loads any file.
+    fileprivate func peerUsesBackends(of file: Configuration) -> Bool {
+        peers.filter { $0.isAlive && !isWitness($0.member) && !$0.sections.isEmpty }
+            .contains { !file.sectionsDiffering(from: $0.sections).contains(.backends) }
+    }
+
     /// nil when it is unknown, or when this node is the owner.
     fileprivate var ownersDigest: UInt64? { peers.first { $0.member == owner }?.configuration }
 }

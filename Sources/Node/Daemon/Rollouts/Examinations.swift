@@ -75,13 +75,7 @@ final class Examinations: Component {
         }
     }
 
-    private func areChecked(_ ids: [String]) -> Bool {
-        let views = scout.views
-        return ids.allSatisfy { id in
-            let verdict = views[id]?.verdict ?? .unknown
-            return verdict != .unknown
-        }
-    }
+    private func areChecked(_ ids: [String]) -> Bool { ids.allSatisfy(scout.views.hasVerdict) }
 
     private func run<Input: Sendable>(_ query: Query, with input: Input, _ next: @escaping ExaminationStep.Next<Input>)
     {

@@ -43,10 +43,7 @@ struct LeadershipPreview {
 
     /// The checks that were tried and have no result.
     func untested(_ views: Prober.Views) -> [String] {
-        tried.filter { check in
-            let verdict = views[Self.id(of: check)]?.verdict ?? .unknown
-            return verdict == .unknown
-        }.map(Self.title)
+        tried.filter { !views.hasVerdict(Self.id(of: $0)) }.map(Self.title)
     }
 
     private static func title(of check: Configuration.LeadershipCheck) -> String { "leadership check \(check.name)" }

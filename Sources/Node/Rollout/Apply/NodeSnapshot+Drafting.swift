@@ -123,7 +123,11 @@ extension NodeSnapshot {
                     "the last revision added nodes, and a rollback would remove them. If that is intended, run `triad rollback \(former.number)`"
             )
         }
-        throw ChangeError(status: 404, description: "there is no earlier revision to return to; see `triad history`")
+        throw ChangeError(
+            status: 404,
+            description:
+                "there is no earlier revision to return to; see `triad history`. To discard an edit that isn't in use, "
+                + "run `triad show > FILE` and `triad apply FILE --overwrite`")
     }
 
     /// A rollback has no plan that could ask for consent.

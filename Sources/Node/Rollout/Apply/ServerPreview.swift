@@ -130,10 +130,7 @@ package struct ServerPreview: Sendable {
 
     /// The candidates that have no result.
     package var untested: [String] {
-        first(of: targets).filter { target in
-            let verdict = views[name(of: target.id)]?.verdict ?? .unknown
-            return verdict == .unknown
-        }.map { "server \($0.id)" }
+        first(of: targets).filter { !views.hasVerdict(name(of: $0.id)) }.map { "server \($0.id)" }
     }
 
     /// The new and changed servers beyond the limit on candidates.
@@ -142,7 +139,7 @@ package struct ServerPreview: Sendable {
     }
 
     /// All candidates have a result.
-    package var isChecked: Bool { candidates.allSatisfy { views[$0.id].map { $0.verdict != .unknown } ?? false } }
+    package var isChecked: Bool { candidates.allSatisfy { views.hasVerdict($0.id) } }
 
     /// The servers for the data plane of a canary node. New and changed ones are usable if this node's own check
     /// passes.
@@ -178,6 +175,14 @@ package struct ServerPreview: Sendable {
         }
     }
 
+    /// In each judged backend, the servers that the change removes have stopped working since, and one of the others works.
+    package func restoresService(in current: ServerList) -> Bool {
+        let working = Set(current.backends.joined().filter(\.isUp).map(\.id))
+        return changes.filter { judged.contains($0.backend) }.allSatisfy { change in
+            working.isDisjoint(with: change.lost.map(\.id)) && change.after.contains(where: mayWork)
+        }
+    }
+
     /// The servers that work today and would fail, or that the backend would have no working server.
     private func failures(of servers: [ActiveServer], in name: String) -> [String] {
         let failing = servers.filter { view(of: $0)?.verdict == .down && $0.admin == .ready }
@@ -207,7 +212,10 @@ package struct ServerPreview: Sendable {
                 + "use `triad deploy` for a corrected version"
         }
         let stopped = change.gained.filter { view(of: $0)?.verdict == .down && !$0.isSpare }
-        guard !stopped.isEmpty, change.gained.count(where: mayWork) < lost.count else { return nil }
+        let working = change.gained.count(where: mayWork)
+        guard ServerChange.replacesWithStopped(lost: lost.count, working: working, stopped: stopped.count) else {
+            return nil
+        }
         return "\(replaces) with stopped servers: \(stopped.prefix(3).map(describe).joined(separator: "; "))"
     }
 
@@ -235,6 +243,11 @@ package struct ServerPreview: Sendable {
     }
 
     private func reason(_ server: ActiveServer) -> String { view(of: server)?.reason ?? "" }
+}
+
+extension Prober.Views {
+    /// The check with this id has a result.
+    package func hasVerdict(_ id: String) -> Bool { self[id].map { $0.verdict != .unknown } ?? false }
 }
 
 extension ProbeTarget {

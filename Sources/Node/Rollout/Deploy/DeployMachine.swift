@@ -126,13 +126,15 @@ package struct DeployMachine {
         return next
     }
 
-    /// As in any reload, some servers may be down, and sessions on the former ones may finish.
+    /// As in any reload, some servers may be down, and sessions on the former ones may finish. This is the only
+    /// guard for a file that `ServerPreview` couldn't judge, as after a reload without a quorum.
     private func followFile(_ seen: Observation, isOver: Bool) -> Deploy.Progress? {
         let done = progress.entering(.deployed, percent: 100)
         if seen.conditions(.new, .old).isEmpty { return done }
         let lost = seen.conditions(.old).count { $0 == .usable }
         let replacesWithStopped = [seen.conditions(.new), seen.conditions(.new, .kept)].contains { servers in
-            servers.contains(where: \.isDown) && servers.count { $0 == .usable } < lost
+            ServerChange.replacesWithStopped(
+                lost: lost, working: servers.count { $0 == .usable }, stopped: servers.count(where: \.isDown))
         }
         let isSafe = seen.isFileExamined ? seen.canFinish || lost == 0 : seen.canFinish && !replacesWithStopped
         if isSafe { return isOver || !seen.conditions(.new, .kept).contains(where: \.isPending) ? done : nil }

@@ -128,11 +128,16 @@ extension NodeFile {
             let standIn = Configuration.read(text, of: usual, readPath: file.standIn)
             if case .success = standIn { return Start(configuration: standIn) }
         }
-        guard let problem = problem(with: found, record),
-            let text = record.running.flatMap({ file.history.bytes($0, .text) }),
-            case .success(let former) = Configuration.read(text, of: usual)
-        else { return Start(configuration: found) }
+        guard let problem = problem(with: found, record), let former = file.lastGood(record) else {
+            return Start(configuration: found)
+        }
         return Start(configuration: .success(former), problem: problem)
+    }
+
+    /// The last good configuration; nil if there is none, or if it no longer loads.
+    func lastGood(_ record: NodeRecord) -> Configuration? {
+        guard let text = record.running.flatMap({ history.bytes($0, .text) }) else { return nil }
+        return try? Configuration.read(text, of: usual).get()
     }
 
     private static func problem(with file: Result<Configuration, ConfigurationProblems>, _ record: NodeRecord)

@@ -139,11 +139,9 @@ extension SimulatedCluster {
         cluster.world.failingServers = ["10.0.0.21:1", "10.0.0.22:1"]
         var seen = try addresses(withPort: 8080, after: 4) + addresses(withPort: 1, after: 1)
         #expect(cluster["n1"].events(.reload).mention("to keep the servers in use, list 10.0.0.31:80"))
-        // A start can't refuse a file that no reload has seen.
-        cluster["n1"].kill()
-        cluster["n1"].write(
-            "triad.json5", SimulatedCluster.text(nodes: 1, SimulatedCluster.site.replacing(":8080", with: ":1")))
-        try cluster.start("n1")
+        let text = SimulatedCluster.text(nodes: 1, SimulatedCluster.site.replacing(":8080", with: ":1"))
+        let forced = AdminRequest.change(.apply, ["text": text, "atOnce": true, "overwrite": true, "yes": true])
+        #expect(try cluster.request(forced).status == 200)
         try cluster.run(for: .seconds(70))
         #expect(cluster["n1"].addresses == ["10.0.0.31:80"])
         #expect(try cluster.problems().mention("keeps its deployed servers"))
