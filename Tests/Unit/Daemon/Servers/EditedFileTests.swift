@@ -16,7 +16,7 @@ import Testing
     @Test(arguments: [1, 3]) func aRenamedBackendWaitsForItsServers(nodes: Int) throws {
         let cluster = try deployedCluster(nodes: nodes)
         cluster.world.failingServers = .init(Self.listed)
-        try restart(cluster, with: Self.renamed + "limits: {buffer: 8192},")
+        try restart(cluster, with: Self.renamed + "limits: {buffer: '8KiB'},")
         try expectRefusal(cluster, "backend shop would have no server that works")
         #expect(cluster.nodes.allSatisfy { $0.addresses == Self.deployed })
 
