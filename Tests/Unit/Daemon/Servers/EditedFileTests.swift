@@ -16,13 +16,14 @@ import Testing
     @Test(arguments: [1, 3]) func aRenamedBackendWaitsForItsServers(nodes: Int) throws {
         let cluster = try deployedCluster(nodes: nodes)
         cluster.world.failingServers = .init(Self.listed)
-        try restart(cluster, with: Self.renamed + "limits: {buffer: '8KiB'},")
+        try restart(cluster, with: Self.renamed + "limits: {buffer: '48KiB'},")
         try expectRefusal(cluster, "backend shop would have no server that works")
         #expect(cluster.nodes.allSatisfy { $0.addresses == Self.deployed })
 
         cluster.world.failingServers = []
         try cluster.run("the file") { cluster.nodes.allSatisfy { $0.view.servers.list.names == ["shop"] } }
-        #expect(cluster["n1"].view.reload.problem == nil && cluster["n1"].view.configuration.limits.bufferBytes == 8192)
+        #expect(
+            cluster["n1"].view.reload.problem == nil && cluster["n1"].view.configuration.limits.bufferBytes == 48 << 10)
     }
 
     @Test(arguments: [(listed, "api"), (deployed, "shop"), (deployed + [listed[0]], "shop")])
