@@ -17,7 +17,7 @@ import Testing
         let parts = [
             #""requests" d="M180 100V0H210V100M240 100V100H270V50H300V100""#,
             #""gap" d="M0 100V0H180V100M210 100V0H240V100""#, #""deploy" d="M285 "#,
-            "11:59:00 – no data|11:59:30 – 0/s|12:00:00 – 5/s – &lt;i&gt;",
+            #"data-start="1800014130000""#, "|no data|0/s|5/s – &lt;i&gt;",
         ]
         for part in parts { #expect(html.contains(part)) }
         report.hour.observedMs[118] = 5_000

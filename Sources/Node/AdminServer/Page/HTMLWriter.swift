@@ -63,6 +63,23 @@ struct HTMLWriter {
         }
     }
 
+    // MARK: Times. The node writes UTC, and the script converts it to the browser's time zone.
+
+    enum TimeFormat: String { case date, seconds, milliseconds }
+
+    static let zone = "<span class=\"zone\">UTC</span>"
+
+    mutating func time(_ ms: Int64, _ format: TimeFormat) {
+        let text =
+            switch format {
+            case .date: StatusText.date(ms)
+            case .seconds: String(StatusText.time(ms).prefix(8))
+            case .milliseconds: StatusText.time(ms)
+            }
+        element("time", text, ["datetime": WallTime.text(ms: ms), "data-format": format.rawValue])
+        if format == .date { raw(" \(Self.zone)") }
+    }
+
     // MARK: Tables. ARIA roles are explicit, because the style turns rows into cards on a small screen.
 
     mutating func table(_ label: String, _ titles: [(String, String)], _ body: (inout HTMLWriter) -> Void) {

@@ -14,18 +14,17 @@ struct PageCharts {
 
     private let hour: Hour
     private let steps: Range<Int>
-    /// The start of each step and the end of the last: `12:34:30`.
-    private let times: [Substring]
 
     init(_ hour: Hour) {
         let recorded = hour.observedMs.drop { $0 == 0 }.count
         let first = Hour.stepCount - (Self.spans.first { $0 >= recorded } ?? Hour.stepCount)
         (self.hour, steps) = (hour, first..<Hour.stepCount)
-        times = (first...Hour.stepCount).map { Self.time(hour.startMs(ofStep: $0)) }
     }
 
     func writeCluster(to page: inout HTMLWriter) {
-        page.raw("<section id=\"hour\"><h2>Last hour <small>all backends, UTC; grey: missing data</small></h2>")
+        page.raw(
+            "<section id=\"hour\"><h2>Last hour <small>all backends, \(HTMLWriter.zone); grey: missing data</small></h2>"
+        )
         write(hour.cluster, hour.marks, to: &page)
         let latest = Array(hour.marks.reversed())
         Self.list(latest.prefix(Self.listedMarksMax), to: &page)
@@ -45,14 +44,13 @@ struct PageCharts {
         write(samples, hour.marks.filter { $0.backend.isEmpty || $0.backend == backend }, to: &page)
     }
 
-    private static func time(_ ms: Int64) -> Substring { StatusText.time(max(0, ms)).prefix(8) }
-
     /// The list is also the legend of the marks.
     private static func list(_ marks: ArraySlice<Hour.Mark>, to page: inout HTMLWriter) {
         page.raw("<ul class=\"marks\">")
         for mark in marks {
-            page.raw(
-                "<li><time>\(time(mark.atMs))</time> <b class=\"\(mark.kind.rawValue)\">\(mark.kind.rawValue)</b> ")
+            page.open("li")
+            page.time(mark.atMs, .seconds)
+            page.raw(" <b class=\"\(mark.kind.rawValue)\">\(mark.kind.rawValue)</b> ")
             page.sentence(mark.text)
             page.raw("</li>")
         }
@@ -61,11 +59,24 @@ struct PageCharts {
 
     // MARK: One row of charts
 
+    private struct Axis {
+        /// Evenly spaced values, from the top down, without the 0 at the bottom.
+        let ticks: [String]
+        /// A value's height, from 0 to 1.
+        let height: (Double) -> Double
+    }
+
+    private enum Scale {
+        /// `topMin` is the least value at the top of the axis.
+        case linear(topMin: Double)
+        /// Each latency bucket has the same height, so that a slow p99 doesn't flatten the median.
+        case buckets
+    }
+
     private struct Chart {
         let title: String
         let summary: String
-        /// The least value at the top of the axis.
-        let topMin: Double
+        let scale: Scale
         let format: (Double) -> String
         /// By CSS class, the value of a step, if it has one.
         let lines: KeyValuePairs<String, (Int) -> Double?>
@@ -75,19 +86,21 @@ struct PageCharts {
         func seconds(_ value: Float) -> Double? { value > 0 ? Double(value) : nil }
         let charts = [
             Chart(
-                title: "Requests", summary: "\(samples.total(\.requests)) in total", topMin: 0.1,
+                title: "Requests", summary: "\(samples.total(\.requests)) in total", scale: .linear(topMin: 0.1),
                 format: Self.perSecond, lines: ["requests": { rate(samples, $0) }]),
             Chart(
-                title: "Failures", summary: "\(samples.total(\.failures)) in total", topMin: 0.01,
+                title: "Failures", summary: "\(samples.total(\.failures)) in total", scale: .linear(topMin: 0.01),
                 format: StatusText.share, lines: ["failures": { samples[$0].failedShare }]),
             Chart(
-                title: "Response time", summary: "median and p99, estimated", topMin: 0.001, format: StatusText.latency,
+                title: "Response time", summary: "median and p99, log scale", scale: .buckets,
+                format: { LatencyBucket($0).text },
                 lines: ["p99": { seconds(samples[$0].p99) }, "p50": { seconds(samples[$0].p50) }]),
         ]
         let overlay = overlay(marks)
         // The script shows the text of the step under the pointer.
         let readings = steps.map { reading(samples, $0, marks) }.joined(separator: "|")
-        page.open("div", ["class": "charts", "data-steps": readings])
+        let startMs = hour.startMs(ofStep: steps.lowerBound)
+        page.open("div", ["class": "charts", "data-start": String(startMs), "data-steps": readings])
         for chart in charts { write(chart, overlay, to: &page) }
         page.close("div")
     }
@@ -108,10 +121,10 @@ struct PageCharts {
         }
         if sample.p50 > 0 {
             parts.append(
-                "median \(StatusText.latency(Double(sample.p50))), p99 \(StatusText.latency(Double(sample.p99)))")
+                "median \(LatencyBucket.text(Double(sample.p50))), p99 \(LatencyBucket.text(Double(sample.p99)))")
         }
         let events = marks.filter { $0.atMs >= startMs && $0.atMs < startMs + Hour.stepMs }
-        var lines = [String(times[step - steps.lowerBound]), parts.joined(separator: ", ")]
+        var lines = [parts.joined(separator: ", ")]
         lines += events.prefix(Self.stepMarksMax).map {
             $0.kind == .deploy ? $0.text : "\($0.kind.rawValue): \($0.text)"
         }
@@ -125,10 +138,11 @@ struct PageCharts {
             (name: line.key, values: steps.map { hour.observedMs[$0] > 0 ? line.value($0) : nil })
         }
         let peak = lines.flatMap(\.values).compactMap(\.self).max()
-        // The slack keeps the axis still when the traffic wavers around a round number.
-        let top = Self.roundUp((peak ?? 0) * 0.97, from: chart.topMin)
+        let axis = Self.axis(of: chart, peak: peak ?? 0)
         page.raw("<figure><figcaption><b>\(chart.title)</b> \(chart.summary)</figcaption>")
-        page.raw("<div class=\"y\"><span>\(chart.format(top))</span><span>0</span></div>")
+        page.raw("<div class=\"y\">")
+        for tick in axis.ticks + ["0"] { page.element("span", tick) }
+        page.close("div")
         page.open(
             "svg",
             [
@@ -137,12 +151,28 @@ struct PageCharts {
             ])
         for line in lines {
             // Rounding up keeps the smallest value above the axis.
-            let heights = line.values.map { $0.map { Int(($0 / top * 100).rounded(.up)) } }
+            let heights = line.values.map { $0.map { Int((axis.height($0) * 100).rounded(.up)) } }
             page.raw(Self.path(line.name, Self.outline(heights)))
         }
         page.raw(overlay + "</svg><div class=\"x\">")
-        for index in [0, steps.count / 2, steps.count] { page.raw("<span>\(times[index])</span>") }
+        for index in [0, steps.count / 2, steps.count] {
+            page.time(hour.startMs(ofStep: steps.lowerBound + index), .seconds)
+        }
         page.raw("</div></figure>")
+    }
+
+    private static func axis(of chart: Chart, peak: Double) -> Axis {
+        switch chart.scale {
+        case .linear(let topMin):
+            // The slack keeps the axis still when the traffic wavers around a round number.
+            let top = roundUp(peak * 0.97, from: topMin)
+            return Axis(ticks: [chart.format(top)]) { $0 / top }
+        case .buckets:
+            let middle = LatencyBucket(peak).index / 2 + 1
+            let top = min(2 * middle, LatencyBucket.edges.count - 1)
+            let ticks = [top, middle].map { StatusText.latency(LatencyBucket.edges[$0]) }
+            return Axis(ticks: ticks) { LatencyBucket($0).position / Double(top) }
+        }
     }
 
     /// The least round number that is at least `value`. `unit` is a power of ten.

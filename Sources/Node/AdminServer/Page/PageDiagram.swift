@@ -174,7 +174,7 @@ enum PageDiagram {
         if server.health != "up" { return server.health == "unknown" ? "not checked yet" : server.healthText }
         if server.isAside { return server.avoidance.map { "avoided: \($0.name)" } ?? "set aside" }
         guard let median = server.work.p50Seconds else { return "up" }
-        return (server.isSlow ? "slow: " : "") + StatusText.latency(median)
+        return (server.isSlow ? "slow: " : "") + LatencyBucket.text(median)
     }
 }
 

@@ -18,7 +18,7 @@ enum PageRevisions {
     }
 
     static func write(_ report: StatusReport, to page: inout HTMLWriter) {
-        guard let last = report.revisions.last else { return }
+        guard !report.revisions.isEmpty else { return }
         page.raw("<h2 id=\"configuration\">Configuration ")
         page.element("small", report.configurationFile)
         page.raw("</h2>")
@@ -38,24 +38,34 @@ enum PageRevisions {
                         page.mark("in use", "up")
                     }
                 }
-                page.cell("when", "\(StatusText.date(revision.atMs)) UTC")
+                page.cell("when") { $0.time(revision.atMs, .date) }
                 page.cell("changed", revision.changed)
                 page.cell("by", revision.from.isEmpty ? revision.node : "\(revision.from) on \(revision.node)")
                 page.cell("note", revision.note, "wide")
-                page.cell("", "acts") { page in
-                    let act = revision.isUnconfirmed ? "confirm" : revision == last ? "" : "rollback"
-                    if act.isEmpty { return }
-                    page.raw("<span class=\"act\">")
-                    page.button(
-                        act == "confirm" ? "Confirm" : "Roll back",
-                        [
-                            "data-act": act, "data-revision": "\(revision.number)",
-                            "aria-disabled": report.canChange ? "false" : "true",
-                        ])
-                    page.raw("</span>")
-                }
+                page.cell("", "acts") { writeAction(revision, report, to: &$0) }
                 page.close("tr")
             }
         }
+    }
+
+    /// A rollback across a change of the nodes may remove members, so it gets no button.
+    private static func writeAction(
+        _ revision: StatusReport.Revision, _ report: StatusReport, to page: inout HTMLWriter
+    ) {
+        let later = report.revisions.filter { $0.number > revision.number }
+        guard revision.isUnconfirmed || !later.isEmpty else { return }
+        let undone = Set(later.flatMap(\.sections)).sorted()
+        if undone.contains("nodes") {
+            let label = "the nodes have changed since"
+            return page.element("small", label, ["title": PageTerms[label]])
+        }
+        page.raw("<span class=\"act\">")
+        page.button(
+            revision.isUnconfirmed ? "Confirm" : "Roll back",
+            [
+                "data-act": revision.isUnconfirmed ? "confirm" : "rollback", "data-revision": "\(revision.number)",
+                "data-undone": undone.joined(separator: ", "), "aria-disabled": report.canChange ? "false" : "true",
+            ])
+        page.raw("</span>")
     }
 }

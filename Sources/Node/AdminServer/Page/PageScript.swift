@@ -1,9 +1,11 @@
 // PageScript: the status page's script. Without it the page is complete and reloads every two seconds. With it the node
 // pushes a new <main> every second and after every event, and the admin buttons work.
 //
-// The node renders all content. The script morphs the old DOM into the new one, which preserves focus,
+// The node renders all content but `PageRequests`. The script morphs the old DOM into the new one, which preserves focus,
 // selection and a screen reader's position. The token is kept in the tab's sessionStorage and is sent only to this
 // node, in a header that no other site can make a browser send.
+
+import NodeStatus
 
 enum PageScript {
     static let text = #"""
@@ -14,9 +16,9 @@ enum PageScript {
         document.documentElement.classList.add("live");
 
         /* Updates `old` to match `fresh`: attributes, then children. Keeps as many children as possible and never moves one,
-           because a moved element loses the focus. Search results and open details are left alone. */
+           because a moved element loses the focus. Lists that the script fills and open details are left alone. */
         function morph(old, fresh) {
-          if (old.id === "found" || old.id === "banned") return;
+          if (["found", "banned", "requests"].includes(old.id)) return;
           if (old.open) fresh.setAttribute("open", "");
           for (const { name } of [...old.attributes]) if (!fresh.hasAttribute(name)) old.removeAttribute(name);
           for (const { name, value } of fresh.attributes)
@@ -43,18 +45,44 @@ enum PageScript {
           return lengths;
         }
 
-        /* Applies the node's updates, and warns when they stop. */
-        let heard = performance.now(), source, destination;
+        /* Converts times to the browser's time zone. The tooltip keeps UTC, which the logs use. */
+        function localTime(date, format) {
+          const text = new Date(date - date.getTimezoneOffset() * 60000).toISOString().replace("T", " ");
+          return text.slice(format === "date" ? 0 : 11, format === "milliseconds" ? 23 : 19);
+        }
+        function localize(root) {
+          for (const time of root.querySelectorAll("time")) {
+            time.textContent = localTime(new Date(time.dateTime), time.dataset.format);
+            time.title = time.dateTime;
+          }
+          for (const zone of root.querySelectorAll(".zone")) {
+            /* A date may be from before a change to or from daylight saving time. */
+            const offset = new Date(zone.previousElementSibling?.dateTime ?? Date.now()).getTimezoneOffset();
+            const span = new Date(Math.abs(offset) * 60000).toISOString().slice(11, 16);
+            zone.textContent = offset ? `UTC${offset < 0 ? "+" : "−"}${span}` : "UTC";
+          }
+        }
+        localize(document);
+
+        /* Applies the node's updates, and warns when they stop. A slow browser skips to the latest one. */
+        let heard = performance.now(), source, destination, pending;
         function connect() {
           source?.close();
+          pending = null;
           source = new EventSource(`live${location.search}`);
-          source.addEventListener("main", update);
+          source.addEventListener("main", ({ data }) => {
+            if (!pending) setTimeout(update);
+            pending = data;
+          });
         }
         connect();
-        function update(event) {
+        function update() {
+          if (!pending) return;
           heard = performance.now();
-          const fresh = new DOMParser().parseFromString(event.data, "text/html").querySelector("main");
+          const fresh = new DOMParser().parseFromString(pending, "text/html").querySelector("main");
           const held = document.activeElement;
+          pending = null;
+          localize(fresh);
           filter(fresh);
           morph(document.querySelector("main"), fresh);
           /* The focused button's row moved to or from the top of the table. */
@@ -100,9 +128,10 @@ enum PageScript {
           const chart = target.closest?.(".charts svg"), reading = byId("reading");
           reading.hidden = !chart;
           if (!chart) return;
-          const box = chart.getBoundingClientRect(), steps = chart.closest(".charts").dataset.steps.split("|");
-          const index = Math.min(steps.length - 1, Math.trunc((clientX - box.left) / box.width * steps.length));
-          reading.textContent = steps[Math.max(0, index)].replaceAll(" – ", "\n");
+          const box = chart.getBoundingClientRect(), { dataset } = chart.closest(".charts"), steps = dataset.steps.split("|");
+          const index = Math.max(0, Math.min(steps.length - 1, Math.trunc((clientX - box.left) / box.width * steps.length)));
+          const start = new Date(Number(dataset.start) + index * \#(Hour.stepMs));
+          reading.textContent = `${localTime(start, "seconds")}\n${steps[index].replaceAll(" – ", "\n")}`;
           const { offsetWidth: width, offsetHeight: height } = reading;
           reading.style.left = `${Math.max(0, Math.min(clientX - width / 2, document.body.clientWidth - width))}px`;
           reading.style.top = `${box.top > height + 8 ? box.top - height - 8 : box.bottom + 8}px`;
@@ -126,6 +155,7 @@ enum PageScript {
           if (find.id !== "find") return;
           filter(document.querySelector("main"));
           const asked = find.value, words = filterWords();
+          byId("earlier")?.toggleAttribute("open", words.length > 0);
           const { backends } = words.length ? await (await request("status")).json() : { backends: [] };
           if (find.value !== asked) return;
           const lines = backends.flatMap(({ name, servers }) =>
@@ -157,10 +187,13 @@ enum PageScript {
         document.addEventListener("click", event => {
           const button = event.target.closest("button[data-act]");
           if (!button || button.ariaDisabled === "true") return;
-          action = { ...button.dataset };
-          const subject = action.act.includes("ban") ? "clients"
-            : action.server || action.to || (action.revision ? `revision ${action.revision}` : "the pending change");
-          byId("ask-title").textContent = `${button.textContent.trim()}: ${subject}`;
+          const { act, server, to, revision } = button.dataset;
+          const subject = act.includes("ban") ? "clients" : server || to || (revision ? `revision ${revision}` : "the pending change");
+          ask({ ...button.dataset }, `${button.textContent.trim()}: ${subject}`);
+        });
+        function ask(wanted, title) {
+          action = wanted;
+          byId("ask-title").textContent = title;
           byId("ask-what").textContent = {
             drain: "No node sends new requests to the server. Requests in flight finish.",
             ready: "The server gets requests again when it is up.",
@@ -170,7 +203,9 @@ enum PageScript {
             ban: "All nodes refuse the clients on all frontends, and end their connections.",
             unban: "All nodes accept the clients again.",
             bans: "The list has clients' addresses, so it needs the admin token.",
-            rollback: "All nodes return to that configuration immediately.",
+            requests: "Requests have clients' addresses and paths, so they need the admin token.",
+            rollback: "All nodes return to that configuration immediately."
+              + (action.undone ? ` That undoes all later changes to ${action.undone}.` : ""),
             cancel: "All nodes keep the last confirmed configuration, or return to it.",
             confirm: "The revision stays in use. Without confirmation, all nodes return to the previous one.",
           }[action.act] + (action.last && action.act !== "ready"
@@ -183,7 +218,7 @@ enum PageScript {
           form.elements.token.value = sessionStorage.getItem("triad-token") || "";
           byId("ask-problem").textContent = "";
           dialog.showModal();
-        });
+        }
         form.addEventListener("submit", async event => {
           if (event.submitter?.value === "cancel") return;
           event.preventDefault();
@@ -201,6 +236,7 @@ enum PageScript {
           try {
             const headers = { "Authorization": `Bearer ${token}`, "Content-Type": "application/json" };
             const { ok, text } = action.act === "bans" ? await listBans(headers)
+              : action.act === "requests" ? await loadRequests(token)
               : await (await request(`admin/${action.act}`, { method: "POST", headers, body: JSON.stringify(body) })).json();
             if (ok) {
               sessionStorage.setItem("triad-token", token);
@@ -214,5 +250,7 @@ enum PageScript {
           form.elements.go.disabled = false;
           byId("ask-problem").textContent = problem;
         });
+
+        \#(PageRequests.script)
         """#
 }

@@ -23,7 +23,7 @@ extension BanList {
             for ban in shown {
                 page.open("tr", ["id": "ban-\(ban.network)\(ban.owner.isEmpty ? "" : "@")\(ban.owner)", "role": "row"])
                 page.element("th", ban.network, ["role": "rowheader", "scope": "row"])
-                page.cell("when", "\(StatusText.date(wallTime(ban.sinceMs))) UTC")
+                page.cell("when") { $0.time(wallTime(ban.sinceMs), .date) }
                 page.cell("expires", remainingSeconds(ban).map { "in \(StatusText.shortSpan($0))" } ?? "never")
                 page.cell("owner", ban.owner)
                 page.cell("note", ban.note, "wide")

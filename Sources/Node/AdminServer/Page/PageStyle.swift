@@ -48,7 +48,7 @@ enum PageStyle {
         .failed{color:var(--odd);font-weight:650}.bad .failed{color:var(--bad)}
         .hop{flex:none;display:block;width:8.2rem;padding:.25rem .65rem;border:1px solid var(--line);
         border-left:.25rem solid var(--up);border-radius:.5rem;background:var(--bg);color:var(--ink);text-decoration:none;line-height:1.3}
-        .hop b{display:block;overflow:hidden;text-overflow:ellipsis}.hop small{display:block;color:var(--soft);font-size:.78rem}
+        [id^=way-server-]>.hop{width:11.5rem}.hop b{display:block;overflow-wrap:anywhere}.hop small{display:block;color:var(--soft);font-size:.78rem}
         .hop.odd{border-color:var(--odd);background:var(--oddbg)}.hop.bad{border-color:var(--bad);background:var(--badbg)}
         a.hop:hover{border-color:var(--accent)}.way>ul>li>.flow{flex-grow:0}.way>ul>li>.hop{width:10.5rem}
         .way .more{padding-left:5.6rem;font-size:.8rem}.nodes{flex:none;display:grid;grid-template-rows:1fr auto 1fr}.nodes::before{content:""}
@@ -88,6 +88,7 @@ enum PageStyle {
         .marks{list-style:none;margin:0;padding:0;font-size:.88rem;overflow-wrap:anywhere}.marks time{color:var(--soft)}
         .marks b{display:inline-block;width:5.6rem;margin-left:.4rem;padding-left:.4rem;border-left:2px solid;line-height:1.1}
         .marks .deploy,.marks .quorum{border-left-style:dashed}.marks .change{border-left-style:dotted}#hour details{margin:0;font-size:.88rem}
+        #earlier{margin:0}#earlier summary{padding:.3rem 0;font-size:.88rem}
         #reading{position:fixed;z-index:3;margin:0;padding:.3rem .6rem;width:max-content;max-width:min(28rem,100%);border-radius:.45rem;
         background:var(--ink);color:var(--bg);font-size:.85rem;white-space:pre-line;pointer-events:none}
         .tiles{display:grid;grid-template-columns:repeat(auto-fill,minmax(10.5rem,1fr));gap:.25rem;font-size:.85rem}
@@ -124,9 +125,18 @@ enum PageStyle {
         #done:empty{display:none}#done{position:fixed;bottom:1rem;left:50%;transform:translateX(-50%);background:var(--ink);
         color:var(--bg);padding:.6rem 1.1rem;border-radius:.7rem;margin:0;max-width:90vw;z-index:3}
         #finder{margin-top:1.2rem;white-space:normal;font-size:.88rem;color:var(--soft)}.live #finder{display:block}
-        #finder input{font:inherit;padding:.3rem .6rem;border-radius:.45rem;border:1px solid var(--soft);background:var(--card);
+        :is(#finder,#query) input{font:inherit;padding:.3rem .6rem;border-radius:.45rem;border:1px solid var(--soft);background:var(--card);
         color:var(--ink)}#found{margin:.4rem 0 0;padding-left:1.2rem;overflow-wrap:anywhere}
-        @media(min-width:1280px){.again>th,.again>.n{opacity:0}}
+        #query{flex-wrap:wrap;align-items:center;gap:.4rem 1rem;font-size:.88rem}#query input:not([type=checkbox]){width:7rem}
+        #requests-note{margin:.5rem 0;font-size:.88rem;color:var(--soft)}#requests .wide{overflow-wrap:anywhere}
+        #recent{max-height:min(70vh,26rem);overflow-y:auto}#recent details{margin:0}#recent summary{font-weight:400}
+        #busiest{display:grid;grid-template-columns:repeat(auto-fit,minmax(min(34rem,100%),1fr));gap:.7rem}
+        #busiest h2{grid-column:1/-1;margin-bottom:0}#busiest table{display:table;background:var(--card);font-size:.85rem}
+        #busiest :is(thead,tbody,tr,th,td){display:revert;border-radius:0}#busiest :is(th,td){padding:.25rem .4rem}
+        #busiest td::before{display:none}#busiest .n{text-align:right;width:1%}#busiest th.n{white-space:normal}
+        @media(min-width:1280px){#busiest th.n{white-space:nowrap}#recent .wide{width:26%}td.why{min-width:6rem}
+        #recent [data-t=client]{max-width:10rem;overflow-wrap:break-word}[data-t=health] small{white-space:normal}
+        td[data-t=p50],td[data-t=p99]{font-size:.8rem}.again>th,.again>.n{opacity:0}}
         footer{margin-top:1.6rem;color:var(--soft);font-size:.88rem}
         @media(max-width:1279px){table,tbody,tr,th,td{display:block}thead{display:none}table{background:none;border:0}
         tbody tr{background:var(--card);border:1px solid var(--line);border-radius:.7rem;margin-bottom:.6rem;
@@ -148,7 +158,14 @@ enum PageStyle {
         @media(max-width:640px){nav{order:1;flex-basis:100%;margin:0;font-size:.85rem;gap:0 .7rem;flex-wrap:nowrap;overflow-x:auto}.facts{grid-template-columns:1fr 1fr}main{display:flex;flex-direction:column}main>*{order:2;min-width:0}main>header,main>.lead,main>.way{order:0}
         main>.problems{order:1}.way:has(.bad,.ill) :is(.spare,.well){display:none}
         .way .ill:not(:has(~.ill))::before{bottom:auto;height:1.25rem}
-        #servers tbody tr:not(.bad):not(.odd){padding:.3rem .8rem}
+        tbody tr,.events li{display:flex;flex-wrap:wrap;align-items:baseline;gap:.15rem .7rem;padding:.35rem .7rem}
+        tbody tr{margin-bottom:.3rem}tbody th{font-size:1rem;overflow-wrap:anywhere}#servers tbody th{flex-basis:100%}
+        tbody th small,td small{display:inline-block;margin-left:.35rem}td:empty,.again>th,.again>.n{display:none}
+        td[data-t]::before{display:inline;margin-right:.3rem}td:is([data-t=""],[data-t=state],[data-t=health])::before{display:none}
+        td[data-t=health]{white-space:normal}td.why{max-width:none}td .spark{display:inline-block;width:5.5rem;height:1rem}
+        td button{font-size:.9rem;padding:.3rem .6rem}.events{font-size:.88rem;overflow-wrap:anywhere}h2{margin-top:1.2rem}
+        #recent td:not([data-t=attempts])::before{display:none}#recent .wide{flex-basis:100%}
+        #hour svg{height:3.2rem}#servers .charts{grid-template-columns:repeat(3,88%);overflow-x:auto}
         #servers tr:not(.bad):not(.odd)>td:not([data-t=health]):not([data-t="requests/s"]):not(:has(button)){display:none}}
         """
 }

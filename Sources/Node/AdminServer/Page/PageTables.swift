@@ -173,8 +173,8 @@ enum PageTables {
         let work = server.work
         page.cell("requests/s", StatusText.rate(work.requestsPerSecond), "n")
         page.cell("last 2 min", "wide") { $0.spark(work.trace, "Requests per second") }
-        page.cell("p50", work.p50Seconds.map(StatusText.latency) ?? "–", server.isSlow ? "n bad" : "n")
-        page.cell("p99", work.p99Seconds.map(StatusText.latency) ?? "–", "n")
+        page.cell("p50", LatencyBucket.text(work.p50Seconds), server.isSlow ? "n bad" : "n")
+        page.cell("p99", LatencyBucket.text(work.p99Seconds), "n")
         let isFull = server.maxConnections > 0 && server.metrics[.sessions] >= server.maxConnections
         page.cell("sessions", isFull ? "n odd" : "n") { page in
             page.text(String(work[.sessions]))
@@ -257,6 +257,8 @@ enum PageTables {
 
     // MARK: - The timeline
 
+    private static let unfoldedEventsMax = 6
+
     /// One line of the timeline: an event that one or more nodes logged at about the same time.
     struct Moment {
         var event: StatusEvent
@@ -281,16 +283,22 @@ enum PageTables {
     }
 
     static func writeEvents(_ report: StatusReport, to page: inout HTMLWriter) {
-        page.raw("<h2 id=\"events\">Events <small>latest first, UTC</small></h2><ol class=\"events\">")
+        page.raw("<h2 id=\"events\">Events <small>latest first, \(HTMLWriter.zone)</small></h2><ol class=\"events\">")
         // The script matches lines by id, so events of one kind in the same millisecond need distinct ids.
         var alike: [String: Int] = [:]
-        for moment in moments(report).prefix(StatusPage.eventsMax) {
+        let listed = moments(report).prefix(StatusPage.eventsMax)
+        for (index, moment) in listed.enumerated() {
+            if index == unfoldedEventsMax {
+                page.raw("</ol><details id=\"earlier\">")
+                page.element("summary", "\(listed.count - index) earlier")
+                page.raw("<ol class=\"events\">")
+            }
             let event = moment.event
             let id = "event-\(event.atMs)-\(event.kind)-\(moment.nodes[0])"
             let number = alike[id, default: 0]
             alike[id] = number + 1
             page.open("li", ["id": number == 0 ? id : "\(id)-\(number)"])
-            page.element("time", StatusText.time(event.atMs), ["datetime": WallTime.text(ms: event.atMs)])
+            page.time(event.atMs, .milliseconds)
             page.element("b", moment.nodes.sorted().joined(separator: " "))
             page.raw("<span>")
             page.mark(event.kind, tone(event.kind))
@@ -301,6 +309,7 @@ enum PageTables {
             page.close("li")
         }
         page.raw("</ol>")
+        if listed.count > unfoldedEventsMax { page.close("details") }
     }
 
     private static func tone(_ kind: String) -> String {

@@ -15,7 +15,8 @@ enum PageTerms {
         "requests/s, all nodes":
             "Requests per second on all nodes together. The graph covers two minutes; red marks errors.",
         "failed": failed, "failed, \(ServerOutcomes.windowName)": failed,
-        "median response time": "Half of the recent responses began within this time, and 99% within p99.",
+        "median response time":
+            "Half of the recent responses began within this time, and 99% within p99. Triad counts times in ranges.",
         "served": "A server responded with a status below 500, or accepted the TCP connection.",
         "refused on purpose": "A rule, a limit, a ban or a login service refused the request. That isn't a failure.",
         "still waiting": "The client waits for a response now. Long polls do so by design.",
@@ -43,11 +44,16 @@ enum PageTerms {
         "requests": "Requests since the nodes started.",
         "last check": "The result of this node's latest health check of the server.",
         "weight": "The server's share of the requests, relative to the other servers of its backend.",
+        "old": "The running deploy replaces this server.",
+        "new": "The backend uses this server if the running deploy succeeds.",
         "origin: file": "The configuration file lists the server.",
         "origin: added": "The server comes from triad add. triad show --effective prints a file that lists it.",
         "origin: deploy": "The server comes from triad deploy. triad show --effective prints a file that lists it.",
         "origin: discovery": "DNS lists the server under the name in the backend's discover key.",
         "origin: docker": "The server is a container that its labels add.",
+        // Requests.
+        "attempts": "The servers that Triad tried, with the time and the error of each attempt.",
+        "count": "The number of requests. With heavy traffic, it is an estimate.",
         // Frontends.
         "frontend": "A port that clients connect to.",
         "requests for": "The conditions of a rule or route, in the order in which they are evaluated.",
@@ -79,6 +85,8 @@ enum PageTerms {
         "stats age": "The age of the node's latest metrics. Nodes send them every second.",
         // Revisions and details.
         "revision": "A version of the cluster's configuration, created by triad apply.",
+        "the nodes have changed since":
+            "A rollback to this revision may remove nodes. If that is intended, run triad rollback with its number.",
         "unconfirmed": "The revision is rolled back unless an operator confirms it in time.",
         "lease":
             "The time for which a majority has promised to elect no other leader. The leader renews it constantly.",

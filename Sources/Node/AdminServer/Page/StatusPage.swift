@@ -23,7 +23,8 @@ enum StatusPage {
             + "form-action 'none'; frame-ancestors 'none'"
     }()
 
-    static func html(_ report: StatusReport, opened: [String] = []) -> [UInt8] {
+    /// - Parameter isSignedIn: the browser has sent credentials, so the script needs no token to read requests.
+    static func html(_ report: StatusReport, opened: [String] = [], isSignedIn: Bool = false) -> [UInt8] {
         var page = HTMLWriter()
         page.raw(
             "<!DOCTYPE html>\n<html lang=\"en\"><head><meta charset=\"utf-8\">"
@@ -32,7 +33,8 @@ enum StatusPage {
                 + "<link rel=\"icon\" href=\"data:image/svg+xml,%3Csvg xmlns='http://www.w3.org/2000/svg' viewBox='0 0 8 8'%3E"
                 + "%3Cpath d='M4 0l4 7H0z' fill='%232458d3'/%3E%3C/svg%3E\">")
         page.element("title", title(report))
-        page.raw("<style>\(PageStyle.text)</style></head><body>\n")
+        page.raw("<style>\(PageStyle.text)</style></head>")
+        page.open("body", ["data-signed-in": isSignedIn ? "yes" : ""])
         let first = report.isVIPOnly ? "nodes" : "servers"
         page.raw(
             "<a class=\"skip\" href=\"#\(first)\">Skip to the \(first)</a><p id=\"stale\" role=\"alert\" hidden></p>")
@@ -61,6 +63,7 @@ enum StatusPage {
         let rules = report.traffic.frontends.reduce(0) { $0 + $1.rules.count + $1.routes.count }
         if report.backends.reduce(rules, { $0 + $1.servers.count }) > findFrom { page.raw(find) }
         PageBackends.write(report, charts, opened: opened, to: &page)
+        if !report.isVIPOnly { PageRequests.write(to: &page) }
         PageContainers.write(report, to: &page)
         PageFrontends.write(report, to: &page)
         if !report.isVIPOnly { report.denials.bans.write(to: &page, canChange: report.canChange) }
@@ -107,7 +110,8 @@ enum StatusPage {
         page.text(report.cluster)
         page.raw("</h1><nav aria-label=\"Sections\">")
         let sections = [
-            ("Servers", !report.isVIPOnly), ("Frontends", !report.traffic.frontends.isEmpty),
+            ("Servers", !report.isVIPOnly), ("Requests", !report.isVIPOnly),
+            ("Frontends", !report.traffic.frontends.isEmpty),
             ("Bans", report.denials.bans.count > 0 && !report.isVIPOnly), ("Nodes", true),
             ("Checks", !report.checks.isEmpty),
             ("Certificates", !report.certificates.isEmpty), ("Events", true),
@@ -193,9 +197,9 @@ enum StatusPage {
             )
         }
         let lately = ServerOutcomes(sum: report.backends.flatMap(\.servers).map(\.work.lately)).latency
-        fact("median response time", lately.percentile(0.5).map(StatusText.latency) ?? "–", to: &page) { page in
+        fact("median response time", LatencyBucket.text(lately.percentile(0.5)), to: &page) { page in
             guard let most = lately.percentile(0.99) else { return }
-            page.element("small", "p99 \(StatusText.latency(most))")
+            page.element("small", "p99 \(LatencyBucket.text(most))")
         }
         fact("clients", String(work[.connections]), to: &page) {
             $0.element("small", "\(StatusText.count(work[.inFlight], "request")) in flight")
