@@ -1,17 +1,18 @@
 """The status page works in Chromium: it updates itself, its buttons act, and it is legible and accessible in every state.
 
-The tests share a cluster and a browser, and stand in the order of increasing damage. Each asks for the state that it needs,
+Most tests share a cluster and a browser, and stand in the order of increasing damage. Each asks for the state that it needs,
 so it also runs alone. `--pictures FOLDER` saves screenshots of each state.
 """
 
 import time
 from contextlib import closing
+from datetime import datetime, timedelta
 
 import pytest
 
-from harness import TOKEN, VIP, Node, wait
+from harness import SERVERS, TOKEN, VIP, Node, wait
 from harness.page import StatusPage, wait_for_none
-from harness.shop import ADDRESSES, VIPS, Shop
+from harness.shop import VIPS, Shop
 
 pytestmark = [pytest.mark.needs("chromium", "curl", "openssl"), pytest.mark.xdist_group("page")]
 ERRORS = "clients of backend shop get errors"
@@ -19,6 +20,12 @@ ERRORS = "clients of backend shop get errors"
 
 def button(action, server):
     return f'button[data-act={action}][data-server="api/{server}"]'
+
+
+def show_requests(page):
+    page.run(f"sessionStorage.setItem('triad-token', {TOKEN!r})")
+    page.click("#query button")
+    page.wait_for("#requests-note", "Matching requests")
 
 
 @pytest.fixture(scope="module")
@@ -30,22 +37,92 @@ def shop(shared_cluster):
 def browser(shop, pytestconfig):
     """Shows the page of a standby, while clients send requests."""
     with closing(StatusPage(shop.cluster, pytestconfig.option.pictures)) as browser:
-        shop.cluster.load(rate=200)
+        shop.cluster.load(rate=30)
         shop.cluster.load(rate=20, url=f"http://{VIP}/shop")
         browser.visit(shop.standby)
-        wait("the owner on the page", lambda: browser.owner() == shop.leader.name)
+        wait("the owner on the page", lambda: browser.owner() == shop.cluster.owner().name)
         yield browser
 
 
 @pytest.fixture
 def page(shop, browser):
-    """The browser, for a test that must leave no error or warning on the console."""
-    yield browser
+    """The browser, for a test that must leave no error or warning on the console. Undoes what an earlier test left."""
     browser.reset_size()
-    browser.visit(shop.standby)
-    complaints = browser.complaints.copy()
+    browser.run("byId('ask').close(); byId('query').reset(); sessionStorage.clear()")
+    browser.filter("")
     browser.complaints.clear()
-    assert not complaints
+    yield browser
+    # The browser's events are only read during a call.
+    browser.run("true")
+    assert not browser.complaints
+
+
+# A large site. It has its own node and browser, and comes first, so that it never runs beside the shared cluster.
+
+
+@pytest.fixture
+def large_site(cluster):
+    """A single node with 300 routed backends and a password. The server of site299 is down."""
+    # Created first, because Chromium aborts its requests when an interface gets its link-local address.
+    client = cluster.client
+    cluster.own_sessions = True
+    node = cluster.add(Node(cluster, "solo"), "10.80.0.31")
+    names = [f"site{number}" for number in range(300)]
+    cluster.start_api()
+    backends = [{"name": name, "check": False, "servers": [{"id": "s", "address": f"{SERVERS}:8080"}]} for name in names]
+    backends[-1] = {"name": names[-1], "servers": [{"id": "s", "address": f"{SERVERS}:9"}]}
+    node.configure(
+        cluster="large",
+        nodes=cluster.members([node]),
+        vip=None,
+        gossip=None,
+        status={"user": "ops", "passwordFile": "admin.token"},
+        frontends=[{"name": "http", "port": 80, "routes": [{"host": f"{name}.example", "backend": name} for name in names]}],
+        backends=backends,
+    )
+    node.start()
+    wait("the large site", lambda: "API #" in client.get(f"http://{node.address}/", Host="site1.example"))
+    return node.address
+
+
+@pytest.fixture
+def own_page(cluster, large_site, pytestconfig):
+    with closing(StatusPage(cluster, pytestconfig.option.pictures)) as page:
+        yield page
+        assert not page.complaints
+
+
+def test_300_backends_are_folded(cluster, own_page, large_site):
+    page = own_page
+
+    def wait_until_unfolded(*numbers):
+        ids = "[...document.querySelectorAll('section[id^=backend-]')].map(e => e.id)"
+        wait_for_none("wrongly folded backends", lambda: set(page.run(ids)) ^ {f"backend-site{number}" for number in numbers})
+
+    live = f"http://{large_site}:8084/live?open=site7"
+    assert cluster.client.run("curl", "-so", "/dev/null", "-m", "60", "-w", "%{http_code}", live).out == "401"
+    page.open(f"http://ops:{TOKEN}@{large_site}:8084/")
+    wait_until_unfolded(299)
+    # The password is enough to read requests.
+    page.wait_for("#recent", "GET site1.example/")
+    page.size(1280)
+    assert page.run("document.documentElement.scrollHeight") < 6000
+    # A tile and a route open their backends, which stay open after a reload and updates.
+    page.run("""byId('backend-site250').click(); document.querySelector('td [href="#backend-site7"]').click()""")
+    wait_until_unfolded(7, 250, 299)
+    page.open(page.run("location.href"))
+    is_drawn = f"heard > {page.run('heard') + 1000} && !!document.querySelector('#backend-site250 path.p50')"
+    url = f"http://{large_site}/"
+    wait("updates and a chart", lambda: cluster.client.get(url, Host="site250.example") and page.run(is_drawn))
+    wait_until_unfolded(7, 250, 299)
+    page.click("#backend-site7 .fold")
+    wait_until_unfolded(250, 299)
+    page.filter("site42 8080")
+    page.until("byId('found').querySelector('a')?.hash == '#backend-site42'")
+    page.filter("")
+    if page.pictures:
+        page.check_legible()
+        page.save_pictures("large")
 
 
 # A healthy cluster.
@@ -96,8 +173,18 @@ def test_the_filter_outlasts_an_update(page):
 
 
 def test_a_standby_shows_the_leaders_traffic(shop, page):
+    shop.cluster.handover(shop.leader)
     page.until(f"""parseFloat(document.querySelector('#node-{shop.leader} [data-t="requests/s"]').textContent) > 0""")
     page.until("document.querySelector('.facts .spark path')?.getAttribute('d').length > 60")
+
+
+def test_times_are_local(page):
+    page.call("Emulation.setTimezoneOverride", timezoneId="Asia/Kolkata")
+    page.wait_for("#events", "UTC+05:30")
+    times = page.run("[...document.querySelectorAll('.events time, .x time')].map(e => [e.dateTime, e.textContent])")
+    assert times
+    for utc, shown in times:
+        assert shown.startswith(f"{datetime.fromisoformat(utc) + timedelta(hours=5.5):%H:%M:%S}")
 
 
 def test_a_wrong_token_is_refused(page):
@@ -111,6 +198,7 @@ def test_a_wrong_token_is_refused(page):
 
 @pytest.fixture(scope="module")
 def drained(browser):
+    browser.run("byId('ask').close()")
     browser.focus(button("drain", "api_2"))
     assert "done" in browser.act(button("drain", "api_2"), token=TOKEN)
 
@@ -189,21 +277,45 @@ def test_nothing_covers_a_button_on_a_phone(page):
     wait_for_none("covered buttons", lambda: page.run(covered))
 
 
+def test_a_phone_gets_a_short_page_and_long_ids_are_whole(page):
+    page.size(390, 844, phone=True)
+    assert page.run("document.documentElement.scrollHeight") < 7000
+    page.size(1280)
+    assert page.run("""(() => {
+        const name = byId('way-server-api/api_1').querySelector('b')
+        name.textContent = '2001_db8_1234_5678__21_30001'
+        return name.scrollWidth <= name.clientWidth
+    })()""")
+
+
 # Failing servers.
 
 
 @pytest.fixture(scope="module")
 def errors(shop, browser):
-    if browser.pictures:
-        shop.set_mood("slow", ("shop_2",))
-        browser.wait_for_headline("server shop/shop_2 is slow")
-        browser.save_pictures("slow")
+    """The servers of `shop` have failed for a while."""
+    try:
+        if browser.pictures:
+            shop.set_mood("slow", ("shop_2",))
+            browser.wait_for_headline("server shop/shop_2 is slow")
+            browser.save_pictures("slow")
+        shop.set_mood("errors")
+        browser.wait_for_headline(ERRORS)
+    finally:
+        shop.set_mood("fine")
+
+
+@pytest.fixture
+def failing(shop, page, errors):
+    """The servers of `shop` fail during the test."""
     shop.set_mood("errors")
-    browser.wait_for_headline(ERRORS)
+    yield
+    shop.set_mood("fine")
 
 
-def test_errors_come_first_although_the_checks_pass(shop, page, errors):
-    assert "status 500" in page.headline()
+def test_errors_come_first_although_the_checks_pass(shop, page, failing):
+    page.wait_for_headline(ERRORS)
+    page.wait_for_headline("status 500")
     assert {server["health"] for server in shop.standby.servers("shop")} == {"up"}
     for node in shop.cluster.nodes:
         node.process.wait_for(f" problem: {ERRORS}")
@@ -211,65 +323,37 @@ def test_errors_come_first_although_the_checks_pass(shop, page, errors):
         assert shop.client.run(shop.cluster.binary, "status", "--url", url).out.startswith(f"! {ERRORS}")
         assert ERRORS in shop.client.get(f"{url}/metrics")
     page.save_pictures("errors")
-    # The errors take 10 to 20 s to leave the status. The next test runs meanwhile.
-    shop.set_mood("fine")
 
 
-@pytest.fixture
-def large_site(shop, page):
-    """A single node with 300 routed backends and a password. The server of site299 is down."""
-    node = shop.cluster.add(Node(shop.cluster, "solo"), "10.80.0.31")
-    names = [f"site{number}" for number in range(300)]
-    server = ADDRESSES["files_1"]
-    backends = [{"name": name, "check": False, "servers": [{"id": "s", "address": f"{server}:8080"}]} for name in names]
-    backends[-1] = {"name": names[-1], "servers": [{"id": "s", "address": f"{server}:9"}]}
-    node.configure(
-        cluster="large",
-        nodes=shop.cluster.members([node]),
-        vip=None,
-        gossip=None,
-        certificates=None,
-        status={"user": "ops", "passwordFile": "admin.token"},
-        frontends=[{"name": "http", "port": 80, "routes": [{"host": f"{name}.example", "backend": name} for name in names]}],
-        backends=backends,
-    )
-    node.start()
-    wait("the large site", lambda: node.get(f"{node.url}/health"))
-    yield node.address
-    page.visit(shop.standby)
-    node.kill()
+def test_a_problem_links_to_its_requests_after_a_sign_in(shop, page, failing):
+    page.wait_for_headline(ERRORS)
+    assert not page.text("#requests td")
+    assert page.act('.lead [href="#requests"]', token=TOKEN) == "Sign in: done"
+    page.wait_for_update()
+    assert set(page.text("#recent summary").splitlines()) == {f"GET {VIP}/shop"}
+    assert "500" in page.text("#recent [data-t=status]") and "200" not in page.text("#recent [data-t=status]")
+    assert "shop_1" in page.text("#recent [data-t=attempts]")
+    assert shop.client.address in page.text("[data-top=client]")
+    page.save_pictures("requests")
 
 
-def test_300_backends_are_folded(shop, page, large_site):
-    def wait_until_unfolded(*numbers):
-        ids = "[...document.querySelectorAll('section[id^=backend-]')].map(e => e.id)"
-        wait_for_none("wrongly folded backends", lambda: set(page.run(ids)) ^ {f"backend-site{number}" for number in numbers})
+def test_clients_text_stays_text(shop, page):
+    markup = "<img src=x>"
+    page.run("byId('query').elements.backend.value = 'files'")
 
-    live = f"http://{large_site}:8084/live?open=site7"
-    assert shop.client.run("curl", "-so", "/dev/null", "-m", "60", "-w", "%{http_code}", live).out == "401"
-    page.open(f"http://ops:{TOKEN}@{large_site}:8084/")
-    wait_until_unfolded(299)
-    page.size(1280)
-    assert page.run("document.documentElement.scrollHeight") < 6000
-    # A tile and a route open their backends, which stay open after a reload and updates.
-    page.run("""byId('backend-site250').click(); document.querySelector('td [href="#backend-site7"]').click()""")
-    wait_until_unfolded(7, 250, 299)
-    page.open(page.run("location.href"))
-    is_drawn = f"heard > {page.run('heard') + 1000} && !!document.querySelector('#backend-site250 path.p50')"
-    wait("updates and a chart", lambda: shop.client.get(f"http://{large_site}/", Host="site250.example") and page.run(is_drawn))
-    wait_until_unfolded(7, 250, 299)
-    page.click("#backend-site7 .fold")
-    wait_until_unfolded(250, 299)
-    page.filter("site42 8080")
-    page.until("byId('found').querySelector('a')?.hash == '#backend-site42'")
-    page.filter("")
-    if page.pictures:
-        page.check_legible()
-        page.save_pictures("large")
+    def is_listed():
+        # Later requests displace an ordinary one, so each look needs a new one.
+        shop.client.get(f"http://{VIP}/files/page?key=secret", **{"User-Agent": markup})
+        show_requests(page)
+        return markup in page.text("#recent") and markup in page.text("[data-top=agent]")
+
+    wait("the request and its agent", is_listed)
+    assert not page.run("!!document.querySelector('#requests img')")
+    assert "/files/page" in page.text("#recent") and "secret" not in page.text("#requests")
+    page.check_legible(widths=(320, 1280))
 
 
-def test_errors_that_have_ended_leave_the_headline(shop, page, errors):
-    shop.set_mood("fine")
+def test_errors_that_have_ended_leave_the_headline(page, errors):
     page.wait_for_headline("All is well")
 
 
@@ -279,11 +363,13 @@ def test_errors_that_have_ended_leave_the_headline(shop, page, errors):
 @pytest.fixture(scope="module")
 def failover(shop, browser, drained, errors):
     """Kills the leader while a button has the focus. The drain and the errors come before, for the charts."""
-    shop.set_mood("fine")
+    # On a busy machine, the leader may have handed over.
+    shop.cluster.handover(shop.leader)
+    wait("the first owner", lambda: browser.owner() == shop.leader.name)
     browser.wait_for_headline("All is well")
+    browser.run("byId('ask').close()")
     browser.focus(button("ready", "api_3"))
     browser.run("window.stays = true")
-    assert browser.owner() == shop.leader.name
     shop.leader.process.popen.kill()
     wait("another owner", lambda: browser.owner() in (shop.standby.name, shop.third.name))
 
@@ -294,6 +380,8 @@ def test_a_failover_is_shown_without_a_reload(shop, page, failover):
     page.wait_for(f"#node-{shop.leader}", "unreachable")
     page.wait_for_headline(f"node {shop.leader} is unreachable")
     page.wait_for(".events li", "vip-moved")
+    show_requests(page)
+    assert f"{shop.leader} is missing" in page.text("#requests-note")
 
 
 def test_the_focus_stays_when_problems_come_and_go(shop, page, failover):
@@ -309,7 +397,8 @@ def test_the_focus_stays_when_problems_come_and_go(shop, page, failover):
 
 def test_the_charts_outlast_the_leader(shop, page, failover):
     def drawn(section):
-        paths = f"[...byId({section!r}).querySelectorAll('figure path:not(.gap)')]"
+        # A busy machine may add gaps, handovers and a brief loss of the quorum.
+        paths = f"[...byId({section!r}).querySelectorAll('figure path:not(.gap, .handover, .quorum)')]"
         return set(page.run(f"{paths}.filter(e => e.getBBox().height).map(e => e.classList[0])"))
 
     page.until("!!document.querySelector('#hour path.failover')")
