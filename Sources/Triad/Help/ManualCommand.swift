@@ -16,6 +16,7 @@ enum ManualCommand {
             "  triad manual | man -l -                read triad(1), or save it as /usr/local/share/man/man1/triad.1",
             "  triad manual triad.json5 | man -l -    read triad.json5(5), or save it in /usr/local/share/man/man5",
             "  triad manual keys.md                   print the key reference; also commands.md, metrics.md, events.md",
+            "  triad manual errors.md                 print the status, cause and remedy of each error",
         ],
         run: { arguments in
             let name = arguments["PAGE"] ?? "triad"

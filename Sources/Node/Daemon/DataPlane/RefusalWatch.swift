@@ -1,4 +1,4 @@
-// RefusalWatch: examples of rejected requests and responses, failed TLS handshakes, timeouts, and local shortages.
+// RefusalWatch: examples of failed requests, rejected messages, failed TLS handshakes, timeouts, and local shortages.
 //
 // The data plane gives one example of each cause per second. Each cause is logged once a minute per frontend or server,
 // so that a misbehaving crawler can't fill the log. The status shows the latest examples.
@@ -36,9 +36,11 @@ struct RefusalWatch {
         reportedAt = reportedAt.filter { $0.value.advanced(by: Self.silence) > now }
         return notices.filter { notice in
             let cause = Self.cause(notice)
-            latest.removeAll { Self.cause($0.notice) == cause }
-            latest.insert(Refusal(atMs: atMs, notice: notice), at: 0)
-            if latest.count > Self.latestMax { latest.removeLast() }
+            if notice.isEvent {
+                latest.removeAll { Self.cause($0.notice) == cause }
+                latest.insert(Refusal(atMs: atMs, notice: notice), at: 0)
+                if latest.count > Self.latestMax { latest.removeLast() }
+            }
             guard reportedAt[cause] == nil else { return false }
             reportedAt[cause] = now
             return true
@@ -48,15 +50,24 @@ struct RefusalWatch {
     private static func cause(_ notice: ProxyNotice) -> Cause {
         Cause(
             kind: notice.kind, reason: notice.reason,
-            origin: notice.isAboutClients ? notice.frontend : notice.server)
+            origin: notice.isAboutClients ? notice.frontend : notice.destination)
     }
 }
 
 extension ProxyNotice {
     var event: EventKind { kind == .shortage ? .shortage : .refusal }
 
+    /// Failed and denied requests are routine. They are only log lines, which stay out of the status and start no script.
+    var isEvent: Bool { kind != .requestFailed && kind != .requestDenied }
+
+    /// The server, or how far the request got without one.
+    fileprivate var destination: String {
+        if !server.isEmpty { return "server \(server)" }
+        return backend.isEmpty ? "frontend \(frontend)" : "backend \(backend)"
+    }
+
     /// Whether a frontend's client caused the notice, rather than a server.
-    var isAboutClients: Bool { kind == .requestRefused || kind == .clientHandshake || kind == .clientTimeout }
+    var isAboutClients: Bool { [.requestRefused, .requestDenied, .clientHandshake, .clientTimeout].contains(kind) }
 
     /// In one line: where, what, and why.
     var text: String {
@@ -70,6 +81,8 @@ extension ProxyNotice {
         case .serverHandshake: return "server \(server): no TLS connection for \(request): \(reason)"
         case .clientTimeout: return "frontend \(frontend) ended \(request) from \(client.host): \(reason)"
         case .serverTimeout: return "server \(server): its response to \(request) timed out: \(reason)"
+        case .requestFailed: return "\(destination): \(request) from \(client.host) failed: \(reason)"
+        case .requestDenied: return "frontend \(frontend) didn't serve \(request) from \(client.host): \(reason)"
         case .shortage: return "server \(server) got no connection for \(request): \(reason)"
         }
     }

@@ -92,7 +92,11 @@ final class Workers: Component {
             record(.serverOutlier, text, about: .server(id), level: .warning)
         }
         for notice in refusals.record(dataPlane.drainNotices(), now: view.now, atMs: view.wallMs) {
-            record(notice.event, notice.text, level: .warning)
+            if notice.isEvent {
+                record(notice.event, notice.text, level: .warning)
+            } else {
+                log(notice.kind == .requestDenied ? .info : .warning, notice.text)
+            }
         }
     }
 

@@ -21,6 +21,8 @@ package enum StatusMetrics {
             writeQueues(report, to: &writer)
             writeScaling(report, to: &writer)
             writer.families(MetricTables.traffic, of: report.traffic.totals)
+            writer.family("request_errors_total", .counter, "Requests and connections that failed, by cause.")
+            for cause in ErrorCause.allCases { writer.sample(report.traffic.causes[cause], ["cause": cause.name]) }
             writer.families(MetricTables.accessLog, of: report.traffic.accessLog)
         }
         // The status port may have certificates.

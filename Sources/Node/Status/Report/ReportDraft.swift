@@ -153,6 +153,7 @@ package struct ReportDraft: Sendable {
                 certifiedNames: tls.map { Array($0.certificates.lazy.flatMap(\.names).prefix(Self.namesMax)) },
                 maxConnections: frontend.connectionsMax ?? 0, metrics: metrics.frontends[frontend.name] ?? Tally())
         }
-        return StatusReport.Traffic(totals: metrics.totals, accessLog: metrics.accessLog, frontends: frontends)
+        return StatusReport.Traffic(
+            totals: metrics.totals, accessLog: metrics.accessLog, frontends: frontends, causes: metrics.causes)
     }
 }

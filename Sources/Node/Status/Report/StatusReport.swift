@@ -334,6 +334,7 @@ package struct StatusReport: Sendable, Equatable {
         package var totals = Tally<WorkerMetric>()
         var accessLog = AccessLogMetrics()
         package var frontends: [Frontend] = []
+        var causes = Tally<ErrorCause>()
     }
 
     package struct Frontend: Sendable, Equatable {

@@ -35,6 +35,19 @@ import Testing
         #expect(nextSecond() == ["lines are written again"])
     }
 
+    @Test(arguments: [ProxyNotice.Kind.requestFailed, .requestDenied])
+    func aCauseIsLoggedOnceAMinuteAndStaysOutOfTheStatus(kind: ProxyNotice.Kind) {
+        dataPlane.notices = ["one", "one", "another"].map {
+            ProxyNotice(
+                kind: kind, reason: $0, request: "GET /a", client: .nowhere, frontend: "web", backend: "api", server: ""
+            )
+        }
+        let effects = bench.step(.ready(.workers))
+        #expect(effects.logged.map { $0.hasSuffix(": one") } == [true, false])
+        #expect(effects.recorded.isEmpty)
+        #expect(bench.status.refusals.isEmpty)
+    }
+
     @Test func workersDrainOnlyDuringAMove() {
         for isDraining in [true, false] {
             bench.outputs.move.wrappedValue.isDraining = isDraining
