@@ -23,6 +23,7 @@ enum Commands {
             ImportCommand.command,
             StatusCommand.command,
             WatchCommand.command,
+            RequestsCommand.command,
         ] + AdminCommands.all + EvacuateCommands.all + BanCommands.all + ChangeCommands.all + [
             DeployCommand.command,
             CertificatesCommand.command,

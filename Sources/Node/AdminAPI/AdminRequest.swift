@@ -30,6 +30,8 @@ package enum AdminRequest: Sendable, Equatable {
     case retry(String)
     /// A request about the configuration of the whole cluster.
     case configuration(ChangeRequest)
+    /// Reads the recent requests of all nodes.
+    case search(RequestSearch)
 
     /// The path components below `/admin/`.
     package static let verbs = [
@@ -37,7 +39,7 @@ package enum AdminRequest: Sendable, Equatable {
             "drain", "ready", "maint", "weight", "add", "remove", "handover", "reload", "force-leader",
             "certificate-add", "certificate-remove", "certificate-renew", "retry", "ban", "unban", "deploy",
             "evacuate", "restore",
-            "docker", "containers-forget",
+            "docker", "containers-forget", RequestSearch.verb,
         ], ChangeRequest.Verb.admin,
     ].flatMap(\.self)
 
@@ -81,6 +83,7 @@ package enum AdminRequest: Sendable, Equatable {
         case "evacuate": self = .evacuate(try EvacuationRequest(&fields))
         case "restore": self = .restore(machine: try EvacuationRequest.machine(fields.requiredText("machine")))
         case "reload": self = .reload
+        case RequestSearch.verb: self = .search(try RequestSearch(&fields))
         case "deploy": self = .deploy(try DeployRequest(&fields))
         case "ban", "unban": self = .bans(try BanRequest(&fields, isBan: verb == "ban"))
         case "force-leader":
@@ -117,6 +120,7 @@ package enum AdminRequest: Sendable, Equatable {
         case .docker: "/admin/docker"
         case .forgetContainers: "/admin/containers-forget"
         case .retry: "/admin/retry"
+        case .search: "/admin/\(RequestSearch.verb)"
         case .configuration(let request): "/admin/\(request.verb.rawValue)"
         case .certificate(.add): "/admin/certificate-add"
         case .certificate(.remove): "/admin/certificate-remove"
@@ -143,6 +147,7 @@ package enum AdminRequest: Sendable, Equatable {
             case .handover(let node):
                 if let node { writer.field("to", node) }
             case .deploy(let request): request.write(to: &writer)
+            case .search(let search): search.write(to: &writer)
             case .reload, .configuration, .docker: break
             case .forgetContainers(let name, let hasConsent):
                 writer.field("name", name)

@@ -62,7 +62,10 @@ extension StatusRoute {
         let admin = "/admin/"
         if request.path.hasPrefix(admin) {
             let verb = String(request.path.dropFirst(admin.count))
-            self = Self.change(verb, request, access.toChange(caller, with: AdminRequest.permissions[verb]))
+            let decision =
+                verb == RequestSearch.verb
+                ? access.toReadRequests(caller) : access.toChange(caller, with: AdminRequest.permissions[verb])
+            self = Self.change(verb, request, decision)
             return
         }
         guard let view = Self.views[request.path] else {

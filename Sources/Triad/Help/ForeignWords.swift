@@ -11,6 +11,7 @@ enum ForeignWords {
         ("undo revert", "rollback"), ("undeploy", "deploy BACKEND --back"),
         ("failover switchover", "handover"), ("stats info nodes members list ls ps", "status"),
         ("logs log events", "watch"), ("start serve", "run"), ("config dump", "show"),
+        ("tail tap", "requests --follow"), ("top", "requests --top client"),
         ("-s", "reload"), ("-v -V", "version"), ("reverse-proxy", "proxy --from :8080 --to 127.0.0.1:3000"),
     ]
 

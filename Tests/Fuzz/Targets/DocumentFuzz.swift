@@ -60,11 +60,16 @@ enum DocumentFuzz {
         let proposal = Proposal(text: "", coordinator: "", name: "", known: [])
         let requests: [PeerRequest] = [
             .examine(proposal), .progress, .binary, .restart, .standing, .canaryOffer,
-            .canary(.serve(CanarySession(id: 1))),
+            .canary(.serve(CanarySession(id: 1))), .search(RequestSearch()), .search(RequestSearch(top: .path)),
         ]
         for request in requests {
             guard let response = try? PeerResponse(bytes, to: request) else { continue }
             _ = PeerResponse.encode(.success(response), to: request)
+            if case .search(let wanted) = request {
+                var search = ClusterSearch(wanted, nodes: ["n1", "n2"])
+                for node in search.awaited { search.record(.success(response), from: node) }
+                _ = search.response()
+            }
             guard case .canary(let report) = response else { continue }
             // The coordinator computes with a peer's counters, on either side of the comparison.
             let usual = TrafficStats(ports: report.stats.ports.mapValues { _ in .init(requests: 100, handshakes: 100) })

@@ -12,6 +12,8 @@ extension Configuration {
         package var syslog = SyslogOptions()
         /// nil: requests aren't logged.
         package var access: AccessLogSettings?
+        /// Whether the workers keep recent requests in memory.
+        package var keepsRequests = true
 
         /// The format of the event log.
         package enum Format: String, Sendable, Equatable, CaseIterable { case text, json }
@@ -47,6 +49,10 @@ extension Configuration {
             Key(
                 "access", optionalObject: \.access, AccessLogSettings.keyTable, "The access log. Off by default.",
                 onChange: .trial)
+            Key(
+                "requests", \.keepsRequests, .flag,
+                "Keeps recent requests in memory, for `triad requests` and the status page. `false` also erases them.",
+                onChange: .harmless)
         }
     }
 }

@@ -76,6 +76,14 @@ package struct StatusAccess: Sendable, Equatable {
         return .allowed
     }
 
+    /// Clients' requests are never open to anonymous readers or scoped tokens, even on a node without credentials.
+    package func toReadRequests(_ caller: Caller) -> Decision {
+        if caller.isKnown { return .allowed }
+        // A browser prompts for the password, which wouldn't help after a wrong token.
+        let asksForPassword = user != nil && password != nil && (caller == .anybody || caller == .wrong && token == nil)
+        return asksForPassword ? toRead(caller, host: nil) : toChange(caller)
+    }
+
     /// - Parameter permission: the one that lets a scoped token make the change; nil if only the admin token may.
     package func toChange(_ caller: Caller, with permission: TokenScope.Permission? = nil) -> Decision {
         if let scope = caller.scope {

@@ -74,6 +74,7 @@ private func makeObservers(_ start: NodeStart, _ drivers: Drivers, _ outputs: Ou
     [
         Telemetry(start.gossip, drivers.machine, outputs.telemetry),
         LastHour(start, drivers.reporter),
+        RequestSearches(drivers.tasks),
         PeerDiagnosis(start.gossip, formerBoot: drivers.storage.formerBoot),
         PeerStatusPorts(drivers.scout),
         RemovedNodes(drivers.scout),

@@ -54,6 +54,8 @@ final class Queries: Component {
             inBackground(query, view) { .content($0.file.history.bytes(hash, kind) ?? []) }
         case .fileDigest: inBackground(query, view) { .text($0.fileDigest()) }
         case .sample: inBackground(query, view) { .sample(TrafficSample($0.inspectors.dataPlane, $0.configuration)) }
+        case .search(let search):
+            inBackground(query, view) { node throws(PeerRequestError) in .found(try node.result(of: search)) }
         case .canaryOffer:
             let (members, reason) = view.canaryTargets
             let (nodes, rates) = (members.map(view.name), rates.perMinute)

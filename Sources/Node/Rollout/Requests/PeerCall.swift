@@ -45,7 +45,7 @@ package struct PeerCall: Sendable, Equatable {
     package var timeoutMs: Int {
         switch request {
         case .examine, .binary: 20_000
-        case .sample, .canary: 3_000
+        case .sample, .canary, .search: 3_000
         default: 10_000
         }
     }

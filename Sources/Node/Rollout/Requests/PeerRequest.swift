@@ -1,6 +1,7 @@
 // PeerRequest: what nodes ask each other about configuration changes, canaries and restarts, and its wire format. Pure.
 
 import Gossip
+package import NodeAdminAPI
 import NodeSupport
 import Proxy
 
@@ -28,6 +29,8 @@ package enum PeerRequest: Sendable, Equatable {
     case canary(CanaryRequest)
     /// The data of the status page's charts.
     case hour
+    /// The node's part of `triad requests`.
+    case search(RequestSearch)
 
     /// The requests without arguments. The other codes that begin with 5 belong to earlier versions and must not be
     /// reused.
@@ -58,6 +61,9 @@ package enum PeerRequest: Sendable, Equatable {
         case .canary(let request):
             writer.byte(9)
             request.write(to: &writer)
+        case .search(let search):
+            writer.byte(11)
+            writer.block(AdminRequest.search(search).body)
         default: return Self.codes.first { $0.request == self }?.bytes ?? []
         }
         return writer.bytes
@@ -90,6 +96,10 @@ package enum PeerRequest: Sendable, Equatable {
         case 9:
             guard let request = CanaryRequest(from: &reader) else { return nil }
             self = .canary(request)
+        case 11:
+            let body = reader.block(limit: bytes.count)
+            guard case .search(let search) = try? AdminRequest(verb: RequestSearch.verb, body: body) else { return nil }
+            self = .search(search)
         default: return nil
         }
         if !reader.finished { return nil }

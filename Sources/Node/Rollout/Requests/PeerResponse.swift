@@ -15,6 +15,7 @@ package enum PeerResponse: Sendable, Equatable {
     case standing(Standing)
     case offer(CanaryOffer)
     case canary(CanaryReport)
+    case found(SearchResult)
 
     package struct Standing: Sendable, Equatable {
         /// Why the node can't serve clients; empty: it can.
@@ -52,6 +53,7 @@ package enum PeerResponse: Sendable, Equatable {
             writer.varint(standing.index)
         case .offer(let offer): offer.write(to: &writer)
         case .canary(let report): report.write(to: &writer)
+        case .found(let result): result.write(to: &writer)
         }
         return writer.bytes
     }
@@ -76,6 +78,7 @@ package enum PeerResponse: Sendable, Equatable {
                         index: reader.varint()))
             case .canaryOffer: .offer(CanaryOffer(from: &reader))
             case .canary: .canary(CanaryReport(from: &reader))
+            case .search: .found(SearchResult(from: &reader))
             }
         guard let response, !reader.failed else {
             throw PeerRequestError(description: "its response is malformed; run the same version of Triad on all nodes")
@@ -89,7 +92,7 @@ extension PeerRequest {
     fileprivate var canBeRefused: Bool {
         switch self {
         case .content, .examine, .attempt, .progress, .sample, .hour: false
-        case .binary, .restart, .standing, .fileDigest, .canaryOffer, .canary: true
+        case .binary, .restart, .standing, .fileDigest, .canaryOffer, .canary, .search: true
         }
     }
 }

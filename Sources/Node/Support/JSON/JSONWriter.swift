@@ -66,6 +66,19 @@ package struct JSONWriter {
         quote(text)
     }
 
+    /// An element that is valid JSON already.
+    package mutating func element(json: String) {
+        begin(nil)
+        raw(json)
+    }
+
+    /// A parsed value as one line of JSON.
+    package static func line(_ value: JSONValue) -> String {
+        var writer = JSONWriter()
+        writer.write(value, named: nil)
+        return String(decoding: writer.bytes, as: UTF8.self)
+    }
+
     /// `12.3` for 12.3004 with three decimals: no trailing zeros, no exponent; what isn't finite becomes null.
     package static func text(_ number: Double, decimals: Int) -> String {
         guard number.isFinite else { return "null" }
@@ -84,6 +97,24 @@ package struct JSONWriter {
     }
 
     // MARK: - Pieces
+
+    private mutating func write(_ value: JSONValue, named name: String?) {
+        let literal: String
+        switch value.value?.content ?? .null {
+        case .object(let members):
+            return object(name) { for member in members { $0.write(JSONValue(member.value), named: member.key) } }
+        case .array: return array(name) { for element in value.elements { $0.write(element, named: nil) } }
+        case .string(let text):
+            begin(name)
+            return quote(text)
+        case .integer(let number): literal = String(number)
+        case .number(let number): literal = Self.text(number, decimals: 6)
+        case .boolean(let flag): literal = String(flag)
+        case .null: literal = "null"
+        }
+        begin(name)
+        raw(literal)
+    }
 
     private mutating func enclose(
         _ name: String?, _ open: Unicode.Scalar, _ close: Unicode.Scalar, _ body: (inout JSONWriter) -> Void

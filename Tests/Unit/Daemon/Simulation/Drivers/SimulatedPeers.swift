@@ -60,6 +60,8 @@ final class SimulatedPeers: PeerTransport, PeerHistories, @unchecked Sendable {
 extension SimulatedDataPlane: DataPlaneInspector {
     func trafficSample() -> [SampleEntry] { [] }
     func busiestClientShare() -> Double { 0 }
+    func recentRequests(after cursor: RequestCursor?) -> RecentRequests { RecentRequests() }
+    func busiest(_ dimension: TopDimension) -> TopList { TopList() }
     func objection(to settings: ProxySettings) -> ProxyError? { applyError.map(ProxyError.init) }
 }
 

@@ -1,0 +1,96 @@
+// ClusterSearch: collects the nodes' results of one search, and merges them into the response to `POST /admin/requests`.
+// Pure.
+
+package import NodeAdminAPI
+import NodeSupport
+import Proxy
+
+package struct ClusterSearch: Sendable {
+    /// Has the latest cursor of each node, also of a missing one.
+    private var search: RequestSearch
+    private let nodes: [String]
+    private var results: [String: SearchResult] = [:]
+    /// By node, why it has no result.
+    private var missing: [String: String] = [:]
+
+    package init(_ search: RequestSearch, nodes: [String]) {
+        self.search = search
+        self.nodes = nodes.sorted()
+    }
+
+    package var awaited: [String] { nodes.filter { results[$0] == nil && missing[$0] == nil } }
+
+    package mutating func record(_ result: PeerResult, from node: String) {
+        switch result {
+        case .success(.found(let found)):
+            results[node] = found
+            search.cursors[node] = found.cursor
+        case .success: missing[node] = "its response is malformed"
+        case .failure(let error): missing[node] = error.description
+        }
+    }
+
+    /// May have megabytes, so the control thread must not call it.
+    package func response() -> StatusResponse {
+        let reasons = missing.sorted { $0.key < $1.key }
+        let found = nodes.compactMap { results[$0] }
+        if found.isEmpty { return .admin(503, reasons.map { "\($0): \($1)" }.joined(separator: "; ")) }
+        var writer = JSONWriter()
+        writer.object { writer in
+            writer.field("ok", true)
+            if search.top == nil { writeList(found, to: &writer) } else { writeTop(found, to: &writer) }
+            writer.array("nodes") { writer in for node in results.keys.sorted() { writer.element(node) } }
+            writer.array("missing") { writer in
+                for (node, reason) in reasons {
+                    writer.object { writer in
+                        writer.field("node", node)
+                        writer.field("text", reason)
+                    }
+                }
+            }
+        }
+        return StatusResponse(200, type: "application/json", body: writer.bytes + [10])
+    }
+
+    private func writeList(_ found: [SearchResult], to writer: inout JSONWriter) {
+        let requests = found.flatMap(\.requests).sorted { $0.timeMs < $1.timeMs }
+        let kept = RequestSite.priorities(requests.map(\.site)).prefix(search.limit).sorted()
+        writer.array("requests") { writer in for index in kept { writer.element(json: requests[index].json) } }
+        let omitted: Int = found.reduce(requests.count -| kept.count) { $0 +| $1.omitted }
+        let lost: Int = found.reduce(0) { $0 +| $1.lost }
+        writer.field("omitted", omitted)
+        writer.field("lost", lost)
+        search.writeCursors(to: &writer)
+    }
+
+    private func writeTop(_ found: [SearchResult], to writer: inout JSONWriter) {
+        var sums: [String: TopEntry] = [:]
+        for entry in found.flatMap(\.top) where entry.requests > 0 {
+            var sum = sums[entry.value] ?? TopEntry(value: entry.value)
+            sum.requests = sum.requests +| entry.requests
+            sum.failed = sum.failed +| entry.failed
+            sum.totalMs = sum.totalMs +| entry.totalMs
+            sum.maxMs = max(sum.maxMs, entry.maxMs)
+            sums[entry.value] = sum
+        }
+        let total: Int = found.reduce(0) { $0 +| $1.total }
+        let busiest = sums.values.sorted {
+            $0.requests == $1.requests ? $0.value < $1.value : $0.requests > $1.requests
+        }
+        writer.array("top") { writer in
+            for entry in busiest.prefix(search.limit) {
+                writer.object { writer in
+                    writer.field("value", entry.value)
+                    writer.field("requests", entry.requests)
+                    // An estimate can exceed the total.
+                    writer.field("share", Double(entry.requests) / Double(max(total, entry.requests)), decimals: 4)
+                    writer.field("failures", entry.failed)
+                    writer.field("meanMs", entry.totalMs / entry.requests)
+                    writer.field("maxMs", entry.maxMs)
+                }
+            }
+        }
+        writer.field("total", total)
+        writer.field("seconds", TopList.minutes *| 60)
+    }
+}
