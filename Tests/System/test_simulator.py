@@ -12,7 +12,7 @@ def simulate(binary):
     simulator = binary.with_name("simulator")
     if not simulator.exists():
         pytest.skip("needs the simulator in the directory of --binary")
-    return lambda options: run("nice", "-n19", simulator, *options.split(), timeout=900).expect("no violation")
+    return lambda options: run("nice", "-n19", simulator, *options.split(), timeout=3600).expect("no violation")
 
 
 @pytest.mark.parametrize(

@@ -84,6 +84,7 @@ class Handler(BaseHTTPRequestHandler):
 
 
 if __name__ == "__main__":
+    ThreadingHTTPServer.request_queue_size = 200
     server = ThreadingHTTPServer((sys.argv[2], int(sys.argv[3])), Handler)
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
     context.load_cert_chain(FOLDER / "authority.crt", FOLDER / "authority.key")

@@ -20,4 +20,5 @@ class Role(BaseHTTPRequestHandler):
         """Logs nothing."""
 
 
+ThreadingHTTPServer.request_queue_size = 200
 ThreadingHTTPServer((sys.argv[1], int(sys.argv[2])), Role).serve_forever()

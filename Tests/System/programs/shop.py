@@ -25,4 +25,5 @@ class Shop(BaseHTTPRequestHandler):
         """Nobody reads it."""
 
 
+ThreadingHTTPServer.request_queue_size = 200
 ThreadingHTTPServer((sys.argv[1], 8080), Shop).serve_forever()
