@@ -13,7 +13,8 @@ import Synchronization
 final class Counters: @unchecked Sendable {
     /// In words.
     private static let cacheLine = 8
-    private static let serversAt = aligned(WorkerMetric.allCases.count)
+    fileprivate static let causesAt = WorkerMetric.allCases.count
+    private static let serversAt = aligned(WorkerMetric.allCases.count + ErrorCause.allCases.count)
     /// The offset of the latency histogram in a server's words.
     fileprivate static let latencyAt = ServerMetric.allCases.count + AttemptCounter.allCases.count
     /// The words per server: its metrics, its latency sum and its latency buckets. Aligned to cache lines, because a
@@ -113,6 +114,12 @@ final class Counters: @unchecked Sendable {
         for metric in WorkerMetric.allCases { totals[metric] += read(metric) }
     }
 
+    func add(to causes: inout Tally<ErrorCause>) {
+        for cause in ErrorCause.allCases {
+            causes[cause] += words[Self.causesAt + cause.rawValue].load(ordering: .relaxed)
+        }
+    }
+
     /// Adds a frontend's metrics to `counted`.
     func add(to counted: inout Tally<FrontendMetric>, frontend slot: Int) {
         for metric in FrontendMetric.allCases { counted[metric] += read(metric, frontend: slot) }
@@ -166,6 +173,8 @@ struct CounterWriter {
     }
 
     @inline(__always) func add(_ metric: WorkerMetric, _ amount: Int = 1) { add(metric.rawValue, amount) }
+
+    func add(cause: ErrorCause) { add(Counters.causesAt + cause.rawValue, 1) }
 
     /// - Parameter slot: below `ProxyLimits.serversMax`.
     @inline(__always) func add(_ metric: ServerMetric, slot: Int, _ amount: Int = 1) {

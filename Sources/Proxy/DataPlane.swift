@@ -26,6 +26,9 @@ public final class DataPlane: Sendable {
     private let ratingTable = RatingTable()
     private let writeRatingTable = RatingTable()
     private let sample = SampleStore()
+    private let histories: [HistoryStore]
+    /// Tells the cursors of this data plane from those of an earlier process.
+    private let run = UInt64.random(in: 1 ... .max)
     let threads: [WorkerThread]
     private let shared = Mutex(Shared())
 
@@ -38,6 +41,7 @@ public final class DataPlane: Sendable {
         var isRunning = false
         var bans = AddressSet.empty
         var forwarded = ForwardedTraffic()
+        var reassignments = SlotReassignments()
 
         var names: LogNames {
             let (frontends, backends) = slots.names
@@ -50,6 +54,7 @@ public final class DataPlane: Sendable {
     /// - Throws: the problem (port in use, no permission, unsupported address family) and its remedy.
     public init(_ settings: ProxySettings) throws(ProxyError) {
         let workers = min(max(settings.workers, 1), ProxyLimits.workersMax)
+        histories = (0..<workers).map { _ in HistoryStore() }
         connectionSlots = settings.limits.connectionSlots
         pageBytesMax = settings.limits.bufferBytes - ProxyLimits.errorPageRoom
         budget = DescriptorBudget(descriptors: System.raiseDescriptorLimit(), workers: workers)
@@ -64,7 +69,7 @@ public final class DataPlane: Sendable {
             let shares = WorkerShares(
                 suspicions: suspicions, notices: notices, sources: SourceTable(), hash: SourceHash(), log: log,
                 concurrency: concurrency, ratings: ratingTable, writeRatings: writeRatingTable, passwords: Passwords(),
-                sample: sample,
+                sample: sample, histories: histories,
                 wakes: mailboxes.map(\.descriptor))
             var counters: [Counters] = []
             var threads: [WorkerThread] = []
@@ -119,7 +124,7 @@ public final class DataPlane: Sendable {
                 }
             }
             try shared.slots.adopt(settings, workers: mailboxes.count, usage: usage)
-            resetReassigned(shared.slots)
+            resetReassigned(&shared)
             if let table, table.version > shared.table?.version ?? 0 { shared.table = table }
             let backends = assignServers(&shared)
             limitConcurrency(backends.lazy.flatMap(\.servers))
@@ -151,11 +156,14 @@ public final class DataPlane: Sendable {
     }
 
     /// Keeps new frontends and backends from inheriting the history of their slots.
-    private func resetReassigned(_ slots: SlotRegistry) {
+    private func resetReassigned(_ shared: inout Shared) {
+        let slots = shared.slots
         for slot in slots.reassignedFrontends {
+            shared.reassignments.frontends[slot] = System.bootNanoseconds() / 1_000_000
             for block in counters { block.reset(frontend: slot) }
         }
         for slot in slots.reassignedBackends {
+            shared.reassignments.backends[slot] = System.bootNanoseconds() / 1_000_000
             for block in counters { block.reset(backend: slot) }
             for table in [ratingTable, writeRatingTable] { table.ratings.reset(backend: slot) }
         }
@@ -170,6 +178,7 @@ public final class DataPlane: Sendable {
         let table = shared.table ?? ServerTable(version: 0, backends: [])
         let backends = shared.servers.entries(of: table, backends: shared.slots.backendSlots, usage: usage)
         for slot in shared.servers.reassigned {
+            shared.reassignments.servers[slot] = System.bootNanoseconds() / 1_000_000
             for block in counters { block.reset(server: slot) }
             concurrency.limits.succeeded(server: slot)
             ratingTable.ratings.noteLastResort(slot, hasServed: false, nowMs: 0)
@@ -334,6 +343,7 @@ public final class DataPlane: Sendable {
     public var metrics: Metrics {
         var metrics = Metrics()
         metrics.totals = totals
+        for block in counters { block.add(to: &metrics.causes) }
         metrics.accessLog = log.metrics
         let (ids, backends, frontends) = shared.withLock {
             ($0.servers.ids, $0.slots.backendSlots, $0.slots.frontendSlots)
@@ -402,6 +412,36 @@ public final class DataPlane: Sendable {
         return sample.table.entries(backends: names, nowMs: System.bootNanoseconds() / 1_000_000)
     }
 
+    /// The kept requests, or only those that have ended since `cursor` was returned. Waits for no worker.
+    public func recentRequests(after cursor: RequestCursor? = nil) -> RecentRequests {
+        let nowMs = System.bootNanoseconds() / 1_000_000
+        let offsetMs = System.wallMilliseconds() - Int64(nowMs)
+        var recent = RecentRequests()
+        recent.cursor = RequestCursor(run: run, numbers: histories.map { _ in 0 })
+        if let cursor, cursor.run == run, cursor.numbers.count == histories.count { recent.cursor = cursor }
+        var entries: [(value: HistoryEntry, text: [UInt8])] = []
+        for (worker, known) in recent.cursor.numbers.enumerated() {
+            let (found, last) = histories[worker].read(after: known, nowMs: nowMs)
+            entries += found
+            recent.cursor.numbers[worker] = last
+            if cursor != nil { recent.lost += Int(last - known) - found.count }
+        }
+        if entries.isEmpty { return recent }
+        let (names, reassignments) = shared.withLock { (log.names, $0.reassignments) }
+        recent.requests = entries.map { entry, text in
+            RecordedRequest(
+                record: reassignments.applied(to: entry.record), text: text, names: names,
+                timeMs: offsetMs + Int64(entry.record.startMs))
+        }
+        recent.requests.sort { $0.timeMs < $1.timeMs }
+        return recent
+    }
+
+    /// The busiest clients, paths, hosts or user agents of the last minutes. Waits for no worker.
+    public func busiest(_ dimension: TopDimension) -> TopList {
+        TopTable.list(dimension, of: histories, nowMs: System.bootNanoseconds() / 1_000_000)
+    }
+
     /// The share of recent HTTP requests that came from the busiest source address, 0 to 1. Waits for no worker.
     public func busiestClientShare() -> Double {
         var weights: [SocketAddress: Int] = [:]
@@ -435,7 +475,8 @@ public final class DataPlane: Sendable {
             return taken.map { notice in
                 ProxyNotice(
                     kind: notice.cause.kind, reason: notice.cause.text, request: notice.requestText,
-                    client: notice.client, frontend: frontends[notice.frontend], backend: backends[notice.backend],
+                    client: notice.client, frontend: frontends[notice.frontend],
+                    backend: notice.backend < 0 ? "" : backends[notice.backend],
                     server: notice.server < 0 ? "" : shared.servers.ids[notice.server])
             }
         }

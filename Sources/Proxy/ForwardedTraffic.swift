@@ -28,6 +28,7 @@ public struct ForwardedTraffic: Sendable, Equatable {
 
     func add(to metrics: inout Metrics) {
         for (name, counts) in frontends {
+            metrics.causes[.connectFailed] += counts.errors
             metrics.frontends[name, default: Tally()][.connections] += counts.open
             metrics.frontends[name, default: Tally()][.accepted] += counts.accepted
         }
@@ -67,10 +68,13 @@ public struct ForwardedRecord: Sendable {
         (record.bytesIn, record.bytesOut) = bytes
         switch end {
         case .closed: break
-        case .refused: (record.cause, record.phase) = (.server, .connect)
-        case .banned: (record.cause, record.phase) = (.banned, .data)
-        case .evicted: (record.cause, record.phase) = (.killed, .data)
+        case .refused: record.error = .connectFailed
+        case .banned: record.error = .banned
+        case .evicted: record.error = .serverDown
         }
+        guard let error = record.error else { return }
+        record.cause = end == .evicted ? .killed : error.termination
+        record.phase = error.phase ?? .data
     }
 
     func add(to format: inout LogFormat) {

@@ -164,6 +164,8 @@ public struct Tally<Metric: RawRepresentable<Int> & CaseIterable & Sendable>: Se
 /// A recent snapshot of all counters. Workers never wait for a reader.
 public struct Metrics: Sendable, Equatable {
     public var totals = Tally<WorkerMetric>()
+    /// Failed requests and connections. A request counts once, however many attempts it took.
+    public var causes = Tally<ErrorCause>()
     public var accessLog = AccessLogMetrics()
     /// By server id, for every server of a published table.
     public var servers: [String: ServerMetrics] = [:]

@@ -19,6 +19,10 @@ public struct ProxyNotice: Sendable, Equatable {
         case clientHandshake, serverHandshake
         /// A timeout or the minimum rate ended a request.
         case clientTimeout, serverTimeout
+        /// Any other failure of a request: see `ErrorCause`.
+        case requestFailed
+        /// A request or connection was ended as configured, for example by a rule, a limit or a ban.
+        case requestDenied
     }
 
     public var kind: Kind
@@ -55,12 +59,14 @@ struct NoticedCauses: BitwiseCopyable {
     private var responses: UInt64 = 0
     private var others: UInt8 = 0
     private var sessions: UInt32 = 0
+    private var errors: UInt64 = 0
 
     /// Marks a cause as reported. Returns true if it had not been reported yet.
     mutating func insert(_ cause: NoticeCause) -> Bool {
         switch cause {
-        case .request(let refusal): return Self.insert(refusal, &requests)
-        case .response(let refusal): return Self.insert(refusal, &responses)
+        case .request(let refusal): return Self.insert(Int(refusal.rawValue), &requests)
+        case .response(let refusal): return Self.insert(Int(refusal.rawValue), &responses)
+        case .error(let cause): return Self.insert(cause.rawValue, &errors)
         case .shortage: return insert(other: 1)
         case .handshake: return insert(other: 2)
         case .clientHandshake: return insert(other: 4)
@@ -78,8 +84,8 @@ struct NoticedCauses: BitwiseCopyable {
         return others & bit == 0
     }
 
-    private static func insert(_ refusal: Refusal, _ bits: inout UInt64) -> Bool {
-        let bit = UInt64(1) << UInt64(refusal.rawValue)
+    private static func insert(_ index: Int, _ bits: inout UInt64) -> Bool {
+        let bit = UInt64(1) << index
         defer { bits |= bit }
         return bits & bit == 0
     }
@@ -97,6 +103,8 @@ enum NoticeCause: Sendable, Equatable {
     /// The regular expressions hit a limit at this rule, counted from 1.
     case patternLimit(rule: Int)
     case timeout(ExpiredLimit)
+    /// A failure about which nothing more is known than its cause.
+    case error(ErrorCause)
 }
 
 /// The limit that ended a request after its head.
@@ -123,8 +131,8 @@ struct RawNotice: Sendable, Equatable {
     let request: [UInt8]
     let client: SocketAddress
     let frontend: Int
+    // -1: none.
     let backend: Int
-    /// -1: none.
     let server: Int
 }
 

@@ -12,6 +12,8 @@ public struct ProxySettings: Sendable, Equatable {
     public var limits: ProxyLimits
     /// nil: requests aren't logged.
     public var accessLog: AccessLogSettings?
+    /// Workers keep recent requests in memory (`RequestHistory`).
+    public var keepsRequests = true
 
     public init(
         workers: Int = 1, frontends: [FrontendSettings], backends: [BackendSettings],

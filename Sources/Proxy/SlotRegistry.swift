@@ -51,6 +51,7 @@ struct SlotRegistry {
     private var timeouts = ProxyTimeouts()
     private var limits = ProxyLimits()
     private var accessLog: AccessLogSettings?
+    private var keepsRequests = true
     /// This is a dry run: new sockets are bound but do not listen.
     private var isRehearsal = false
 
@@ -83,7 +84,7 @@ struct SlotRegistry {
                 .map {
                     BackendEntry(slot: $0, settings: backends[$0].settings, backendSlots: backends[$0].backendSlots)
                 },
-            timeouts: timeouts, limits: limits, accessLog: accessLog)
+            timeouts: timeouts, limits: limits, accessLog: accessLog, keepsRequests: keepsRequests)
     }
 
     /// The names of frontends and backends by slot, including removed ones.
@@ -103,6 +104,7 @@ struct SlotRegistry {
         next.timeouts = settings.timeouts
         next.limits = settings.limits
         next.accessLog = settings.accessLog
+        next.keepsRequests = settings.keepsRequests
         let slots = try next.assignBackends(settings.backends, usage)
         try next.assignFrontends(settings.frontends, backends: slots, workers: workers, usage)
         let held = Set(next.order.flatMap { next.frontends[$0].sockets.map(ObjectIdentifier.init) })

@@ -25,7 +25,7 @@ ANSWERS[b"/%6doved?debug=%30"] = ANSWERS[b"/moved"]
 
 
 def bare(target):
-    return b"GET %s HTTP/1.1\r\nHost: hot.path\r\nAccept: */*\r\n\r\n" % target
+    return b"GET %s HTTP/1.1\r\nHost: hot.path\r\nAccept: */*\r\nUser-Agent: load\r\nReferer: http://hot.path/?a\r\n\r\n" % target
 
 
 REQUESTS = {

@@ -119,7 +119,11 @@ enum LocalAnswer: Int, CaseIterable {
         }
     }
 
-    private var json: String { #"{"status":\#(status),"error":"\#(reason)","message":"\#(explanation)"}"# + "\n" }
+    private var json: String { #"{"status":\#(status),"error":"\#(reason)","message":"\#(explanation)"# + Self.jsonEnd }
+
+    // The request ID is inserted before these ends.
+    private static let jsonEnd = "\"}\n"
+    private static let htmlEnd = "</small></p>\n</html>\n"
 
     private var html: String {
         """
@@ -131,9 +135,7 @@ enum LocalAnswer: Int, CaseIterable {
         <style>body { font: 1.1em sans-serif; max-width: 32em; margin: 15vh auto; padding: 0 1em }</style>
         <h1>\(reason)</h1>
         <p>\(explanation)</p>
-        <p><small>\(status)</small></p>
-        </html>
-
+        <p><small>\(status)\(Self.htmlEnd)
         """
     }
 
@@ -143,13 +145,24 @@ enum LocalAnswer: Int, CaseIterable {
     /// The index of this response in a frontend's texts.
     @inline(__always) func textIndex(html: Bool) -> Int { 2 * rawValue + (html ? 1 : 0) }
 
+    private var statusLine: String { "HTTP/1.1 \(status) \(reason)\r\n" }
+
+    /// The place of the request ID in the built-in `texts`; nil unless this is an error.
+    func idPlace(html isHTML: Bool, bodyBytes: Int) -> AnswerText.IDPlace? {
+        guard status >= 400 else { return nil }
+        let lengthStart = "\(statusLine)Content-Length: ".utf8.count
+        return AnswerText.IDPlace(
+            lengthStart: lengthStart, lengthEnd: lengthStart + String(bodyBytes).utf8.count,
+            bodyOffset: bodyBytes - (isHTML ? Self.htmlEnd : Self.jsonEnd).utf8.count, isHTML: isHTML)
+    }
+
     /// Returns the head, up to where `Date` and `Connection` follow, and the body.
     func texts(html isHTML: Bool, _ page: ErrorPage?) -> (head: ContiguousArray<UInt8>, body: ContiguousArray<UInt8>) {
         let isEmpty = self == .ok && page == nil || self == .noContent
         let own = isEmpty ? "" : isHTML ? html : json
         let body = page.map { ContiguousArray($0.body) } ?? ContiguousArray(own.utf8)
         let type = page?.contentType ?? (isHTML ? "text/html; charset=utf-8" : "application/json")
-        var head = "HTTP/1.1 \(status) \(reason)\r\n"
+        var head = statusLine
         // RFC 9110, 8.6.
         if self != .noContent { head += "Content-Length: \(body.count)\r\n" }
         if !isEmpty { head += "Content-Type: \(type)\r\n" }
@@ -158,6 +171,24 @@ enum LocalAnswer: Int, CaseIterable {
         if status >= 400 { head += "Cache-Control: no-store\r\n" }
         return (ContiguousArray(head.utf8), body)
     }
+}
+
+/// A local response and its cause. An error response can't be made without one.
+struct LocalResponse {
+    let answer: LocalAnswer
+    let cause: ErrorCause?
+
+    private init(_ answer: LocalAnswer, _ cause: ErrorCause?) {
+        self.answer = answer
+        self.cause = cause
+    }
+
+    static var ok: Self { Self(.ok, nil) }
+
+    static func error(_ answer: LocalAnswer, _ cause: ErrorCause) -> Self { Self(answer, cause) }
+
+    /// The response or redirect that a rule specifies.
+    static func ruled(_ answer: LocalAnswer) -> Self { Self(answer, answer.status >= 400 ? .denied : nil) }
 }
 
 /// A custom body for a response that the proxy generates: a frontend's error page, or a rule's body.
@@ -182,6 +213,38 @@ public struct ErrorPage: Sendable, Equatable {
 struct AnswerText: BitwiseCopyable {
     var head = BufferRange()
     var body = BufferRange()
+    /// nil unless this is a built-in error page.
+    var idPlace: IDPlace?
+
+    /// Where a page shows the request ID, which has no byte that could end a JSON string or begin an HTML tag.
+    struct IDPlace: BitwiseCopyable {
+        /// The offsets of Content-Length's value in the head, and of the ID's label in the body.
+        let lengthStart, lengthEnd, bodyOffset: Int
+        let isHTML: Bool
+
+        var label: StaticString { isHTML ? "<br>Request ID: " : "\",\"requestId\":\"" }
+    }
+
+    func bodyBytes(id: RequestID) -> Int {
+        guard let idPlace, id.count > 0 else { return body.count }
+        return body.count + idPlace.label.utf8CodeUnitCount + id.count
+    }
+
+    func writeHead(id: RequestID, _ pool: borrowing BufferPool, into writer: inout HeadWriter) {
+        guard let idPlace else { return writer.append(pool, head) }
+        writer.append(pool, head, 0..<idPlace.lengthStart)
+        writer.append(pool, number: bodyBytes(id: id))
+        writer.append(pool, head, idPlace.lengthEnd..<head.count)
+    }
+
+    func writeBody(id: RequestID, _ pool: borrowing BufferPool, into writer: inout HeadWriter) {
+        guard let idPlace, id.count > 0 else { return writer.append(pool, body) }
+        writer.append(pool, body, 0..<idPlace.bodyOffset)
+        writer.append(pool, idPlace.label)
+        // Writing whole words would need spare room in the buffer.
+        for position in 0..<id.count { writer.append(pool, byte: id[position]) }
+        writer.append(pool, body, idPlace.bodyOffset..<body.count)
+    }
 }
 
 /// Builds the generated responses of all frontends.
@@ -202,7 +265,9 @@ struct AnswerWriter {
                     continue
                 }
                 let text = answer.texts(html: html, page)
-                texts.append(AnswerText(head: store.store(text.head, pool), body: store.store(text.body, pool)))
+                var stored = AnswerText(head: store.store(text.head, pool), body: store.store(text.body, pool))
+                if page == nil { stored.idPlace = answer.idPlace(html: html, bodyBytes: text.body.count) }
+                texts.append(stored)
             }
         }
         written.append((pages, first))

@@ -35,6 +35,15 @@ enum Refusal: UInt8, Error, CaseIterable {
         }
     }
 
+    /// The cause of a request that violates the rule.
+    var cause: ErrorCause {
+        switch self {
+        case .lengthSize, .bodySize, .targetLength, .fieldCount, .headSize: .requestTooLarge
+        case .ruleHeaders: .ruleLimit
+        default: .invalidRequest
+        }
+    }
+
     /// The log text, with the RFC section where there is one.
     var text: String {
         switch self {

@@ -36,6 +36,9 @@ struct RequestHead {
     /// The value of X-Request-Id, and that of traceparent; empty when there is none.
     var id = 0..<0
     var trace = 0..<0
+    /// The values of User-Agent and Referer, for logs.
+    var agent = 0..<0
+    var referer = 0..<0
     /// Connection names fields to be removed.
     var nominates = false
     var framing = BodyFramer.empty
@@ -80,6 +83,17 @@ struct RequestHead {
         } catch {
             return error
         }
+    }
+
+    /// What logs can say about a head that is invalid or incomplete: its request line if that is valid, and the fields
+    /// before the first invalid one.
+    static func salvage(_ bytes: Span<UInt8>, into table: inout FieldTable) -> RequestHead {
+        var head = RequestHead()
+        guard (try? head.parseLine(bytes)) != nil else { return RequestHead() }
+        _ = table.parse(bytes, from: head.fieldsStart)
+        if (try? head.parseHost(bytes, table)) == nil { head.host = 0..<0 }
+        for index in 0..<table.count { head.noteForLogs(bytes, table[index]) }
+        return head
     }
 
     // MARK: request line
@@ -188,6 +202,11 @@ struct RequestHead {
         }
     }
 
+    @inline(__always) private mutating func noteForLogs(_ bytes: Span<UInt8>, _ field: Field) {
+        if Bytes.equal(bytes, field.nameRange, "user-agent") { agent = field.value }
+        if Bytes.equal(bytes, field.nameRange, "referer") { referer = field.value }
+    }
+
     private mutating func parseOptions(_ bytes: Span<UInt8>, _ table: FieldTable, _ framing: FieldTable.Framing)
         throws(Refusal)
     {
@@ -200,6 +219,7 @@ struct RequestHead {
                 maxForwards = count
             case .requestID where id.isEmpty: id = value
             case .trace: trace = value
+            case .other: noteForLogs(bytes, table[index])
             case .credentials: signsIn = signsIn || Authentication.isOfConnection(bytes, value)
             case .expect where minorVersion == 1:
                 expectsContinue = expectsContinue || Bytes.hasElement(bytes, value, "100-continue")

@@ -89,6 +89,8 @@ final class AccessLog: Sendable {
         order()
     }
 
+    var names: LogNames { shared.withLock { $0.names } }
+
     func setNames(_ names: LogNames) { shared.withLock { $0.names = names } }
 
     func add(_ records: [ForwardedRecord]) {

@@ -9,6 +9,9 @@ struct LogNames: Sendable, Equatable {
     var backends: [[UInt8]] = []
     /// By slot: `backend/server`.
     var servers: [[UInt8]] = []
+
+    /// A slot without a name, which is written as `?`.
+    static let unknownSlot = Int32.max
 }
 
 public enum LogStyle: String, Sendable, CaseIterable {
@@ -18,6 +21,8 @@ public enum LogStyle: String, Sendable, CaseIterable {
 
 struct LogFormat {
     static let lineBytesMax = 4_096
+    /// The room that a truncated header value leaves for the names of the remaining fields.
+    private static let lineEndBytes = 64
     /// Longer frontend, backend and server names are truncated.
     private static let nameBytesMax = 128
 
@@ -40,7 +45,9 @@ struct LogFormat {
     ///   - atMs: when the request began, in milliseconds since 1970.
     mutating func add(_ record: LogRecord, text: [UInt8], atMs: Int64, _ names: LogNames) {
         switch style {
-        case .json: addJSON(record, text, atMs, names)
+        case .json:
+            putFields(record, text, atMs, names)
+            put("}\n")
         case .haproxy: addClassic(record, text, atMs, names)
         }
     }
@@ -65,7 +72,43 @@ struct LogFormat {
 
     // MARK: JSON
 
-    private mutating func addJSON(_ record: LogRecord, _ text: [UInt8], _ atMs: Int64, _ names: LogNames) {
+    /// A request of the history: the fields of its line, and its attempts.
+    static func object(_ record: LogRecord, text: [UInt8], atMs: Int64, _ names: LogNames) -> String {
+        var format = LogFormat(style: .json, small: ())
+        format.putFields(record, text, atMs, names)
+        format.put(",\"attempts\":[")
+        for index in 0..<Int(record.failedAttemptCount) {
+            let attempt = record.failedAttempts[index]
+            format.putAttempt(attempt.server, ms: attempt.ms, attempt.cause, names)
+        }
+        if record.attemptStartMs >= 0 {
+            format.putAttempt(record.server, ms: record.totalMs - record.attemptStartMs, record.error, names)
+        }
+        format.put("]}")
+        return String(decoding: format.bytes, as: UTF8.self)
+    }
+
+    private mutating func putAttempt(_ server: Int32, ms: Int32, _ cause: ErrorCause?, _ names: LogNames) {
+        if bytes.last != UInt8(ascii: "[") { put(",") }
+        put("{\"server\":\"")
+        putServer(server, names)
+        putSpan("\",\"ms\":", ms)
+        putCause(cause)
+        put("}")
+    }
+
+    /// Writes an object without its closing brace.
+    private mutating func putFields(_ record: LogRecord, _ text: [UInt8], _ atMs: Int64, _ names: LogNames) {
+        let limit = bytes.count + Self.lineBytesMax - Self.lineEndBytes
+        putRequest(record, text, atMs, names)
+        putResult(record)
+        if record.isConnection { return }
+        putValue(",\"host\":", text, record.host, limit: limit)
+        putValue(",\"userAgent\":", text, record.agent, limit: limit)
+        putValue(",\"referer\":", text, record.referer, limit: limit)
+    }
+
+    private mutating func putRequest(_ record: LogRecord, _ text: [UInt8], _ atMs: Int64, _ names: LogNames) {
         put("{\"time\":\"")
         putISO(atMs)
         put("\",\"client\":\"")
@@ -74,9 +117,13 @@ struct LogFormat {
         put(Int(record.client.port))
         put(",\"frontend\":\"")
         putName(record.frontend, names.frontends)
-        put("\",\"backend\":\"")
-        putName(record.backend, names.backends)
-        put("\",\"server\":")
+        if record.backend >= 0 {
+            put("\",\"backend\":\"")
+            putName(record.backend, names.backends)
+            put("\",\"server\":")
+        } else {
+            put("\",\"backend\":null,\"server\":")
+        }
         if record.server >= 0 {
             put("\"")
             putServer(record.server, names)
@@ -89,8 +136,9 @@ struct LogFormat {
             put(",\"method\":\"")
             putEscaped(text, 0..<method)
             put("\",\"target\":\"")
-            putEscaped(text, min(method + 1, record.lineBytes)..<record.lineBytes)
-            put(record.isCut ? "…\",\"version\":\"" : "\",\"version\":\"")
+            let target = min(method + 1, record.lineBytes)..<record.lineBytes
+            let isWhole = putEscaped(text, target, limit: bytes.count + 2 * LogRecord.lineBytesMax)
+            put(record.isCut || !isWhole ? "…\",\"version\":\"" : "\",\"version\":\"")
             put(record.version)
             put("\",\"status\":")
             if record.status > 0 { put(Int(record.status)) } else { put("null") }
@@ -110,6 +158,9 @@ struct LogFormat {
         }
         putText(",\"requestId\":\"", text, record.id)
         putText(",\"traceparent\":\"", text, record.trace)
+    }
+
+    private mutating func putResult(_ record: LogRecord) {
         put(",\"bytesIn\":")
         put(Int(clamping: record.bytesIn))
         put(",\"bytesOut\":")
@@ -126,7 +177,24 @@ struct LogFormat {
         put(",\"end\":\"")
         bytes.append(record.cause.rawValue)
         bytes.append(record.phase.rawValue)
-        put("\"}\n")
+        put("\"")
+        putCause(record.error)
+    }
+
+    private mutating func putCause(_ cause: ErrorCause?) {
+        guard let cause else { return put(",\"cause\":null") }
+        put(",\"cause\":\"")
+        bytes += cause.name.utf8
+        put("\"")
+    }
+
+    /// Writes a header's value, or null if it is empty.
+    private mutating func putValue(_ name: StaticString, _ text: [UInt8], _ range: Range<Int>, limit: Int) {
+        put(name)
+        guard !range.isEmpty else { return put("null") }
+        put("\"")
+        putEscaped(text, range, limit: limit)
+        put("\"")
     }
 
     /// Writes a JSON string field, unless the value is empty.
@@ -155,7 +223,12 @@ struct LogFormat {
         put("] ")
         putName(record.frontend, names.frontends)
         put(" ")
-        putName(record.backend, names.backends)
+        // Without a backend, haproxy repeats the frontend.
+        if record.backend >= 0 {
+            putName(record.backend, names.backends)
+        } else {
+            putName(record.frontend, names.frontends)
+        }
         put("/")
         if record.server >= 0 { putServer(record.server, names) } else { put("<NOSRV>") }
         put(" ")
@@ -176,7 +249,7 @@ struct LogFormat {
         put(" 0/0")
         if !record.isConnection {
             put(" \"")
-            if record.lineBytes == 0 {
+            if record.lineBytes == 0 || record.headMs < 0 {
                 put("<BADREQ>")
             } else {
                 putEscaped(text, 0..<record.lineBytes)
@@ -248,8 +321,11 @@ struct LogFormat {
         }
     }
 
-    private mutating func putEscaped(_ text: [UInt8], _ range: Range<Int>) {
+    /// Returns false if it stopped early, because `bytes` had grown to `limit`.
+    @discardableResult private mutating func putEscaped(_ text: [UInt8], _ range: Range<Int>, limit: Int = .max) -> Bool
+    {
         for byte in text[range] {
+            guard bytes.count < limit else { return false }
             switch byte {
             case UInt8(ascii: "\""), UInt8(ascii: "\\"):
                 put(style == .json ? "\\" : "#")
@@ -260,6 +336,7 @@ struct LogFormat {
                 putHex(byte)
             }
         }
+        return true
     }
 
     private mutating func putHex(_ byte: UInt8) {

@@ -1,10 +1,10 @@
-// LogRecord: the access log's data for one request or TCP connection, as a worker records it. Plain values.
+// LogRecord: one request or TCP connection, for the access log and the request history. Plain values.
 //
 // A worker fills in one record per request in flight. When the request ends, the record is copied to the worker's ring
 // buffer, followed by its text (method and target). The log thread adds names and the time of day, and formats the
 // line.
 
-/// The cause that ended a request: the first letter of the termination state.
+/// The party that ended a request (`ErrorCause.termination`): the first letter of the termination state.
 enum LogCause: UInt8, CaseIterable {
     /// Complete.
     case none = 0x2d  // -
@@ -42,6 +42,13 @@ enum LogPhase: UInt8, CaseIterable {
     case data = 0x44  // D
 }
 
+/// An attempt on a server that gave the client no response.
+struct FailedAttempt: BitwiseCopyable {
+    var server: Int32 = -1
+    var ms: Int32 = 0
+    var cause = ErrorCause.noServer
+}
+
 struct LogRecord: BitwiseCopyable {
     /// The time of the request's first byte or of the connection's start, in milliseconds of the boot clock.
     var startMs: UInt64
@@ -51,6 +58,7 @@ struct LogRecord: BitwiseCopyable {
     var bytesIn: UInt64 = 0
     var bytesOut: UInt64 = 0
     var frontend: Int32
+    /// -1: none was chosen.
     var backend: Int32
     /// The slot of the last server tried; -1: none.
     var server: Int32 = -1
@@ -62,21 +70,33 @@ struct LogRecord: BitwiseCopyable {
     var totalMs: Int32 = -1
     /// The time spent on login services that allowed the request; -1: none did.
     var authMs: Int32 = -1
+    /// When the current attempt began, in milliseconds after `startMs`; -1: there is none.
+    var attemptStartMs: Int32 = -1
+    /// The first failed attempts, and the last.
+    var failedAttempts = InlineArray<4, FailedAttempt>(repeating: FailedAttempt())
+    var failedAttemptCount: UInt8 = 0
     /// The rule that responded or refused, counted from 1; 0: none did.
     var rule: UInt16 = 0
     /// 0: no response was begun.
     var status: UInt16 = 0
-    /// The length of the text: the method, a space and the target, followed by the TLS server name, the request ID and
-    /// the traceparent.
+    /// The length of the text: the method, a space and the target, followed by the TLS server name, the request ID,
+    /// the traceparent, the host, the user agent and the referer.
     var textBytes: UInt16 = 0
+    /// The offsets of the path in the text. The rest of the target may hold secrets.
+    var pathStart: UInt16 = 0
+    var pathEnd: UInt16 = 0
     var nameBytes: UInt8 = 0
     var idBytes: UInt8 = 0
     var traceBytes: UInt8 = 0
+    var hostBytes: UInt8 = 0
+    var agentBytes: UInt8 = 0
+    var refererBytes: UInt8 = 0
     /// The cipher suite's number (RFC 8446, B.4); 0: cleartext.
     var cipher: UInt16 = 0
     var isTLS12 = false
     var methodBytes: UInt8 = 0
     var retries: UInt8 = 0
+    var error: ErrorCause?
     var cause = LogCause.none
     var phase = LogPhase.none
     /// The record is for a TCP connection rather than a request.
@@ -100,12 +120,34 @@ struct LogRecord: BitwiseCopyable {
     }
 
     /// The length of the method and target.
-    var lineBytes: Int { Int(textBytes) - Int(nameBytes) - Int(idBytes) - Int(traceBytes) }
+    var lineBytes: Int { hostStart &- Int(nameBytes) &- Int(idBytes) &- Int(traceBytes) }
 
     /// The ranges of the other parts of the text.
     var name: Range<Int> { lineBytes..<lineBytes + Int(nameBytes) }
     var id: Range<Int> { name.upperBound..<name.upperBound + Int(idBytes) }
-    var trace: Range<Int> { id.upperBound..<Int(textBytes) }
+    var trace: Range<Int> { id.upperBound..<hostStart }
+    var host: Range<Int> { hostStart..<hostStart + Int(hostBytes) }
+    var agent: Range<Int> { host.upperBound..<host.upperBound + Int(agentBytes) }
+    var referer: Range<Int> { agent.upperBound..<Int(textBytes) }
+    var path: Range<Int> { Int(min(pathStart, pathEnd))..<Int(pathEnd) }
+    private var hostStart: Int { Int(textBytes) &- Int(hostBytes) &- Int(agentBytes) &- Int(refererBytes) }
+
+    var endMs: UInt64 { startMs + UInt64(clamping: totalMs) }
+
+    /// A client that leaves during a good response is no failure: event streams and videos end that way.
+    @inline(__always) var isFailed: Bool {
+        guard let error else { return false }
+        return error != .clientClosed || status == 0 || status >= 500
+    }
+
+    mutating func endAttempt(_ attempt: FailedAttempt, nowMs: UInt64) {
+        let index = min(Int(failedAttemptCount), failedAttempts.count - 1)
+        failedAttempts[index] = attempt
+        if attemptStartMs >= 0 { failedAttempts[index].ms = Int32(clamping: nowMs - startMs) - attemptStartMs }
+        failedAttemptCount = UInt8(index + 1)
+        attemptStartMs = -1
+        server = attempt.server
+    }
 
     /// The HTTP version.
     var version: StaticString { isVersion2 ? "2.0" : isVersion10 ? "1.0" : "1.1" }
@@ -118,9 +160,13 @@ struct LogRecord: BitwiseCopyable {
     }
 
     /// The most bytes kept of the method and target, of the server name (RFC 6066, 3, has no limit; OpenSSL's is 255),
-    /// of a traceparent (W3C Trace Context, 3.2: 55), and of the whole text.
+    /// of a traceparent (W3C Trace Context, 3.2: 55), of the host, of the user agent or referer, and of the whole text.
     static let lineBytesMax = 1_024
     static let nameBytesMax = 255
     static let traceBytesMax = 64
-    static let textBytesMax = lineBytesMax + nameBytesMax + RequestID.bytesMax + traceBytesMax
+    static let hostBytesMax = 128
+    static let valueBytesMax = 255
+    static var textBytesMax: Int {
+        lineBytesMax + nameBytesMax + RequestID.bytesMax + traceBytesMax + hostBytesMax + 2 * valueBytesMax
+    }
 }

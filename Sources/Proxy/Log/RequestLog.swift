@@ -1,7 +1,7 @@
 // RequestLog: a worker's side of the access log. Holds the records of requests in flight, and appends finished ones to
 // the worker's ring buffer.
 //
-// Only requests have records; idle connections have none. With logging off, the cost is one comparison. Nothing is
+// Only requests have records; idle connections have none. The request history reads them too. Nothing is
 // allocated after startup: memory is reserved for one request per connection, and touched only up to the peak of
 // concurrent requests.
 // Unsafe code is allowed in this file (see TidyTests).
@@ -43,28 +43,40 @@ struct RequestLog: ~Copyable {
         if entry.isThere { change(&records[entry]) }
     }
 
-    /// Keeps a request line's method and target.
-    /// - Parameters:
-    ///   - line: the request line.
-    ///   - methodEnd, targetEnd: the end offsets of the method and the target in `line`.
-    func keepText(
-        _ entry: Slot<LogRecord>, _ pool: borrowing BufferPool, _ line: BufferRange, methodEnd: Int, targetEnd: Int
-    ) {
-        var end = targetEnd
-        if !keepsQuery {
-            end = pool.bytes(line) { Bytes.find(UInt8(ascii: "?"), $0, methodEnd..<targetEnd) } ?? targetEnd
+    /// Calls `body` with the record and its text.
+    @inline(__always) func read(_ entry: Slot<LogRecord>, _ body: (LogRecord, Span<UInt8>) -> Void) {
+        let start = (texts + entry.index * LogRecord.textBytesMax).assumingMemoryBound(to: UInt8.self)
+        let text = UnsafeBufferPointer(start: start, count: Int(records[entry].textBytes))
+        body(records[entry], text.span)
+    }
+
+    /// Appends at most `limit` bytes of a range to the record's text, and returns their number.
+    @inline(__always)
+    private func append(_ entry: Slot<LogRecord>, _ bytes: Span<UInt8>, _ range: Range<Int>, limit: Int) -> Int {
+        if range.isEmpty { return 0 }
+        precondition(range.lowerBound >= 0 && range.upperBound <= bytes.count)
+        let count = min(range.count, limit)
+        let end = texts + entry.index &* LogRecord.textBytesMax + Int(records[entry].textBytes)
+        records[entry].textBytes &+= UInt16(truncatingIfNeeded: count)
+        bytes.withUnsafeBytes { source in
+            if let base = source.baseAddress { memcpy(end, base + range.lowerBound, count) }
         }
-        let count = min(end, LogRecord.lineBytesMax)
-        let text = texts + entry.index * LogRecord.textBytesMax
-        pool.bytes(line) { bytes in
-            precondition(count <= bytes.count)
-            bytes.withUnsafeBytes { source in
-                if let base = source.baseAddress { memcpy(text, base, count) }
-            }
+        return count
+    }
+
+    /// Begins the text with the method and target. What follows the path is copied only for the access log.
+    @inline(__always) func keepLine(_ entry: Slot<LogRecord>, _ head: RequestHead, _ bytes: Span<UInt8>) {
+        let pathEnd = Bytes.skipPath(bytes, head.path.lowerBound..<head.targetEnd)
+        var end = isOn ? head.targetEnd : pathEnd
+        if !keepsQuery { end = Bytes.find(UInt8(ascii: "?"), bytes, pathEnd..<end) ?? end }
+        records[entry].textBytes = 0
+        let count = append(entry, bytes, 0..<end, limit: LogRecord.lineBytesMax)
+        update(entry) {
+            $0.methodBytes = UInt8(clamping: head.methodEnd)
+            $0.pathStart = UInt16(clamping: head.path.lowerBound)
+            $0.pathEnd = UInt16(min(pathEnd, count))
+            $0.isCut = count < head.targetEnd
         }
-        records[entry].methodBytes = UInt8(min(methodEnd, 255))
-        records[entry].textBytes = UInt16(count)
-        records[entry].isCut = count < targetEnd
     }
 
     /// Records the server name, cipher and version of the client's TLS session.
@@ -86,23 +98,33 @@ struct RequestLog: ~Copyable {
         records[entry].nameBytes = UInt8(count)
     }
 
-    /// Appends the request ID and the traceparent after the other text.
-    /// - Parameter trace: the traceparent header's value. It is omitted if it is too long or not visible ASCII.
-    func keepNames(_ entry: Slot<LogRecord>, _ id: RequestID, _ pool: borrowing BufferPool, _ trace: BufferRange) {
+    /// Ends the text with the request ID and the logged header values. A traceparent is omitted if it is too long or not
+    /// visible ASCII. A referer ends with its path, and is omitted if it has userinfo.
+    @inline(__always)
+    func keepFields(_ entry: Slot<LogRecord>, _ id: RequestID, _ head: RequestHead, _ bytes: Span<UInt8>) {
         let text = texts + entry.index * LogRecord.textBytesMax + Int(records[entry].textBytes)
-        for position in 0..<id.count { text.storeBytes(of: id[position], toByteOffset: position, as: UInt8.self) }
-        records[entry].idBytes = UInt8(id.count)
-        records[entry].textBytes += UInt16(id.count)
-        guard 1...LogRecord.traceBytesMax ~= trace.count else { return }
-        let isPlain = pool.bytes(trace) { bytes in
-            bytes.withUnsafeBytes { source in
-                if let base = source.baseAddress { memcpy(text + id.count, base, source.count) }
-            }
-            return Bytes.skipVisible(bytes, 0..<bytes.count) == bytes.count
+        // The words beyond the ID's end are overwritten by what follows.
+        for word in id.words.indices {
+            text.storeBytes(of: id.words[word].littleEndian, toByteOffset: 8 &* word, as: UInt64.self)
         }
-        guard isPlain else { return }
-        records[entry].traceBytes = UInt8(trace.count)
-        records[entry].textBytes += UInt16(trace.count)
+        records[entry].textBytes += UInt16(id.count)
+        let hasTrace =
+            1...LogRecord.traceBytesMax ~= head.trace.count
+            && Bytes.skipVisible(bytes, head.trace) == head.trace.upperBound
+        let hasReferer = !head.referer.isEmpty && !Bytes.hasUserinfo(bytes, head.referer)
+        let referer = hasReferer ? head.referer.lowerBound..<Bytes.skipPath(bytes, head.referer) : 0..<0
+        let host = head.authority.isEmpty ? head.host : head.authority
+        let traceBytes = hasTrace ? append(entry, bytes, head.trace, limit: LogRecord.traceBytesMax) : 0
+        let hostBytes = append(entry, bytes, host, limit: LogRecord.hostBytesMax)
+        let agentBytes = append(entry, bytes, head.agent, limit: LogRecord.valueBytesMax)
+        let refererBytes = append(entry, bytes, referer, limit: LogRecord.valueBytesMax)
+        update(entry) {
+            $0.idBytes = UInt8(truncatingIfNeeded: id.count)
+            $0.traceBytes = UInt8(truncatingIfNeeded: traceBytes)
+            $0.hostBytes = UInt8(truncatingIfNeeded: hostBytes)
+            $0.agentBytes = UInt8(truncatingIfNeeded: agentBytes)
+            $0.refererBytes = UInt8(truncatingIfNeeded: refererBytes)
+        }
     }
 
     /// Appends the record to the ring and frees its slot.

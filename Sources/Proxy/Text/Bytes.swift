@@ -34,6 +34,18 @@ enum Bytes {
         byte > 0x20 && byte != 0x7f && byte != UInt8(ascii: "#")
     }
 
+    @inline(__always) static func endsPath(_ byte: UInt8) -> Bool {
+        byte == UInt8(ascii: "?") || byte == UInt8(ascii: ";") || byte == UInt8(ascii: "#")
+    }
+
+    /// Whether a URL has an `@` before its path, and so may contain a password.
+    static func hasUserinfo(_ bytes: Span<UInt8>, _ url: Range<Int>) -> Bool {
+        let slash = UInt8(ascii: "/")
+        guard let sign = find(UInt8(ascii: "@"), bytes, url) else { return false }
+        guard let first = find(slash, bytes, url.lowerBound..<sign) else { return true }
+        return bytes[first &+ 1] == slash && find(slash, bytes, first &+ 2..<sign) == nil
+    }
+
     /// The bytes of an authority without userinfo: letters, digits and -._~!$&'()*+;=:[]%. RFC 3986 also allows a
     /// comma, but then two joined Host headers would pass as one name.
     @inline(__always) static func isAuthority(_ byte: UInt8) -> Bool {

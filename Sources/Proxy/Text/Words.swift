@@ -34,6 +34,12 @@ extension Bytes {
         skip(bytes, range, while: { isPlain($0) }) { .!(letters($0 | all(0x20)) .| marks($0)) }
     }
 
+    /// Skips the part of a URL before its query, fragment or path parameters, all of which may hold secrets.
+    @inline(__always) static func skipPath(_ bytes: Span<UInt8>, _ range: Range<Int>) -> Int {
+        // Setting this bit turns `;` into `?`.
+        skip(bytes, range, while: { !endsPath($0) }) { (($0 | all(0x04)) .== all(0x3f)) .| ($0 .== all(0x23)) }
+    }
+
     /// The index of the first occurrence of a byte in a range.
     @inline(__always) static func find(_ byte: UInt8, _ bytes: Span<UInt8>, _ range: Range<Int>) -> Int? {
         let place = skip(bytes, range, while: { $0 != byte }) { $0 .== all(byte) }

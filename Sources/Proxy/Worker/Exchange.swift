@@ -135,7 +135,16 @@ struct Exchange: BitwiseCopyable {
     var isRedispatched = false
     var wait = ResponseWait()
 
-    /// The exchange's access log record.
+    var lastFailure = FailedAttempt()
+    /// Why the request has failed: see Worker+Causes.
+    var cause: ErrorCause?
+    /// A route, a rule or the frontend's default has chosen `backend`.
+    var hasBackend = false
+    /// The end of the request has been counted and logged.
+    var isLogged = false
+    /// The request's weight in the traffic sample; 0 if it wasn't drawn.
+    var sampleWeight: UInt32 = 1
+    /// The record for the access log and the request history.
     var logEntry = Slot<LogRecord>.missing
     /// The time left for a client that stays below the minimum transfer rate.
     var minimumRate = MinimumRate.none

@@ -20,8 +20,7 @@ extension Worker {
         counters.ruleResponse(status: LocalAnswer.forbidden.status, frontend: exchanges[slot].frontend)
         countRefusal(slot, request)
         finishHead(slot, request)
-        logCause(slot, .banned, .request)
-        answer(slot, .forbidden, keepingAlive: true)
+        answer(slot, .error(.forbidden, .banned), keepingAlive: true)
         return false
     }
 
@@ -29,16 +28,14 @@ extension Worker {
     mutating func install(bans set: AddressSet) {
         (bans, banSet) = (set.view, set)
         if bans.isEmpty { return }
-        // Closing an HTTP/2 connection closes its streams, so all causes are recorded first.
         var ending: [ConnectionSlot] = []
         for slot in connections.slots where connections.isOccupied(slot) && hasBannedClient(slot) {
             ending.append(slot)
         }
-        for slot in ending where connections[slot].exchange.isThere { logCause(connections[slot].exchange, .banned) }
         for slot in ending where connections.isOccupied(slot) {
             counters.add(.banned, frontend: Int(connections[slot].frontend))
             if !connections[slot].parent.isThere { connections[slot].channel.resetOnClose() }
-            closeConnection(slot)
+            closeConnection(slot, .banned)
         }
     }
 

@@ -166,18 +166,26 @@ extension Worker {
             try reactor.register(connections[slot].channel.descriptor, token(slot))
             connections[slot].isRegistered = true
         } catch {
-            if connections[slot].exchange.isThere { abort(connections[slot].exchange) } else { closeConnection(slot) }
+            if connections[slot].exchange.isThere {
+                abort(connections[slot].exchange, .outOfResources)
+            } else {
+                closeConnection(slot)
+            }
         }
     }
 
     // MARK: closing
 
     /// Closes the connection immediately, in any state, and releases all resources of the connection and its exchange.
-    mutating func closeConnection(_ slot: ConnectionSlot) {
+    /// - Parameter cause: why its unfinished requests fail, if it has any.
+    mutating func closeConnection(_ slot: ConnectionSlot, _ cause: ErrorCause = .clientClosed) {
         let exchange = connections[slot].exchange
-        if exchange.isThere { closeExchange(exchange) }
+        if exchange.isThere {
+            if !exchanges[exchange].isLogged { recordCause(exchange, cause) }
+            closeExchange(exchange)
+        }
         if connections[slot].parent.isThere { return closeStream(slot) }
-        if connections[slot].session != nil { closeSession(slot) }
+        if connections[slot].session != nil { closeSession(slot, cause) }
         forgetSource(slot)
         closeOwn(slot)
         if connections[slot].holdsPermit { releaseFrontend(Int(connections[slot].frontend)) }

@@ -169,7 +169,7 @@ extension Worker {
         let body = exchanges[slot].compressed
         if let step = nextStep(slot), !writeChunk(slot, step) {
             counters.add(.errors)
-            cut(slot, .proxy)
+            cut(slot, .compressionFailed)
             return false
         }
         if compressedBodies[body].isFinished { return forwardTrailers(slot) }

@@ -30,13 +30,13 @@ extension Worker {
     /// The connection of an exchange's client became ready.
     private mutating func clientEvent(_ slot: ExchangeSlot, _ readiness: Readiness) {
         if readiness.contains(.failed) {
-            guard exchanges[slot].tunnel.isThere else { return abort(slot) }
+            guard exchanges[slot].tunnel.isThere else { return abort(slot, .clientClosed) }
             tunnels[exchanges[slot].tunnel].clientBroke = true
         }
         let connection = exchanges[slot].connection
-        if readiness.contains(.hungUp), exchanges[slot].state == .queued { return abort(slot) }
+        if readiness.contains(.hungUp), exchanges[slot].state == .queued { return abort(slot, .clientClosed) }
         if connections[connection].channel.peerClosed {
-            if isAbandoned(slot) { return abort(slot) }
+            if isAbandoned(slot) { return abort(slot, .clientClosed) }
             noteClientEOF(slot)
         }
         switch exchanges[slot].state {
@@ -173,26 +173,24 @@ extension Worker {
         case .head:
             counters.add(.refused)
             counters.add(.slowHeads)
-            logCause(slot, .clientTimeout)
-            answer(slot, .requestTimeout, keepingAlive: false)
+            answer(slot, .error(.requestTimeout, .requestTimeout), keepingAlive: false)
         case .queued:
             queueTimedOut(slot)
         case .connecting:
             exchanges[slot].timedOut = true
             retireParent(of: exchanges[slot].link)
-            connectFailed(exchanges[slot].link, isLocal: false)
+            connectFailed(exchanges[slot].link, .connectTimeout)
         case .exchanging:
             if exchanges[slot].wait.isTimed, reviewWait(slot) { return }
             if !exchanges[slot].waitsForClient { return serverTimedOut(slot) }
             if hasGoneOn(slot) { return }
             reportClientTimeout(slot)
-            logCause(slot, .clientTimeout)
             let mayAnswer =
                 !exchanges[slot].responseStarted && exchanges[slot].ready == 0 && exchanges[slot].link.isThere
-            guard mayAnswer else { return abort(slot) }
+            guard mayAnswer else { return abort(slot, .clientTimeout) }
             dropLink(slot)
             counters.add(.refused)
-            answer(slot, .requestTimeout, keepingAlive: false)
+            answer(slot, .error(.requestTimeout, .clientTimeout), keepingAlive: false)
         }
     }
 
@@ -209,9 +207,8 @@ extension Worker {
             counters.add(.errors)
             return cut(slot, .serverTimeout)
         }
-        logCause(slot, .serverTimeout)
         dropLink(slot)
-        answer(slot, .gatewayTimeout, keepingAlive: true)
+        answer(slot, .error(.gatewayTimeout, .serverTimeout), keepingAlive: true)
     }
 
     // MARK: mail
@@ -262,11 +259,10 @@ extension Worker {
             guard let local = connections[slot].channel.localAddress,
                 addresses.contains(where: local.hasSameHost)
             else { continue }
-            if connections[slot].exchange.isThere { logCause(connections[slot].exchange, .killed) }
             // Don't reset after a complete response. In other states, a plain EOF could make a truncated response look
             // complete.
             if connections[slot].state != .lingering { connections[slot].channel.resetOnClose() }
-            closeConnection(slot)
+            closeConnection(slot, .nodeStopped)
         }
     }
 
@@ -274,9 +270,9 @@ extension Worker {
         for slot in connections.slots where connections.isOccupied(slot) {
             let exchange = connections[slot].exchange
             if exchange.isThere, exchanges[exchange].state == .exchanging {
-                cut(exchange, .killed)
+                cut(exchange, .nodeStopped)
             } else {
-                closeConnection(slot)
+                closeConnection(slot, .nodeStopped)
             }
         }
         for link in links.slots where links.isOccupied(link) { closeLink(link) }

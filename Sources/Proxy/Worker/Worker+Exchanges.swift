@@ -19,32 +19,30 @@ extension Worker {
         let isMidBody = !exchanges[slot].requestFramer.isDone || exchanges[slot].login.withholdsBody
         // A request that ends during forward authentication hasn't consumed its head.
         connections[connection].input.start += exchanges[slot].login.headBytes
-        endLog(slot)
         releaseLink(slot)
         closeExchange(slot)
         if persists { awaitRequest(connection) } else { closeAfterResponse(connection, isMidBody: isMidBody) }
     }
 
     /// Aborts an exchange by closing the client connection without completing a response.
-    mutating func abort(_ slot: ExchangeSlot) {
+    mutating func abort(_ slot: ExchangeSlot, _ cause: ErrorCause) {
         if exchanges[slot].isBusy { counters.add(.aborted) }
-        closeConnection(exchanges[slot].connection)
+        closeConnection(exchanges[slot].connection, cause)
     }
 
     /// Truncates a response so that the client can detect it. A response that is delimited by EOF needs a reset.
-    mutating func cut(_ slot: ExchangeSlot, _ cause: LogCause = .server) {
+    mutating func cut(_ slot: ExchangeSlot, _ cause: ErrorCause) {
         let connection = exchanges[slot].connection
-        logCause(slot, cause)
         settle(slot, as: .failed)
         let endsWithConnection =
             exchanges[slot].responseFramer.kind == .untilClose || exchanges[slot].filter == .dechunk
         if endsWithConnection { connections[connection].channel.resetOnClose() }
-        closeConnection(connection)
+        closeConnection(connection, cause)
     }
 
     /// Releases all resources of an exchange, in any state. The caller reuses or closes the connection.
     mutating func closeExchange(_ slot: ExchangeSlot) {
-        breakLog(slot)
+        endLog(slot)
         settleAtEnd(slot)
         if exchanges[slot].tunnel.isThere { closeTunnel(slot) }
         if exchanges[slot].state == .queued { abandonQueue(slot) }

@@ -39,11 +39,11 @@ extension Worker {
             case .admitted: break
             case .awaited: return .passwordCheck
             case .unclear: return .refusal(.credentialsCount)
-            case .busy: return .answer(.tooManyRequests, rule: -1)
+            case .busy: return .answer(.error(.tooManyRequests, .passwordsBusy), rule: -1)
             case .refused:
                 var line = HeadWriter(buffers, buffers.acquire())
                 line.append(buffers, rule.challenge)
-                return .answer(.unauthorized, rule: Int(number), line: line.written())
+                return .answer(.error(.unauthorized, .unauthorized), rule: Int(number), line: line.written())
             }
         }
         guard rule.login >= 0, number > exchanges[slot].rules[stage].authenticated else { return nil }
@@ -73,7 +73,7 @@ extension Worker {
         line.append(buffers, "Retry-After: ")
         line.append(buffers, number: max(1, Int((waitNs + 999_999_999) / 1_000_000_000)))
         line.append(buffers, "\r\n")
-        return .answer(.tooManyRequests, rule: rule, line: line.written())
+        return .answer(.error(.tooManyRequests, .rateLimited), rule: rule, line: line.written())
     }
 
     /// Counts the request. Returns nil if it is within the rate, or else the time to wait in nanoseconds.

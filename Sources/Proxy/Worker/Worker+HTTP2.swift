@@ -65,13 +65,13 @@ extension Worker {
             case .opened(let stream): openStream(slot, stream)
             case .readable(let stream): dispatch(Token(raw: stream.owner), .readable)
             case .broken(let stream):
-                if let fault = stream.fault { recordFault(slot, fault) }
+                if let fault = stream.fault { recordFault(slot, fault, exchange: exchange(of: stream)) }
                 dispatch(Token(raw: stream.owner), .failed)
             case .refused(let fault): recordFault(slot, fault)
             case .writable, .left: wakeStreams(session)
             case .failed:
                 if let fault = session.fault { recordFault(slot, fault) }
-                closeSession(slot)
+                closeSession(slot, .http2Error)
                 closeAfterResponse(slot, isMidBody: false)
                 return false
             }
@@ -231,17 +231,17 @@ extension Worker {
 
     /// Closes an idle HTTP/2 connection.
     mutating func endSession(_ slot: ConnectionSlot) {
-        closeSession(slot)
+        closeSession(slot, .clientTimeout)
         connections[slot].channel.announceEnd()
         closeConnection(slot)
     }
 
     /// Ends all streams and the session, and sends GOAWAY. The caller closes the connection next.
-    mutating func closeSession(_ slot: ConnectionSlot) {
+    mutating func closeSession(_ slot: ConnectionSlot, _ cause: ErrorCause) {
         guard let session = connections[slot].session else { return }
         while let stream = session.anyStream {
             let token = Token(raw: stream.owner)
-            if token.raw == 0 { stream.free() } else { closeConnection(ConnectionSlot(token.slot)) }
+            if token.raw == 0 { stream.free() } else { closeConnection(ConnectionSlot(token.slot), cause) }
         }
         if session.fault == nil { session.sendFinalGoAway() }
         if !connections[slot].channel.peerClosed { _ = connections[slot].channel.flush(session) }
@@ -251,7 +251,20 @@ extension Worker {
         counters.add(.http2Connections, -1)
     }
 
-    private mutating func recordFault(_ slot: ConnectionSlot, _ fault: HTTP2Fault) {
+    private mutating func exchange(of stream: HTTP2Stream) -> ExchangeSlot {
+        let token = Token(raw: stream.owner)
+        let slot = ConnectionSlot(token.slot)
+        return token.raw != 0 && connections.isCurrent(slot, token.generation) ? connections[slot].exchange : .missing
+    }
+
+    /// - Parameter exchange: the request that the fault ends, if it has been read.
+    private mutating func recordFault(_ slot: ConnectionSlot, _ fault: HTTP2Fault, exchange: ExchangeSlot = .missing) {
+        let cause: ErrorCause = fault == .places ? .outOfResources : .http2Error
+        if exchange.isThere {
+            recordCause(exchange, cause)
+        } else {
+            recordRefusal(of: connections[slot].peer, at: Int(connections[slot].frontend), cause)
+        }
         counters.add(.refused)
         switch fault {
         case .headBytes, .continuations: counters.add(.http2Heads)

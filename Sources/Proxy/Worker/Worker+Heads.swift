@@ -115,12 +115,11 @@ extension Worker {
         counters.add(.refused)
         // A head that failed to parse is still in `input`.
         notice(slot, .request(refusal), line: exchanges[slot].isBusy ? nil : connections[connection].input)
-        logCause(slot, .proxy)
         exchanges[slot].isHeadMethod = false
         exchanges[slot].prefersHTML = false
         // A body of unknown length may follow, so input is discarded until the client closes.
         if exchanges[slot].requestFramer.isDone { exchanges[slot].requestFramer = .untilClose }
-        answer(slot, LocalAnswer(refusal), keepingAlive: false)
+        answer(slot, .error(LocalAnswer(refusal), refusal.cause), keepingAlive: false)
     }
 
     /// Sends a local response instead of a server's. The exchange must have no link.
@@ -129,10 +128,16 @@ extension Worker {
     ///   - line: an extra header line, including its CRLF.
     ///   - text: replaces the frontend's page for this response.
     mutating func answer(
-        _ slot: ExchangeSlot, _ answer: LocalAnswer, keepingAlive: Bool, line: BufferRange = BufferRange(),
+        _ slot: ExchangeSlot, _ response: LocalResponse, keepingAlive: Bool, line: BufferRange = BufferRange(),
         text: AnswerText? = nil
     ) {
-        let answer = exchanges[slot].login.isPending ? failLogin(slot) : answer
+        if !exchanges[slot].isBusy {
+            generateID(slot)
+            logRefusedHead(slot)
+        }
+        if let cause = response.cause { recordCause(slot, cause) }
+        let answer = exchanges[slot].login.isPending ? failLogin(slot) : response.answer
+        let id = exchanges[slot].id
         let keeps =
             keepingAlive && exchanges[slot].keepsAlive && !isEnding(slot) && exchanges[slot].requestFramer.isDone
             && exchanges[slot].framed == 0
@@ -146,7 +151,7 @@ extension Worker {
         let rules = frontends[Int(exchanges[slot].frontend)].rules
         let first = Int(frontends[Int(exchanges[slot].frontend)].firstAnswer)
         let text = text ?? tables.answers[first + answer.textIndex(html: exchanges[slot].prefersHTML)]
-        writer.append(buffers, text.head)
+        text.writeHead(id: id, buffers, into: &writer)
         if answer.invitesRetry, line.isEmpty { writer.append(buffers, "Retry-After: 1\r\n") }
         writer.append(buffers, "Date: ")
         writer.append(buffers, date)
@@ -159,8 +164,8 @@ extension Worker {
             writer.append(buffers, "Connection: keep-alive\r\n")
         }
         writer.append(buffers, "\r\n")
-        changeAnswer(slot, &writer, bodyBytes: exchanges[slot].isHeadMethod ? 0 : text.body.count)
-        if !exchanges[slot].isHeadMethod { writer.append(buffers, text.body) }
+        changeAnswer(slot, &writer, bodyBytes: exchanges[slot].isHeadMethod ? 0 : text.bodyBytes(id: id))
+        if !exchanges[slot].isHeadMethod { text.writeBody(id: id, buffers, into: &writer) }
         exchanges[slot].response.start = 0
         exchanges[slot].response.end = Int32(writer.at)
         exchanges[slot].ready = Int32(writer.at)

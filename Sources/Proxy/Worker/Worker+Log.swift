@@ -1,38 +1,54 @@
-// Worker+Log: fills in a request's access log record as the request proceeds. Log/ formats and writes the records.
-//
-// These functions do nothing for an exchange without a record. No exchange gets a record while the log is off.
+// Worker+Log: fills in a request's record as the request proceeds, and hands it to the access log (Log/) and the
+// request history (History/). No exchange gets a record while both are off.
 
 extension Worker {
     /// Starts a record at a request's first byte, or when a TCP connection opens.
     @inline(__always) mutating func beginLog(_ slot: ExchangeSlot, isConnection: Bool = false) {
         let connection = exchanges[slot].connection
-        guard log.isOn else { return }
+        guard log.isOn || history.isOn else { return }
         let record = LogRecord(
             startMs: nowMs, client: connections[connection].peer, frontend: exchanges[slot].frontend,
-            backend: exchanges[slot].backend, isConnection: isConnection)
+            backend: -1, isConnection: isConnection)
         exchanges[slot].logEntry = log.begin(record)
         if isConnection { logSession(slot) }
     }
 
     /// Records the parsed request head.
-    @inline(__always) func logHead(_ slot: ExchangeSlot, _ head: RequestHead, _ from: BufferRange) {
-        let entry = exchanges[slot].logEntry
-        guard entry.isThere else { return }
-        log.keepText(entry, buffers, from, methodEnd: head.methodEnd, targetEnd: head.targetEnd)
-        log.update(entry) {
+    @inline(__always) mutating func logHead(_ slot: ExchangeSlot, _ request: IncomingRequest) {
+        guard exchanges[slot].logEntry.isThere else { return }
+        // Rules may have changed `head.path`.
+        var head = request.head
+        if let asked = request.asked { head.path = asked.target.lowerBound..<head.path.upperBound }
+        logText(slot, head, request.from)
+        log.update(exchanges[slot].logEntry) {
             // After forward authentication the head is read again.
             if $0.headMs < 0 { $0.headMs = $0.lap(nowMs) }
-            $0.isVersion10 = head.minorVersion == 0
-            $0.isVersion2 = connections[exchanges[slot].connection].parent.isThere
-            $0.bytesIn = UInt64(from.count)
-            $0.backend = exchanges[slot].backend
-            $0.client = exchanges[slot].client
+            $0.bytesIn = UInt64(request.from.count)
         }
-        logSession(slot)
-        log.keepNames(entry, exchanges[slot].id, buffers, from.part(head.trace))
     }
 
-    private func logSession(_ slot: ExchangeSlot) {
+    /// Records what can be read of a refused head, which is still in `input`.
+    @inline(never) mutating func logRefusedHead(_ slot: ExchangeSlot) {
+        guard exchanges[slot].logEntry.isThere else { return }
+        let input = connections[exchanges[slot].connection].input
+        let from = input.hasBuffer ? input : BufferRange(buffer: scratch, start: 0, end: 0)
+        let head = buffers.bytes(from) { RequestHead.salvage($0, into: &fields) }
+        logText(slot, head, from)
+    }
+
+    @inline(__always) private mutating func logText(_ slot: ExchangeSlot, _ head: RequestHead, _ from: BufferRange) {
+        let entry = exchanges[slot].logEntry
+        buffers.bytes(from) { log.keepLine(entry, head, $0) }
+        logSession(slot)
+        buffers.bytes(from) { log.keepFields(entry, exchanges[slot].id, head, $0) }
+        log.update(entry) {
+            $0.isVersion10 = head.minorVersion == 0
+            $0.isVersion2 = connections[exchanges[slot].connection].parent.isThere
+            $0.client = exchanges[slot].client
+        }
+    }
+
+    @inline(__always) private mutating func logSession(_ slot: ExchangeSlot) {
         guard let session = connections[exchanges[slot].connection].channel.session else { return }
         log.keepSession(exchanges[slot].logEntry, session)
     }
@@ -50,7 +66,8 @@ extension Worker {
         log.update(exchanges[slot].logEntry) {
             $0.authMs = Int32(clamping: nowMs - $0.startMs) - $0.headMs
             ($0.markMs, $0.server, $0.queueMs, $0.connectMs) = (nowMs, -1, -1, -1)
-            ($0.cause, $0.phase) = (.none, .none)
+            $0.attemptStartMs = -1
+            $0.failedAttemptCount = 0
         }
     }
 
@@ -58,6 +75,7 @@ extension Worker {
     @inline(__always) func logServer(_ slot: ExchangeSlot, _ server: Int) {
         log.update(exchanges[slot].logEntry) {
             $0.server = Int32(server)
+            $0.attemptStartMs = Int32(clamping: nowMs - $0.startMs)
             if $0.queueMs < 0 { $0.queueMs = $0.lap(nowMs) }
         }
     }
@@ -67,55 +85,61 @@ extension Worker {
         log.update(exchanges[slot].logEntry) { $0.connectMs = max($0.connectMs, 0) + $0.lap(nowMs) }
     }
 
-    /// Records the head of the server's final response, and clears the failures of earlier attempts.
-    @inline(__always) func logResponse(_ slot: ExchangeSlot, status: Int) {
+    /// Records the head of the server's final response.
+    @inline(__always) mutating func logResponse(_ slot: ExchangeSlot, status: Int) {
         log.update(exchanges[slot].logEntry) {
             // A reused connection has a connect time of 0.
             $0.connectMs = max($0.connectMs, 0)
             $0.responseMs = $0.lap(nowMs)
             $0.status = UInt16(clamping: status)
-            $0.cause = .none
-            $0.phase = .none
         }
+        guard status >= 400 else { return }
+        let isFromLogin = exchanges[slot].login.headBytes > 0
+        if status >= 500 || isFromLogin { recordCause(slot, status >= 500 ? .serverError : .authDenied) }
     }
 
-    /// Records the termination cause that is logged if the request ends now.
-    @inline(__always) func logCause(_ slot: ExchangeSlot, _ cause: LogCause, _ phase: LogPhase? = nil) {
-        log.update(exchanges[slot].logEntry) {
-            $0.cause = cause
-            $0.phase = phase ?? self.phase(slot)
-        }
-    }
-
-    private func phase(_ slot: ExchangeSlot) -> LogPhase {
-        switch exchanges[slot].state {
-        case .head: .request
-        case .connecting: .connect
-        case .exchanging where !exchanges[slot].hasResponseHead: .head
-        default: .data
-        }
-    }
-
-    /// Logs a request whose response has been sent.
-    @inline(__always) mutating func endLog(_ slot: ExchangeSlot) {
-        if exchanges[slot].logEntry.isThere { writeLog(slot) }
-    }
-
-    /// Logs a request that ended because the client or server connection closed.
-    @inline(__always) mutating func breakLog(_ slot: ExchangeSlot) {
-        guard exchanges[slot].logEntry.isThere else { return }
-        if log[exchanges[slot].logEntry].cause == .none { logCause(slot, isStopping ? .killed : .client) }
-        writeLog(slot)
-    }
-
-    private mutating func writeLog(_ slot: ExchangeSlot) {
+    /// Adds an upgraded request to the history now, because its tunnel's lifetime isn't a response time. Only the access
+    /// log needs the record after that.
+    mutating func logTunnel(_ slot: ExchangeSlot) {
         let entry = exchanges[slot].logEntry
+        guard entry.isThere else { return }
+        completeRecord(slot)
+        if !exchanges[slot].isTCP { remember(entry, sampleWeight: exchanges[slot].sampleWeight) }
+        if log.isOn { return }
+        log.end(entry)
         exchanges[slot].logEntry = .missing
-        log.update(entry) {
-            $0.totalMs = Int32(clamping: nowMs - $0.startMs)
-            $0.retries = exchanges[slot].retries
-            if $0.headMs >= 0 { $0.bytesIn += exchanges[slot].bodyBytes }
+    }
+
+    /// Counts and logs the end of a request, unless that has been done.
+    mutating func endLog(_ slot: ExchangeSlot) {
+        if exchanges[slot].isLogged { return }
+        exchanges[slot].isLogged = true
+        if let cause = exchanges[slot].cause { counters.add(cause: cause) }
+        let entry = exchanges[slot].logEntry
+        guard entry.isThere else { return }
+        completeRecord(slot)
+        let neverArrived = !exchanges[slot].isBusy && exchanges[slot].cause == .clientClosed
+        if exchanges[slot].state != .tunnel, !neverArrived {
+            remember(entry, sampleWeight: exchanges[slot].sampleWeight)
         }
         log.end(entry)
+        exchanges[slot].logEntry = .missing
+    }
+
+    @inline(__always) private mutating func completeRecord(_ slot: ExchangeSlot) {
+        log.update(exchanges[slot].logEntry) {
+            $0.totalMs = Int32(clamping: nowMs - $0.startMs)
+            $0.backend = exchanges[slot].hasBackend ? exchanges[slot].backend : -1
+            $0.retries = exchanges[slot].retries
+            $0.error = exchanges[slot].cause
+            // A tunnel's record has been completed before.
+            if $0.headMs >= 0, exchanges[slot].state != .tunnel { $0.bytesIn += exchanges[slot].bodyBytes }
+        }
+    }
+
+    /// Adds a complete record to the request history.
+    mutating func remember(_ entry: Slot<LogRecord>, sampleWeight: UInt32) {
+        guard history.isOn else { return }
+        log.read(entry) { history.add($0, $1, sampleWeight: sampleWeight, nowMs: nowMs) }
     }
 }

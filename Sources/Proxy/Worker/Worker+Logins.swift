@@ -88,7 +88,8 @@ extension Worker {
         endHead(slot, &writer, writesID: exchanges[slot].id.count > 0)
         guard adoptRequest(slot, writer) else { return }
         adoptHead(slot, request.head)
-        logHead(slot, request.head, request.from)
+        exchanges[slot].hasBackend = true
+        logHead(slot, request)
         findKey(slot, request)
         findStick(slot, request.from)
         exchanges[slot].login.headBytes = Int32(request.from.count)
@@ -181,6 +182,7 @@ extension Worker {
         exchanges[slot].login.isPending = false
         counters.add(.loginsFailed, frontend: Int(exchanges[slot].frontend))
         logRule(slot, Int(exchanges[slot].login.rule), of: exchanges[slot].login.stage)
+        exchanges[slot].cause = .authFailed
         return .noServer
     }
 }
@@ -194,5 +196,7 @@ extension Exchange {
         (requestSent, interims, retries, timedOut, tried) = (0, 0, 0, false, TriedServers())
         hasReachedServer = false
         isRedispatched = false
+        hasBackend = false
+        lastFailure = FailedAttempt()
     }
 }

@@ -10,11 +10,22 @@ extension Worker {
     mutating func notice(_ slot: ExchangeSlot, _ cause: NoticeCause, server: Int = -1, line: BufferRange? = nil) {
         guard noticed.insert(cause) else { return }
         let frontend = Int(exchanges[slot].frontend)
-        let backend = exchanges[slot].backend >= 0 ? exchanges[slot].backend : frontends[frontend].backend
+        var backend = exchanges[slot].backend >= 0 ? exchanges[slot].backend : frontends[frontend].backend
+        var request = firstLine(line ?? requestKept(slot))
+        if case .error = cause {
+            if !exchanges[slot].hasBackend { backend = -1 }
+            // The record has the path that the client sent, and outlives the request's buffer.
+            if exchanges[slot].logEntry.isThere {
+                log.read(exchanges[slot].logEntry) { record, text in
+                    request = []
+                    for at in 0..<min(Int(record.pathEnd), ProxyNotice.requestBytesMax) { request.append(text[at]) }
+                }
+            }
+        }
         notices.post(
             RawNotice(
-                cause: cause, request: firstLine(line ?? requestKept(slot)), client: exchanges[slot].client,
-                frontend: frontend, backend: Int(backend), server: server))
+                cause: cause, request: request, client: exchanges[slot].client, frontend: frontend,
+                backend: Int(backend), server: server))
     }
 
     /// Reports a client's failed TLS handshake, if the operator of the client or of this node can fix the cause.
@@ -49,7 +60,7 @@ extension Worker {
         return BufferRange(buffer: request.buffer, start: exchanges[slot].lineStart, end: request.end)
     }
 
-    /// Method and target without the query, which may hold secrets.
+    /// Method and target without the query, path parameters and userinfo, which may hold secrets.
     private func firstLine(_ range: BufferRange) -> [UInt8] {
         guard range.hasBuffer else { return [] }
         return buffers.bytes(range) { bytes in
@@ -58,8 +69,10 @@ extension Worker {
             for at in 0..<min(bytes.count, ProxyNotice.requestBytesMax) {
                 let byte = bytes[at]
                 if byte == Bytes.space { spaces += 1 }
-                if byte == Bytes.cr || byte == Bytes.lf || byte == UInt8(ascii: "?") || spaces == 2 { break }
+                if byte == Bytes.cr || byte == Bytes.lf || Bytes.endsPath(byte) || spaces == 2 { break }
                 text.append(byte)
+                let beginsAuthority = text.suffix(3).elementsEqual("://".utf8)
+                if beginsAuthority, Bytes.hasUserinfo(bytes, at - 2..<bytes.count) { break }
             }
             return text
         }
@@ -85,6 +98,7 @@ extension NoticeCause {
         switch self {
         case .request, .session, .patternLimit: .requestRefused
         case .response: .responseRefused
+        case .error(let cause): cause.noticeKind ?? .requestFailed
         case .shortage: .shortage
         case .handshake: .serverHandshake
         case .clientHandshake: .clientHandshake
@@ -95,6 +109,7 @@ extension NoticeCause {
     var text: String {
         switch self {
         case .request(let refusal), .response(let refusal): refusal.text
+        case .error(let cause): "\(cause.explanation) (\(cause.name)): \(cause.remedy)"
         case .session(let fault): fault.text
         case .timeout(let limit): limit.text
         case .patternLimit(let rule):

@@ -158,6 +158,11 @@ extension Worker {
     @inline(__always) private mutating func nameRequest(_ slot: ExchangeSlot, _ request: IncomingRequest) {
         let id = request.head.id
         if !id.isEmpty { exchanges[slot].id = buffers.bytes(request.from) { RequestID($0, id) } }
+        generateID(slot)
+    }
+
+    /// Generates an id for a request that has none, unless its frontend turns that off.
+    @inline(__always) mutating func generateID(_ slot: ExchangeSlot) {
         guard exchanges[slot].id.count == 0, frontends[Int(exchanges[slot].frontend)].rules.namesRequests else {
             return
         }
@@ -169,7 +174,7 @@ extension Worker {
 
     private mutating func writeHead(_ slot: ExchangeSlot, _ request: inout IncomingRequest) -> HeadWriter? {
         guard request.hasBackend else {
-            answer(slot, .notFound, request)
+            answer(slot, .error(.notFound, .noRoute), request)
             return nil
         }
         let backend = Int(exchanges[slot].backend)
@@ -224,14 +229,16 @@ extension Worker {
         guard gatherBody(slot) else { return false }
         // RFC 9110, 7.6.2: with Max-Forwards 0, the proxy responds itself. It lists no options and does not echo TRACE.
         guard request.head.maxForwards == 0 else { return true }
-        answer(slot, request.head.method == .options ? .ok : .notImplemented, keepingAlive: true)
+        answer(
+            slot, request.head.method == .options ? .ok : .error(.notImplemented, .invalidRequest), keepingAlive: true)
         return false
     }
 
     /// Consumes the parsed head. The bytes after it are the body or the next request.
     mutating func finishHead(_ slot: ExchangeSlot, _ request: IncomingRequest) {
         adoptHead(slot, request.head)
-        logHead(slot, request.head, request.from)
+        exchanges[slot].hasBackend = request.hasBackend
+        logHead(slot, request)
         connections[exchanges[slot].connection].input.start += Int32(request.from.count)
     }
 
@@ -262,17 +269,14 @@ extension Worker {
 
     /// Sends a local response to a request whose head has been parsed.
     mutating func answer(
-        _ slot: ExchangeSlot, _ answer: LocalAnswer, _ request: IncomingRequest, line: BufferRange = BufferRange(),
+        _ slot: ExchangeSlot, _ response: LocalResponse, _ request: IncomingRequest, line: BufferRange = BufferRange(),
         text: AnswerText? = nil, isByRule: Bool = false
     ) {
         // A text that no rule chose is for an ACME challenge, and no configuration changes that response.
-        if text == nil || isByRule { sampleRequest(slot, request, status: answer.status) }
-        counters.ruleResponse(status: answer.status, frontend: exchanges[slot].frontend)
+        if text == nil || isByRule { sampleRequest(slot, request, status: response.answer.status) }
+        counters.ruleResponse(status: response.answer.status, frontend: exchanges[slot].frontend)
         finishHead(slot, request)
-        if answer.status >= 400 {
-            logCause(slot, .proxy, .request)
-            countRefusal(slot, request)
-        }
-        self.answer(slot, answer, keepingAlive: true, line: line, text: text)
+        if response.cause != nil { countRefusal(slot, request) }
+        answer(slot, response, keepingAlive: true, line: line, text: text)
     }
 }

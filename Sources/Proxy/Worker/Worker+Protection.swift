@@ -20,6 +20,7 @@ extension Worker {
             switch sourceCounts.open(source, max: maximum, nowNs: nowMs * 1_000_000) {
             case .refused:
                 counters.add(.sourceConnections)
+                recordRefusal(of: peer, at: frontend, .connectionLimited)
                 return false
             case .counted(let connection): counted = connection
             case .uncounted: break
@@ -29,6 +30,7 @@ extension Worker {
             if let connection = counted { sourceCounts.close(connection) }
             counted = nil
             counters.add(.sourceConnectionRate)
+            recordRefusal(of: peer, at: frontend, .connectionLimited)
             return false
         }
         return true
@@ -45,7 +47,7 @@ extension Worker {
         let name = source(frontend, client)
         guard sourceCounts.charge(name, .requests, rate, nowNs: nowMs * 1_000_000) != nil else { return true }
         counters.add(.sourceRequestRate)
-        answer(slot, .tooManyRequests, request)
+        answer(slot, .error(.tooManyRequests, .rateLimited), request)
         return false
     }
 

@@ -59,12 +59,11 @@ extension Worker {
     /// Appends the exchange to its backend's queue, or refuses it if the queue is full.
     mutating func enqueue(_ slot: ExchangeSlot) {
         let connection = exchanges[slot].connection
-        if connections[connection].channel.peerClosed, !exchanges[slot].isTCP { return abort(slot) }
+        if connections[connection].channel.peerClosed, !exchanges[slot].isTCP { return abort(slot, .clientClosed) }
         let backend = Int(exchanges[slot].backend)
         guard backends[backend].queue.count < backends[backend].rules.queueMax else {
             counters.add(.queueFull, backend: backend)
-            logCause(slot, .resource, .queue)
-            return refuseWithoutServer(slot)
+            return refuseWithoutServer(slot, .queueFull)
         }
         // If other requests are waiting, the next release of a permit already triggers a wake-up.
         let isFirst = !concurrency.isAwaited(.backend(backend))
@@ -114,14 +113,13 @@ extension Worker {
     mutating func queueTimedOut(_ slot: ExchangeSlot) {
         abandonQueue(slot)
         counters.add(.queueTimeouts, backend: Int(exchanges[slot].backend))
-        logCause(slot, .serverTimeout, .queue)
-        refuseWithoutServer(slot)
+        refuseWithoutServer(slot, .queueTimeout)
     }
 
-    private mutating func refuseWithoutServer(_ slot: ExchangeSlot) {
+    private mutating func refuseWithoutServer(_ slot: ExchangeSlot, _ cause: ErrorCause) {
         counters.add(.unserved, backend: Int(exchanges[slot].backend))
-        if exchanges[slot].isTCP { return refuseStream(slot) }
-        answer(slot, .noServer, keepingAlive: true)
+        if exchanges[slot].isTCP { return refuseStream(slot, cause) }
+        answer(slot, .error(.noServer, cause), keepingAlive: true)
     }
 
     // MARK: serving the queue

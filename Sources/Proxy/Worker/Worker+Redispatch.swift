@@ -29,7 +29,7 @@ extension Worker {
         backends[backend].retryYield.begin(nowMs: nowMs)
         counters.add(.retried5, slot: server)
         discardResponse(slot, response)
-        redispatch(slot, from: server)
+        redispatch(slot, from: server, .serverError)
         return true
     }
 
@@ -50,7 +50,7 @@ extension Worker {
         guard exchanges[slot].isSafe, restriction.releases(sentMs: sentMs, isPinned: isPinned(slot), nowMs: nowMs)
         else { return false }
         if !hasTimedOut, restriction.mayBeCausedByRequest(sentMs: sentMs), couldBlockLastServer(slot) { return false }
-        return moveUnanswered(slot)
+        return moveUnanswered(slot, .serverTimeout)
     }
 
     /// Moves the requests that wait for servers that fail their health check.
@@ -61,7 +61,7 @@ extension Worker {
             let server = Int(links[link].server)
             let mayBeTheCause = servers[server].mayBeBusy && servers[server].oldestWaiting == slot
             if exchanges[slot].state == .connecting {
-                if hasAlternative(slot, hasResponse: false) { connectFailed(link, isLocal: false) }
+                if hasAlternative(slot, hasResponse: false) { connectFailed(link, .serverDown) }
             } else if !(mayBeTheCause && couldBlockLastServer(slot)) {
                 _ = leaveDownServer(slot)
             }
@@ -70,7 +70,7 @@ extension Worker {
 
     /// Moves an unanswered request if its server fails its health check. Returns whether it has moved.
     mutating func leaveDownServer(_ slot: ExchangeSlot) -> Bool {
-        waitsForDownServer(exchanges[slot].link) && exchanges[slot].isIdempotent && moveUnanswered(slot)
+        waitsForDownServer(exchanges[slot].link) && exchanges[slot].isIdempotent && moveUnanswered(slot, .serverDown)
     }
 
     private mutating func waitsForDownServer(_ link: LinkSlot) -> Bool {
@@ -106,7 +106,7 @@ extension Worker {
         }
     }
 
-    private mutating func moveUnanswered(_ slot: ExchangeSlot) -> Bool {
+    private mutating func moveUnanswered(_ slot: ExchangeSlot, _ cause: ErrorCause) -> Bool {
         guard canResend(slot), hasAlternative(slot, hasResponse: false) else { return false }
         let link = exchanges[slot].link
         let server = Int(links[link].server)
@@ -117,7 +117,7 @@ extension Worker {
         if !links[link].parent.isThere { links[link].channel.resetOnClose() }
         dropLink(slot)
         buffers.release(&exchanges[slot].response)
-        redispatch(slot, from: server)
+        redispatch(slot, from: server, cause)
         return true
     }
 
@@ -153,8 +153,8 @@ extension Worker {
         return backends[backend].balancer.hasServers(1, outside: closed, nowMs: nowMs)
     }
 
-    private mutating func redispatch(_ slot: ExchangeSlot, from server: Int) {
-        logCause(slot, .server, .head)
+    private mutating func redispatch(_ slot: ExchangeSlot, from server: Int, _ cause: ErrorCause) {
+        recordFailedAttempt(slot, on: server, cause)
         exchanges[slot].isRedispatched = true
         exchanges[slot].hasReachedServer = true
         exchanges[slot].timedOut = false

@@ -28,11 +28,13 @@ extension Worker {
         exchanges[slot].bodyBytes += UInt64(end)
         let isTooLarge = exchanges[slot].bodyBytes > limits.requestBodyBytesMax
         guard exchanges[slot].requestFramer.isBroken || isTooLarge else { return true }
+        let refusal = isTooLarge ? .bodySize : exchanges[slot].requestFramer.refusal
         if exchanges[slot].responseStarted || exchanges[slot].ready > 0 {
-            abort(slot)
+            notice(slot, .request(refusal))
+            abort(slot, refusal.cause)
         } else {
             dropLink(slot)
-            refuse(slot, isTooLarge ? .bodySize : exchanges[slot].requestFramer.refusal)
+            refuse(slot, refusal)
         }
         return false
     }
@@ -183,7 +185,7 @@ extension Worker {
             case .wouldBlock: return readBody(slot)
             case .ended, .failed:
                 // The server must not mistake a partial body for a complete one.
-                abort(slot)
+                abort(slot, .clientClosed)
                 return false
             }
         }

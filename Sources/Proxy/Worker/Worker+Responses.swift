@@ -69,7 +69,7 @@ extension Worker {
             if moved == count { return true }
         case .wouldBlock, .ended: break
         case .failed:
-            abort(slot)
+            abort(slot, .clientClosed)
             return false
         }
         awaitRoom(slot)
@@ -151,7 +151,7 @@ extension Worker {
             if exchanges[slot].piped.isEmpty { return true }
         case .wouldBlock, .ended: break
         case .failed:
-            abort(slot)
+            abort(slot, .clientClosed)
             return false
         }
         awaitRoom(slot)
@@ -238,7 +238,7 @@ extension Worker {
         if !exchanges[slot].hasResponseHead, !exchanges[slot].responseStarted {
             if exchanges[slot].response.isEmpty {
                 buffers.release(&exchanges[slot].response)
-                return linkBroke(slot)
+                return linkBroke(slot, .serverClosed)
             }
             return badResponse(slot, .headEnd)
         }
@@ -246,7 +246,7 @@ extension Worker {
         counters.add(.errors, slot: server)
         recordError(server)
         suspect(server)
-        cut(slot)
+        cut(slot, .serverAborted)
     }
 
     /// Replaces an invalid response with 502.
@@ -255,11 +255,11 @@ extension Worker {
         notice(slot, .response(refusal), server: server)
         counters.add(.errors, slot: server)
         recordError(server)
-        // The termination code is P, not S: the proxy refused the response.
-        logCause(slot, .proxy, .head)
+        // The head may have been accepted already, but the client has got none of it.
+        recordCause(slot, .invalidResponse, phase: .head)
         dropLink(slot)
         buffers.release(&exchanges[slot].response)
-        answer(slot, .badGateway, keepingAlive: true)
+        answer(slot, .error(.badGateway, .invalidResponse), keepingAlive: true)
     }
 
     // MARK: parsing
@@ -326,6 +326,6 @@ extension Worker {
         counters.add(.errors)
         counters.add(.errors, slot: server)
         recordError(server)
-        cut(slot, .proxy)
+        cut(slot, .invalidResponse)
     }
 }

@@ -55,7 +55,7 @@ enum RuleStop {
     /// The regular expressions hit a limit, so it is unknown whether the rule applies.
     case patternLimit(rule: Int)
     /// `line` is an extra header line, and `body` is as in `RuleTable.Answer`.
-    case answer(LocalAnswer, rule: Int, line: BufferRange = BufferRange(), body: Int32 = -1)
+    case answer(LocalResponse, rule: Int, line: BufferRange = BufferRange(), body: Int32 = -1)
     /// The request waits for a password check.
     case passwordCheck
     /// A login service must be asked about this reading of the path.
@@ -241,7 +241,7 @@ extension Worker {
 
     /// The response or redirect that a rule specifies.
     private mutating func stop(_ ruled: RuleTable.Answer, rule: Int, _ asked: RuleRequest) -> RuleStop {
-        guard ruled.target != nil else { return .answer(ruled.answer, rule: rule, body: ruled.body) }
+        guard ruled.target != nil else { return .answer(.ruled(ruled.answer), rule: rule, body: ruled.body) }
         if ruled.needsHost, asked.host.isEmpty { return .refusal(.hostCount) }
         var line = HeadWriter(buffers, buffers.acquire())
         line.append(buffers, "Location: ")
@@ -249,7 +249,7 @@ extension Worker {
         line.append(buffers, "\r\n")
         // The Location line must fit into the buffer of the local response.
         if !line.overflowed, line.at <= buffers.smallBytes / 2 {
-            return .answer(ruled.answer, rule: rule, line: line.written())
+            return .answer(.ruled(ruled.answer), rule: rule, line: line.written())
         }
         buffers.release(line.buffer)
         return .refusal(.targetLength)
@@ -276,7 +276,7 @@ extension Worker {
             counters.add(.patternLimits, frontend: Int(exchanges[slot].frontend))
             notice(slot, .patternLimit(rule: rule + 1), line: request.from)
             logRule(slot, rule, of: stage)
-            answer(slot, .badRequest, request)
+            answer(slot, .error(.badRequest, .ruleLimit), request)
         case .answer(let local, let rule, var line, let body):
             logRule(slot, rule, of: stage)
             answer(

@@ -35,7 +35,9 @@ extension Worker {
         }
         let isFirst = connections[connection].sampleKey == 0
         markSampled(connection, keys)
-        guard let weight = sampleGate.admit(keys, nowMs: nowMs) else { return }
+        let weight = sampleGate.admit(keys, nowMs: nowMs)
+        exchanges[slot].sampleWeight = weight ?? 0
+        guard let weight else { return }
         var record = record(connection, status: status, backend: backend)
         if isFirst { record.traits.insert(.opensConnection) }
         add(record, head, request.from, connection, keys: keys, weight: Int(weight))

@@ -49,7 +49,7 @@ extension Worker {
     /// Starts a new connection, and opens a stream on it for the first exchange.
     private mutating func openParent(_ slot: ExchangeSlot, _ server: Int) -> (LinkSlot, HTTP2Stream)? {
         guard links.count + 2 <= links.capacity else {
-            logCause(slot, .resource, .connect)
+            recordFailedAttempt(slot, on: server, .outOfResources)
             releasePermit(slot)
             return nil
         }
@@ -133,7 +133,7 @@ extension Worker {
         }
         let generation = links.generation(parent)
         while links.isCurrent(parent, generation), let stream = session.anyStream {
-            connectFailed(LinkSlot(Token(raw: stream.owner).slot), isLocal: false)
+            connectFailed(LinkSlot(Token(raw: stream.owner).slot), failure == nil ? .connectFailed : .serverHandshake)
         }
         if links.isCurrent(parent, generation) { closeLink(parent) }
     }

@@ -72,16 +72,15 @@ extension Worker {
     private mutating func reject(_ slot: ConnectionSlot, hello: ClientHello?) {
         counters.add(.rejected, frontend: Int(connections[slot].frontend))
         sampleConnection(slot, backend: -1, hello: hello)
-        turnAway(slot, .proxy)
+        turnAway(slot, .denied)
     }
 
     /// Logs and resets a connection that has no exchange yet. After a reset, the socket doesn't stay in TIME_WAIT.
-    mutating func turnAway(_ slot: ConnectionSlot, _ cause: LogCause) {
+    mutating func turnAway(_ slot: ConnectionSlot, _ cause: ErrorCause) {
         let exchange = openExchange(slot, .head)
         beginLog(exchange, isConnection: true)
-        logCause(exchange, cause)
         connections[slot].channel.resetOnClose()
-        closeConnection(slot)
+        closeConnection(slot, cause)
     }
 
     /// Gives a client's first bytes a buffer, with room before them for the PROXY header that the server may get.

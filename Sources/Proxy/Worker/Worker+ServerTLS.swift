@@ -55,13 +55,13 @@ extension Worker {
             let header = BufferRange(buffer: scratch, start: 0, end: Int32(writer.at))
             // The header always fits into the empty send buffer of a new socket.
             guard buffers.send(&links[link].channel, header, count: writer.at) == .moved(writer.at) else {
-                return connectFailed(link, isLocal: false)
+                return connectFailed(link, .connectFailed)
             }
         }
         let session = securedBackends[Int(exchanges[slot].backend)]?.client.open(
             links[link].channel.descriptor, server: server, address: servers[server].address, names: serverNames[server]
         )
-        guard let session else { return connectFailed(link, isLocal: true) }
+        guard let session else { return connectFailed(link, .outOfResources) }
         links[link].channel.secure(by: session)
         shakeHands(link)
     }
@@ -77,7 +77,7 @@ extension Worker {
             connected(link)
         case .failed(let failure):
             notice(links[link].exchange, .handshake(failure), server: Int(links[link].server))
-            connectFailed(link, isLocal: false)
+            connectFailed(link, .serverHandshake)
         }
     }
 }

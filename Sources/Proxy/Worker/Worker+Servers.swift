@@ -103,16 +103,14 @@ extension Worker {
     }
 
     mutating func giveUp(_ slot: ExchangeSlot) {
-        if exchanges[slot].tried.isEmpty {
-            counters.add(.unserved, backend: Int(exchanges[slot].backend))
-            logCause(slot, .server, .connect)
-        }
-        if exchanges[slot].isTCP { return refuseStream(slot) }
+        let foundNone = exchanges[slot].tried.isEmpty
+        if foundNone { counters.add(.unserved, backend: Int(exchanges[slot].backend)) }
+        let cause = foundNone && !exchanges[slot].timedOut ? .noServer : exchanges[slot].lastFailure.cause
+        if exchanges[slot].isTCP { return refuseStream(slot, cause) }
         let areAllDown = backends[Int(exchanges[slot].backend)].failsOpen && !exchanges[slot].hasReachedServer
-        if areAllDown { return self.answer(slot, .noServer, keepingAlive: true) }
-        let answer: LocalAnswer =
-            exchanges[slot].timedOut ? .gatewayTimeout : exchanges[slot].tried.isEmpty ? .noServer : .badGateway
-        self.answer(slot, answer, keepingAlive: true)
+        if areAllDown { return self.answer(slot, .error(.noServer, .noServer), keepingAlive: true) }
+        let answer: LocalAnswer = exchanges[slot].timedOut ? .gatewayTimeout : foundNone ? .noServer : .badGateway
+        self.answer(slot, .error(answer, cause), keepingAlive: true)
     }
 
     /// In a backend that waits for servers, failed connections cost no retry until the queue timeout.
@@ -189,7 +187,7 @@ extension Worker {
     /// Handles a connection attempt that failed immediately.
     mutating func connectFailedAtOnce(_ slot: ExchangeSlot, _ server: Int, _ error: SystemError) {
         let isLocal = Self.isLocal(error.code)
-        logCause(slot, isLocal ? .resource : .server, .connect)
+        recordFailedAttempt(slot, on: server, isLocal ? .outOfResources : .connectFailed)
         if isLocal { notice(slot, .shortage(error.code), server: server) }
         dropLink(slot)
         releasePermit(slot)
@@ -231,7 +229,7 @@ extension Worker {
     mutating func connectionEvent(_ link: LinkSlot, _ readiness: Readiness) {
         if !links[link].channel.isClear { return shakeHands(link) }
         guard let isAccepted = isAccepted(link, readiness) else { return }
-        guard isAccepted else { return connectFailed(link, isLocal: false) }
+        guard isAccepted else { return connectFailed(link, .connectFailed) }
         if backends[Int(exchanges[links[link].exchange].backend)].isSecure { openTLS(link) } else { connected(link) }
     }
 
@@ -263,12 +261,12 @@ extension Worker {
     }
 
     /// Handles a failed connect (refused, unreachable, timed out). Nothing was sent, so any request can be retried.
-    mutating func connectFailed(_ link: LinkSlot, isLocal: Bool) {
+    mutating func connectFailed(_ link: LinkSlot, _ cause: ErrorCause) {
         let slot = links[link].exchange
         let server = Int(links[link].server)
-        logCause(slot, exchanges[slot].timedOut ? .serverTimeout : .server, .connect)
+        recordFailedAttempt(slot, on: server, cause)
         dropLink(slot)
-        recordFailure(server, isLocal: isLocal)
+        recordFailure(server, isLocal: cause == .outOfResources)
         if awaitSelectedServer(slot) { return }
         exchanges[slot].tried.insert(Int32(server))
         if mayReconnect(slot) || spendRetry(slot, server) { findServer(slot) } else { giveUp(slot) }
@@ -291,14 +289,14 @@ extension Worker {
     }
 
     /// The server closed or reset the connection before a byte of its response.
-    mutating func linkBroke(_ slot: ExchangeSlot) {
+    mutating func linkBroke(_ slot: ExchangeSlot, _ cause: ErrorCause) {
         let link = exchanges[slot].link
         let server = Int(links[link].server)
         let isUntouched = links[link].channel.isUntouched
         // An HTTP/2 server that keeps its connection has failed this one request.
         let isClosed = !links[link].parent.isThere || links[links[link].parent].isRetired
         let isStale = links[link].isReused && (isClosed || isUntouched)
-        logCause(slot, .server, .head)
+        recordFailedAttempt(slot, on: server, cause)
         // The server was reached, so an earlier connect timeout no longer justifies trying the same servers again.
         exchanges[slot].timedOut = false
         exchanges[slot].hasReachedServer = true

@@ -15,6 +15,7 @@ extension Worker {
         limits = settings.limits
         log.isOn = settings.accessLog != nil
         log.keepsQuery = settings.accessLog?.keepsQuery ?? true
+        history.turn(on: settings.keepsRequests)
         for entry in settings.backends { install(entry, settings.timeouts) }
         for slot in frontends.indices where !settings.frontends.contains(where: { $0.slot == slot }) {
             // The socket may have moved to another frontend that now has this address.

@@ -32,6 +32,7 @@ extension Worker {
         let backend = Int(exchanges[exchange].backend)
         exchanges[exchange].sendsHeader = backends[backend].rules.sendProxy != nil
         exchanges[exchange].isBusy = true
+        exchanges[exchange].hasBackend = true
         counters.add(.requests)
         counters.add(.inFlight)
         counters.add(.inFlight, backend: backend)
@@ -47,11 +48,12 @@ extension Worker {
 
     /// Gracefully closes a TCP connection for which no server is available, because clients interpret a reset as a
     /// network failure. The client's bytes are read first: unread bytes would turn the close into a reset.
-    mutating func refuseStream(_ slot: ExchangeSlot) {
+    mutating func refuseStream(_ slot: ExchangeSlot, _ cause: ErrorCause) {
         let connection = exchanges[slot].connection
         counters.add(.errors)
         counters.add(.unserved, frontend: Int(exchanges[slot].frontend))
         settle(slot, as: .failed)
+        recordCause(slot, cause)
         closeExchange(slot)
         closeAfterResponse(connection, isMidBody: false)
     }
@@ -64,6 +66,7 @@ extension Worker {
         }
         beginResponding(slot)
         settle(slot, as: .served)
+        logTunnel(slot)
         var tunnel = Tunnel()
         tunnel.up.held = connections[connection].input
         tunnel.down.held = exchanges[slot].response
@@ -137,9 +140,9 @@ extension Worker {
             counters.add(.errors, slot: server)
             recordError(server)
             suspect(server)
+            notice(slot, .error(.serverTimeout), server: server)
         }
-        logCause(slot, server == nil ? .clientTimeout : .serverTimeout)
-        closeConnection(connection)
+        closeConnection(connection, server == nil ? .tunnelTimeout : .serverTimeout)
     }
 
     /// Ends all exchanges of a server that the nodes agree is down. Requests are retried on other servers where
@@ -149,15 +152,14 @@ extension Worker {
             let slot = links[link].exchange
             guard slot.isThere else { continue }
             switch exchanges[slot].state {
-            case .connecting: connectFailed(link, isLocal: false)
+            case .connecting: connectFailed(link, .serverDown)
             case .exchanging where !exchanges[slot].responseStarted && exchanges[slot].ready == 0:
                 buffers.release(&exchanges[slot].response)
-                linkBroke(slot)
-            case .exchanging: cut(slot)
+                linkBroke(slot, .serverDown)
+            case .exchanging: cut(slot, .serverDown)
             default:
-                logCause(slot, .server)
                 counters.add(.errors)
-                closeConnection(exchanges[slot].connection)
+                closeConnection(exchanges[slot].connection, .serverDown)
             }
         }
     }
@@ -246,10 +248,10 @@ extension Worker {
                 counters.add(.errors, slot: server)
                 recordError(server)
                 suspect(server)
-                logCause(slot, .server)
+                recordCause(slot, .serverAborted)
             } else {
                 counters.add(.aborted)
-                logCause(slot, .client)
+                recordCause(slot, .clientClosed)
             }
             endLog(slot)
             return true

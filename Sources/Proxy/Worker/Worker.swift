@@ -33,7 +33,8 @@
 //   Worker+Events       readiness, deadlines, mail
 //   Worker+Protection   limits per source address, slow clients
 //   Worker+Bans         banned clients
-//   Worker+Log          access log records
+//   Worker+Log          records for the access log and the request history
+//   Worker+Causes       why a request failed
 //   Worker+Sample       the traffic sample
 //   Worker+Queues       connection limits, and requests that wait for a server
 //   Worker+Selection    backends that use one server at a time
@@ -172,6 +173,7 @@ struct Worker: ~Copyable {
     let sample: SampleTable
     var sampleGate: SampleGate
     var log: RequestLog
+    var history: RequestHistory
     /// The eventfd that wakes the access log thread.
     let logWake: Int32
     /// The tables that the entries of `frontends` index into.
@@ -233,7 +235,9 @@ struct Worker: ~Copyable {
         sampleStore = shared.sample
         sample = shared.sample.table
         sampleGate = SampleGate(workers: shared.wakes.count, seed: generator.next())
-        log = RequestLog(ring: shared.log.rings[index], capacity: settings.limits.connectionSlots)
+        // One more record is for a refusal that has no exchange.
+        log = RequestLog(ring: shared.log.rings[index], capacity: settings.limits.connectionSlots + 1)
+        history = RequestHistory(shared.histories[index], seed: generator.next())
         logWake = shared.log.wake
         nowUs = System.bootNanoseconds() / 1_000
         nowMs = nowUs / 1_000

@@ -13,6 +13,7 @@ struct WorkerSettings: Sendable {
     let timeouts: ProxyTimeouts
     let limits: ProxyLimits
     let accessLog: AccessLogSettings?
+    let keepsRequests: Bool
 }
 
 /// The objects that all workers share.
@@ -27,6 +28,8 @@ struct WorkerShares: Sendable {
     let writeRatings: RatingTable
     let passwords: Passwords
     let sample: SampleStore
+    /// By worker.
+    let histories: [HistoryStore]
     /// The eventfds of the workers' mailboxes.
     let wakes: [Int32]
 }

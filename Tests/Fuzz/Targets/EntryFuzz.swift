@@ -16,26 +16,28 @@ enum EntryFuzz {
         let (method, target) = (take(RequestHead.methodBytesMax).map(visible), take(2_048).map(visible))
         let (name, id, trace) = (Array(take(400)), Array(take(80)), Array(take(80)))
 
-        let pool = BufferPool(smallBytes: 16 << 10, smallMax: 2)
         let line = method + [Bytes.space] + Array(repeatElement(target, count: 1 + Int(numbers[0] & 3)).joined())
-        let text = line + trace
-        let buffer = pool.acquire()
-        pool.store(ContiguousArray(text), buffer, 0)
+        let text = line + trace + rest
+        var head = RequestHead()
+        head.methodEnd = method.count
+        head.targetEnd = line.count
+        head.path = method.count + 1..<line.count
+        head.trace = line.count..<line.count + trace.count
+        head.host = head.trace.upperBound..<text.count
+        head.agent = head.host
+        head.referer = head.host
         let ring = LogRing(capacity: 8_192)
         var log = RequestLog(ring: ring, capacity: 2)
         (log.isOn, log.keepsQuery) = (true, numbers[0] & 4 == 0)
         // The second place, so that a text that is too long lies in what isn't reserved.
         _ = log.begin(record(numbers))
         let entry = log.begin(record(numbers))
-        let range = BufferRange(buffer: buffer, start: 0, end: Int32(text.count))
-        if numbers[0] & 8 == 0 {
-            log.keepText(entry, pool, range, methodEnd: method.count, targetEnd: line.count)
-        }
+        if numbers[0] & 8 == 0 { log.keepLine(entry, head, text.span) }
         log.keepName(entry) { room in
             room.copyBytes(from: name.prefix(room.count))
             return min(name.count, room.count)
         }
-        log.keepNames(entry, RequestID(id.span, id.indices), pool, range.part(line.count..<text.count))
+        log.keepFields(entry, RequestID(id.span, id.indices), head, text.span)
         log.end(entry)
         try check(ring)
     }

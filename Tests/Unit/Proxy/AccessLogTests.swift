@@ -40,7 +40,7 @@ import Testing
                 == #"{"time":"2026-11-25T03:28:41.123Z","client":"192.0.2.7","port":51515,"frontend":"web","#
                 + #""backend":"api","server":"api_1","method":"GET","target":"/a?b=c","version":"1.1","status":200,"#
                 + #""bytesIn":78,"bytesOut":305,"ms":{"head":0,"queue":1,"connect":2,"response":30,"total":12345},"#
-                + #""retries":0,"end":"--"}"# + "\n")
+                + #""retries":0,"end":"--","cause":null,"host":null,"userAgent":null,"referer":null}"# + "\n")
     }
 
     @Test("a request and a connection as haproxy writes them") func classic() {
@@ -84,6 +84,7 @@ import Testing
         #expect(classic.hasSuffix("\"GET /#22},{#5C#01#0A#7F#C3#A9 HTTP/1.1\"\n"))
         // The longest possible: every byte escaped.
         let longest = String(repeating: "\"", count: LogRecord.lineBytesMax)
+        #expect(Self.line(.json, "GET /" + String(repeating: "é", count: 500)).utf8.count < LogFormat.lineBytesMax)
         for style in [LogStyle.json, .haproxy] {
             #expect(Self.line(style, longest, methodBytes: 32).utf8.count < LogFormat.lineBytesMax)
         }
@@ -239,7 +240,7 @@ import Testing
         }
         let lines = String(decoding: bytes, as: UTF8.self).split(separator: "\n")
         #expect(lines.last?.hasSuffix("\"dropped\":\(dropped)}") == true)
-        #expect(lines.dropLast().allSatisfy { $0.hasPrefix("{") && $0.hasSuffix("\"end\":\"--\"}") })
+        #expect(lines.dropLast().allSatisfy { $0.hasPrefix("{") && $0.hasSuffix("\"referer\":null}") })
         #expect(lines.count - 1 + Int(dropped) == count)
         #expect(rig.log.metrics.problem == nil)
     }
@@ -299,7 +300,7 @@ import Testing
         #expect(metrics.written + metrics.dropped == 2_000 && metrics.dropped > 1_000)
         #expect(metrics.problem?.hasSuffix("can't be written: No space left on device") == true)
         let kept = rig.lines(rig.path)
-        #expect(kept.count == Int(metrics.written) && kept.allSatisfy { $0.hasSuffix("\"end\":\"--\"}") })
+        #expect(kept.count == Int(metrics.written) && kept.allSatisfy { $0.hasSuffix("\"referer\":null}") })
         #expect(rename(rig.path, rig.path + ".1") == 0 && unlink(rig.path + ".1") == 0)
         rig.log.reopen()
         metrics = rig.wait { _ in rig.lines(rig.path).count >= 1 }

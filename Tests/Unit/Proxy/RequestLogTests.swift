@@ -105,7 +105,9 @@ private final class LogFile {
         #expect(try empty.get("/none").status == 503)
         let lines = try file.objects(5)
         let seen = Set(lines.map { "\($0["status"] as? Int ?? 0) \($0["end"] ?? "") \($0["target"] ?? "")" })
-        #expect(seen == ["400 PR ", "408 cR ", "504 sH /frozen…", "0 CH /left", "503 SC /none"])
+        #expect(seen == ["400 PR /", "408 cR ", "504 sH /frozen…", "0 CH /left", "503 SC /none"])
+        let causes = Set(lines.compactMap { $0["cause"] as? String })
+        #expect(causes == ["invalid-request", "request-timeout", "server-timeout", "client-closed", "no-server"])
         #expect(!file.lines(5).contains { $0.contains("secret") })
     }
 

@@ -50,7 +50,7 @@ enum Rules {
     static let layers: [String: [String]] = [
         "Proxy": [
             "Text", "TLS", "HTTP2", "Transport", "Memory", "Protection", "Balancing", "HTTP", "ProxyProtocol",
-            "Compression", "Log", "Checks",
+            "Compression", "Log", "History", "Checks",
             "Worker",
         ]
     ]
@@ -88,6 +88,7 @@ enum Rules {
         "Sources/Proxy/HTTP2/HTTP2Session.swift",  // a session's state, which its streams change, too
         "Sources/Proxy/HTTP2/HTTP2Stream.swift",  // a stream's state, and bytes to its reader's memory
         "Sources/Proxy/HTTP2/HTTP2Stream+Sending.swift",  // bytes from its writer's memory
+        "Sources/Proxy/History/SharedCells.swift",  // cells that other threads read without a lock
         "Sources/Proxy/Log/LogOutput.swift",  // writes of an array's bytes
         "Sources/Proxy/Log/LogRing.swift",  // a ring that two threads share
         "Sources/Proxy/Log/RequestLog.swift",  // texts of requests, reserved but not touched

@@ -1,0 +1,112 @@
+// RecentRequests: the request history of all workers, as the rest of the node reads it. Plain values.
+
+public struct RecentRequests: Sendable {
+    /// By their start, oldest first.
+    public var requests: [RecordedRequest] = []
+    /// Where the next read continues.
+    public var cursor = RequestCursor(run: 0, numbers: [])
+    /// The requests that have ended since the given cursor and are no longer kept.
+    public var lost = 0
+
+    public init() {}
+}
+
+/// A position in the history. A cursor of another process stands for the start of this one.
+public struct RequestCursor: Sendable, Equatable, LosslessStringConvertible {
+    /// Identifies the data plane.
+    let run: UInt64
+    /// By worker: the number of the last request that was read.
+    var numbers: [UInt64]
+
+    init(run: UInt64, numbers: [UInt64]) {
+        self.run = run
+        self.numbers = numbers
+    }
+
+    public init?(_ text: String) {
+        let parts = text.split(separator: "-", omittingEmptySubsequences: false)
+        let values = parts.compactMap { UInt64($0, radix: 36) }
+        guard values.count == parts.count, let run = values.first else { return nil }
+        self.init(run: run, numbers: Array(values.dropFirst()))
+    }
+
+    public var description: String { ([run] + numbers).map { String($0, radix: 36) }.joined(separator: "-") }
+}
+
+/// A finished request, or a connection that was refused or found no server.
+public struct RecordedRequest: Sendable {
+    let record: LogRecord
+    let text: [UInt8]
+    let names: LogNames
+    /// The start, in milliseconds since 1970.
+    public let timeMs: Int64
+
+    public var client: SocketAddress { record.client }
+    /// As the client sent it; empty if it sent none.
+    public var host: String { String(decoding: text[record.host], as: UTF8.self) }
+    public var path: String { String(decoding: text[record.path], as: UTF8.self) }
+    public var id: String { String(decoding: text[record.id], as: UTF8.self) }
+    public var status: Int? { record.status > 0 ? Int(record.status) : nil }
+    public var totalMs: Int { Int(record.totalMs) }
+    public var cause: ErrorCause? { record.error }
+    public var isFailed: Bool { record.isFailed }
+
+    public var backend: String? {
+        guard names.backends.indices.contains(Int(record.backend)) else { return nil }
+        return String(decoding: names.backends[Int(record.backend)], as: UTF8.self)
+    }
+
+    /// One object with the access log's fields and `attempts`.
+    public var json: String { LogFormat.object(record, text: text, atMs: timeMs, names) }
+}
+
+public enum TopDimension: String, CaseIterable, Sendable {
+    case client, path, host, agent
+}
+
+/// The requests of the last minutes by one dimension.
+public struct TopList: Sendable, Equatable {
+    /// The period, including the current minute.
+    public static let minutes = 5
+
+    /// The busiest first.
+    public var entries: [TopEntry] = []
+    /// All requests, including those of values that are too rare to be listed.
+    public var total = 0
+
+    public init() {}
+}
+
+public struct TopEntry: Sendable, Equatable {
+    /// A client's own text, which may contain control characters. A path begins with its host.
+    public var value: String
+    public var requests = 0
+    public var failed = 0
+    /// The sum and the maximum of the requests' durations.
+    public var totalMs = 0
+    public var maxMs = 0
+
+    public init(value: String) { self.value = value }
+}
+
+/// When slots were last given to new names, by the boot clock.
+struct SlotReassignments {
+    var frontends: [Int: UInt64] = [:]
+    var backends: [Int: UInt64] = [:]
+    var servers: [Int: UInt64] = [:]
+
+    /// The record without the slots that have another name now, so that a new server isn't blamed for an old failure.
+    func applied(to record: LogRecord) -> LogRecord {
+        func current(_ slot: Int32, _ times: [Int: UInt64]) -> Int32 {
+            times[Int(slot), default: 0] > record.endMs ? LogNames.unknownSlot : slot
+        }
+        var result = record
+        result.frontend = current(record.frontend, frontends)
+        result.backend = current(record.backend, backends)
+        result.server = current(record.server, servers)
+        for index in 0..<Int(record.failedAttemptCount) {
+            result.failedAttempts[index].server = current(record.failedAttempts[index].server, servers)
+        }
+        return result
+    }
+}
