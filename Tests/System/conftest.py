@@ -3,6 +3,7 @@
 import os
 import random
 import shutil
+import sys
 from collections.abc import Generator, Iterator
 from pathlib import Path
 
@@ -24,15 +25,6 @@ def pytest_addoption(parser: pytest.Parser) -> None:
     parser.addoption("--operations", help="for the random test: a list with commas, or how many of them --seed chooses")
     parser.addoption("--shrink", type=int, default=180, help="seconds in which the random test starts runs to shorten a failure")
     parser.addoption("--keep-going", action="store_true", help="the random test continues after a violation")
-
-
-def pytest_configure(config: pytest.Config) -> None:
-    """Gives each parallel process a session, and with it an equal share of the CPU (autogroup).
-
-    Otherwise a test with many processes, or a node's threads of raised priority, would starve the other tests.
-    """
-    if hasattr(config, "workerinput"):
-        os.setsid()
 
 
 @pytest.hookimpl(trylast=True)
@@ -113,8 +105,15 @@ def shared_cluster(binary: Path, tmp_path_factory: pytest.TempPathFactory, reque
     cluster.close()
 
 
+def wait_for_spare_cpu() -> None:
+    """At the lowest priority, this takes seconds while the CPU is saturated. So a slow machine runs fewer tests at once."""
+    run("nice", "-n19", sys.executable, "-c", "pass")
+
+
 @pytest.fixture
 def cluster(binary: Path, tmp_path: Path, request: pytest.FixtureRequest) -> Iterator[Cluster]:
+    if hasattr(request.config, "workerinput"):
+        wait_for_spare_cpu()
     cluster = new_cluster(binary, tmp_path)
     # Slow tests run one at a time, and many measure promised times.
     if request.node.get_closest_marker("slow"):

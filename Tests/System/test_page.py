@@ -14,7 +14,7 @@ from harness import SERVERS, TOKEN, VIP, Node, wait
 from harness.page import StatusPage, wait_for_none
 from harness.shop import VIPS, Shop
 
-pytestmark = [pytest.mark.needs("chromium", "curl", "openssl"), pytest.mark.xdist_group("page")]
+pytestmark = [pytest.mark.needs("chromium", "curl", "openssl"), pytest.mark.alone, pytest.mark.xdist_group("page")]
 ERRORS = "clients of backend shop get errors"
 
 
@@ -65,7 +65,6 @@ def large_site(cluster):
     """A single node with 300 routed backends and a password. The server of site299 is down."""
     # Created first, because Chromium aborts its requests when an interface gets its link-local address.
     client = cluster.client
-    cluster.own_sessions = True
     node = cluster.add(Node(cluster, "solo"), "10.80.0.31")
     names = [f"site{number}" for number in range(300)]
     cluster.start_api()

@@ -98,7 +98,7 @@ def can_create_namespaces(*wrapper: str) -> bool:
 class Process:
     """A background process in a process group of its own. Its output is appended to a log file.
 
-    With `own_session` the scheduler gives it a share of its own (autogroup), as it does a service.
+    With `own_session` the scheduler gives it a share of its own (autogroup), as it does a service. Measurements need that.
     """
 
     def __init__(self, command: tuple[Word, ...], log: Path, environment: dict[str, str], own_session: bool = False) -> None:
@@ -157,7 +157,6 @@ class Host:
     def __init__(self, name: str, logs: Path, pid: str = "") -> None:
         self.name, self.logs, self.address = name, logs, ""
         self.processes: list[Process] = []
-        self.own_sessions = False
         with switched_namespace(lambda: 0 if pid else LIBC.unshare(CLONE_NEWNET)):
             self.descriptor = os.open(f"/proc/{pid or 'thread-self'}/ns/net", os.O_RDONLY)
         self.namespace = f"/proc/{os.getpid()}/fd/{self.descriptor}"
@@ -178,7 +177,7 @@ class Host:
 
     def spawn(self, name: str, *command: Word, **environment: str) -> Process:
         with self.entered():
-            self.processes.append(Process(command, self.logs / f"{name}.log", environment, self.own_sessions))
+            self.processes.append(Process(command, self.logs / f"{name}.log", environment))
         return self.processes[-1]
 
     def ip(self, *commands: str) -> None:

@@ -30,8 +30,6 @@ class Shop:
 
     def __init__(self, cluster: Cluster) -> None:
         self.cluster = cluster
-        # Otherwise a busy machine starves the workers, and the leader hands over.
-        cluster.own_sessions = True
         # Created first, because Chromium aborts its requests when an interface gets its link-local address.
         self.client = cluster.client
         cluster.servers.ip(*(f"address replace {address}/24 dev eth0" for address in ADDRESSES.values()))

@@ -17,8 +17,6 @@ class SwitchedNetwork:
     def __init__(self, folder: Path) -> None:
         self.folder = folder
         self.hosts: list[Host] = []
-        # Whether the hosts that are added from now on give each process a session. See `Process`.
-        self.own_sessions = False
 
     def close(self) -> None:
         with ExitStack() as stack:
@@ -36,7 +34,6 @@ class SwitchedNetwork:
 
     def add(self, host: SomeHost, address: str) -> SomeHost:
         self.hosts.append(host)
-        host.own_sessions = self.own_sessions
         if address:
             host.address = address
             self.plug(host, "eth0", f"{address}/24")
