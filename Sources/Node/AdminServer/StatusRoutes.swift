@@ -143,7 +143,8 @@ extension StatusView {
                 200, type: "text/plain; version=0.0.4; charset=utf-8", body: StatusMetrics.text(report))
         case .page:
             return StatusResponse(
-                200, type: "text/html; charset=utf-8", body: StatusPage.html(report, opened: opened),
+                200, type: "text/html; charset=utf-8",
+                body: StatusPage.html(report, opened: opened, isSignedIn: seesClients),
                 fields: [StatusPage.policy, "Referrer-Policy: no-referrer"])
         case .csv: return StatusResponse(200, type: "text/plain; charset=utf-8", body: StatusCSV.text(report))
         case .live:

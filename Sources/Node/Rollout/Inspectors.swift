@@ -26,6 +26,8 @@ package protocol DataPlaneInspector: Sendable {
     var metrics: Metrics { get }
     func trafficSample() -> [SampleEntry]
     func busiestClientShare() -> Double
+    func recentRequests(after cursor: RequestCursor?) -> RecentRequests
+    func busiest(_ dimension: TopDimension) -> TopList
     func objection(to settings: ProxySettings) -> ProxyError?
 }
 

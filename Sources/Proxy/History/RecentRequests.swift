@@ -51,6 +51,13 @@ public struct RecordedRequest: Sendable {
     public var cause: ErrorCause? { record.error }
     public var isFailed: Bool { record.isFailed }
 
+    /// The last server that was tried, without `backend/`.
+    public var server: String? {
+        guard names.servers.indices.contains(Int(record.server)) else { return nil }
+        let parts = names.servers[Int(record.server)].split(separator: UInt8(ascii: "/"), maxSplits: 1)
+        return parts.last.map { String(decoding: $0, as: UTF8.self) }
+    }
+
     public var backend: String? {
         guard names.backends.indices.contains(Int(record.backend)) else { return nil }
         return String(decoding: names.backends[Int(record.backend)], as: UTF8.self)

@@ -25,6 +25,29 @@ import Testing
         #expect(html.contains("<span>10s</span><span>25ms</span>") && html.contains("median 1–2.5ms, p99 2.5–5s"))
     }
 
+    @Test(arguments: ["shifting", "deployed"]) func aRunningDeployMarksItsServers(phase: String) {
+        var report = StatusReport.sample()
+        report.backends[0].servers[1].address = "10.0.0.21:8081"
+        let json = #"{"phase": "\#(phase)", "old": ["10.0.0.21:8080"], "servers": ["10.0.0.21:8081"]}"#
+        report.backends[0].deploy = DeployStatus(JSONValue(JSON5.parse(Array(json.utf8)).value))
+        let html = StatusPage.main(report)
+        for (server, label) in [("api_1", "old"), ("api_2", "new")] {
+            #expect(html.contains("\(server)</b><span class=\"mark \(label)\"") == (phase == "shifting"))
+            #expect(html.contains("\(server)<span class=\"mark \(label)\"") == (phase == "shifting"))
+        }
+    }
+
+    @Test func aProblemLinksToItsRequestsAlsoWhenItIsRedacted() {
+        var report = StatusReport.sample()
+        #expect(!StatusPage.main(report).contains("Show the"))
+        var fact = BackendFact(name: "api", servers: [])
+        fact.outage = "no server is up"
+        report.problems = fact.problems
+        let shown = report.shown(withClients: false)
+        #expect(shown.problems.map(\.isOfBackend) == [true])
+        #expect(StatusPage.main(shown).contains(#"data-backend="api" data-failed="yes">Show the failed requests"#))
+    }
+
     @Test func earlierEventsAreFolded() {
         var report = StatusReport.sample()
         #expect(!StatusPage.main(report).contains("id=\"earlier\""))

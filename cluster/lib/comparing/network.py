@@ -31,7 +31,6 @@ class Network(SwitchedNetwork):
     def __init__(self, prefix: str) -> None:
         super().__init__(Path(tempfile.mkdtemp(prefix=f"{prefix}-")))
         self.processes: dict[str, Process] = {}
-        self.own_sessions = True
 
     def __enter__(self) -> Self:
         try:
@@ -69,4 +68,6 @@ class Network(SwitchedNetwork):
         return str(json.loads(self[host].run("ip", "-json", "link", "show", "eth0").out)[0]["address"])
 
     def start(self, name: str, host: str, command: list[str]) -> None:
-        self.processes[name] = self[host].spawn(name, *command)
+        with self[host].entered():
+            self.processes[name] = Process(tuple(command), self.folder / f"{name}.log", {}, own_session=True)
+        self[host].processes.append(self.processes[name])

@@ -61,11 +61,12 @@ enum PageDiagram {
 
     private static func hop(
         _ name: String, _ more: String, _ kind: String, _ target: String = "", hosts: [String] = [],
-        to page: inout HTMLWriter
+        badge: String? = nil, to page: inout HTMLWriter
     ) {
         let tag = target.isEmpty ? "div" : "a"
         page.open(tag, ["class": "hop \(kind)", "href": target.isEmpty ? "" : "#\(target)", "title": PageTerms[more]])
         page.element("b", name)
+        if let badge { page.mark(badge, badge) }
         for host in hosts.prefix(hostsMax) { page.element("small", host, ["class": "host", "title": host]) }
         if hosts.count > hostsMax { page.element("small", "and \(hosts.count - hostsMax) more") }
         if !more.isEmpty { page.element("small", more) }
@@ -157,7 +158,7 @@ enum PageDiagram {
             write(Flow(perSecond: work.requestsPerSecond, failed: work.lately.failedShare, isCut: isCut), to: &page)
             hop(
                 server.id, state(of: server), server.idle == nil ? kind : "spare",
-                "server-\(backend.name)/\(server.id)", to: &page)
+                "server-\(backend.name)/\(server.id)", badge: backend.deployLabel(of: server), to: &page)
             page.close("li")
         }
         if sorted.count > serversMax {

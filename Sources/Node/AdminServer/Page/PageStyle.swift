@@ -69,6 +69,8 @@ enum PageStyle {
         td.why{max-width:15rem;overflow-wrap:anywhere;font-size:.88rem}
         .mark{display:inline-block;padding:.05rem .5rem;border-radius:1rem;font-size:.85rem;font-weight:650;
         white-space:nowrap;margin:.06rem .15rem .06rem 0;background:var(--line)}
+        .mark.new{background:var(--deploy);color:var(--card)}th .mark{margin-left:.3rem}
+        .hop .mark{float:right;margin:0;padding:0 .4rem;font-size:.75rem}
         .mark.up{background:var(--upbg);color:var(--up)}.mark.down{background:var(--badbg);color:var(--bad)}
         .mark.odd{background:var(--oddbg);color:var(--odd)}td.bad{color:var(--bad);font-weight:650}td.odd{color:var(--odd)}
         tr.bad>th:first-child{box-shadow:inset .3rem 0 var(--bad)}tr.odd>th:first-child{box-shadow:inset .3rem 0 var(--odd)}

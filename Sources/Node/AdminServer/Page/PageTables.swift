@@ -141,8 +141,7 @@ enum PageTables {
         ]
         page.table("Servers of \(backend.name)", titles) { page in
             for server in backend.worstFirst.prefix(rows) {
-                writeServer(
-                    server, of: backend.name, isLast: backend.isLast(server.id), canChange: report.canChange, to: &page)
+                writeServer(server, of: backend, canChange: report.canChange, to: &page)
             }
         }
         guard backend.servers.count > rows else { return }
@@ -157,12 +156,14 @@ enum PageTables {
     }
 
     private static func writeServer(
-        _ server: StatusReport.Server, of backend: String, isLast: Bool, canChange: Bool, to page: inout HTMLWriter
+        _ server: StatusReport.Server, of backend: StatusReport.Backend, canChange: Bool, to page: inout HTMLWriter
     ) {
+        let name = "\(backend.name)/\(server.id)"
         let kind = server.mark == "bad" || server.isFailed ? "bad" : server.isOdd ? "odd" : ""
-        page.open("tr", ["id": "server-\(backend)/\(server.id)", "role": "row", "class": kind])
+        page.open("tr", ["id": "server-\(name)", "role": "row", "class": kind])
         page.open("th", ["role": "rowheader", "scope": "row"])
         page.text(server.id)
+        if let label = backend.deployLabel(of: server) { page.mark(label, label) }
         page.element("small", server.address, ["class": "soft"])
         if let origin = server.origin {
             let label = "origin: \(origin)"
@@ -193,7 +194,7 @@ enum PageTables {
             if all > 0 { page.element("small", "\(StatusText.short(all)) total") }
         }
         page.cell("last check", server.reason, "why wide")
-        writeActions(server, "\(backend)/\(server.id)", isLast: isLast, canChange: canChange, to: &page)
+        writeActions(server, name, isLast: backend.isLast(server.id), canChange: canChange, to: &page)
         page.close("tr")
     }
 

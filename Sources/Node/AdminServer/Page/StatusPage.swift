@@ -153,6 +153,14 @@ enum StatusPage {
             page.sentence(String(part))
             page.raw("</span>")
         }
+        guard let requests = problem.requests else { return }
+        page.raw(" ")
+        page.element(
+            "a", requests.areFailed ? "Show the failed requests" : "Show the requests",
+            [
+                "class": "act", "href": "#requests", "data-backend": requests.backend ?? "",
+                "data-failed": requests.areFailed ? "yes" : "",
+            ])
     }
 
     /// A summary of the leader, the quorum and the usable servers.

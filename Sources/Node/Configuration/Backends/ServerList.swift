@@ -319,13 +319,15 @@ extension Configuration {
         var access = log.access
         access?.syslog = log.syslog
         access?.sparedFolder = data
-        return ProxySettings(
+        var settings = ProxySettings(
             workers: workers,
             frontends: frontends.compactMap { $0.proxySettings(timeouts, agreed: agreedCertificates) },
             backends: backends.isEmpty && !frontends.isEmpty
                 ? [.placeholder]
                 : backends.map { $0.proxySettings(timeouts, stickKeys: keys, isAdaptive: isAdaptive($0)) },
             timeouts: timeouts.proxy, limits: limits, accessLog: access)
+        settings.keepsRequests = log.keepsRequests
+        return settings
     }
 
     /// The part of `proxySettings` that this node's workers put into effect: a witness serves no clients.

@@ -12,6 +12,7 @@ struct Query: Sendable {
         case procedure(UInt64)
         case follower, lastHour
         case peer(AdminTicket)
+        case search(AdminTicket)
     }
 
     let request: PeerRequest
@@ -104,7 +105,7 @@ final class PeerCalls: Component {
         guard let call = incoming.removeValue(forKey: ticket) else { return }
         switch call.request {
         // These responses can have megabytes.
-        case .content, .examine, .sample, .hour:
+        case .content, .examine, .sample, .hour, .search:
             if !sealing.start({ (ticket, call.response(result)) }) { emit(.respond(ticket, .busy)) }
         default: emit(.respond(ticket, call.response(result)))
         }

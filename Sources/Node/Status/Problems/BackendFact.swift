@@ -67,7 +67,12 @@ package struct BackendFact: Fact {
     package var problems: [Problem] { findings.map(\.ofBackend) }
 
     private var findings: [Problem] {
-        var problems = [clientProblem ?? failingServers, only4xxProblem].compactMap(\.self) + hiddenFaults
+        let all = Problem.Requests(backend: name, areFailed: false)
+        // A request that only waited for long hasn't failed.
+        let affected = Problem.Requests(backend: name, areFailed: unserved != nil || clients.lately[.failed] > 0)
+        var problems = [(clientProblem ?? failingServers)?.linking(to: affected)].compactMap(\.self)
+        if let only4xxProblem { problems.append(only4xxProblem.linking(to: all)) }
+        problems += hiddenFaults.map { $0.linking(to: all) }
         if let panic {
             problems.append(Problem(.warning, Self.text(of: panic, backend: name), hasEvent: true))
         }
@@ -100,7 +105,7 @@ package struct BackendFact: Fact {
                     .warning,
                     "server \(name)/\(server.id) is slow: its median response time is \(server.median), against \(server.others) "
                         + "for the other servers; `triad drain \(name)/\(server.id)` takes it out of service\(adaptiveAdvice)"
-                )
+                ).linking(to: all)
             }
     }
 

@@ -49,6 +49,9 @@ struct FrontendFact: Fact {
             case .malformed:
                 "nearly all requests are refused as malformed or too large: \(part); the `refusal` events give the reasons"
             }
-        return [Problem([.full, .loginsFailed].contains(cause) ? .outage : .warning, text)]
+        let problem = Problem([.full, .loginsFailed].contains(cause) ? .outage : .warning, text)
+        // Clients that wait to be accepted have sent no request.
+        if cause == .full { return [problem] }
+        return [problem.linking(to: Problem.Requests(areFailed: cause != .loginsDenied))]
     }
 }

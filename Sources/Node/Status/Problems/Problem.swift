@@ -19,12 +19,21 @@ package struct Problem: Sendable, Equatable {
         case notice
     }
 
+    /// The recent requests that show a problem.
+    package struct Requests: Sendable, Equatable {
+        /// nil for all requests.
+        package var backend: String?
+        package var areFailed: Bool
+    }
+
     package var level: Level
     package var text: String
     /// Other code logs the start and end of this problem, so `ProblemWatch` skips it.
     var hasEvent = false
     /// The problem concerns one backend, so a large site may have hundreds like it.
     package var isOfBackend = false
+    /// The page links to these. Problems that other nodes report have none.
+    package var requests: Requests?
 
     package init(_ level: Level, _ text: String, hasEvent: Bool = false) {
         (self.level, self.text, self.hasEvent) = (level, text, hasEvent)
@@ -33,6 +42,12 @@ package struct Problem: Sendable, Equatable {
     var ofBackend: Problem {
         var problem = self
         problem.isOfBackend = true
+        return problem
+    }
+
+    func linking(to requests: Requests) -> Problem {
+        var problem = self
+        problem.requests = requests
         return problem
     }
 

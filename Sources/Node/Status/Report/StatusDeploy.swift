@@ -69,6 +69,13 @@ package struct DeployStatus: Sendable, Equatable {
 }
 
 extension StatusReport.Backend {
+    /// While a deploy runs: `old` for a server that it replaces, `new` for one that the backend uses afterwards.
+    package func deployLabel(of server: StatusReport.Server) -> String? {
+        guard let deploy, !deploy.phase.isFinal else { return nil }
+        if deploy.old.contains(server.address) { return "old" }
+        return deploy.servers.contains(server.address) ? "new" : nil
+    }
+
     /// For display. After an hour, only the effect of a deploy is of interest.
     package var deployText: String? {
         guard let deploy else { return nil }

@@ -14,8 +14,8 @@ extension StatusReport {
         var report = self
         (report.events, report.eventsElsewhere) = (shown(events), shown(eventsElsewhere))
         report.refusals = shown(refusals)
-        report.problems = problems.map {
-            Problem($0.level, Printable.lines(seesClients ? $0.text : $0.text.withoutConfigurationValues))
+        for (index, text) in problems.map(\.text).enumerated() {
+            report.problems[index].text = Printable.lines(seesClients ? text : text.withoutConfigurationValues)
         }
         report.unserved = unserved.map(Printable.lines)
         report.denials.bans.showsAddresses = seesClients
