@@ -6,6 +6,7 @@ import random
 import select
 import socket
 import threading
+import time
 from collections.abc import Iterator
 from contextlib import contextmanager, suppress
 from dataclasses import replace
@@ -121,7 +122,9 @@ class Clients:
         ended, addresses = threading.Event(), list(IPv4Network(CROWD).hosts())
 
         def arrive() -> None:
-            while not ended.wait(CROWD_INTERVAL):
+            # A fixed schedule keeps the rate on a busy machine.
+            schedule = itertools.count(time.monotonic(), CROWD_INTERVAL)
+            while not ended.wait(next(schedule) - time.monotonic()):
                 request = replace(self.chance.choice(PAGES), client=str(self.chance.choice(addresses)), service="http")
                 background(partial(self.visit, request, 1))
 
