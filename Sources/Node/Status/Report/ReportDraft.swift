@@ -74,10 +74,12 @@ package struct ReportDraft: Sendable {
         whole.denials.lists = configuration.source.addressFiles.map {
             .init(file: $0.list.name, networks: $0.list.set.count)
         }
-        whole.containers = configuration.docker.map { _ in
-            configuration.discovery.sites.containers.map { $0.checked(by: servers) }
-        }
         whole.orders = configuration.orderedSites.map { SitePlan($0, directory: configuration.acme.url, agreed) }
+        whole.unusedCertificates = RetiredCertificates(whole.orders, configuration, agreed).unused
+        let failed = FailedOrders(whole.orders, configuration)
+        whole.containers = configuration.docker.map { _ in
+            configuration.discovery.sites.containers.map { failed.applied(to: $0.checked(by: servers)) }
+        }
         let facts = situation.backends(configuration, servers, work, now: now)
         for (index, fact) in facts.enumerated() {
             whole.backends[index].record(slow: fact.slow.map(\.id))

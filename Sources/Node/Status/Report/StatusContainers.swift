@@ -1,8 +1,10 @@
 // StatusContainers: the labelled containers in the status, as JSON and as the rows of a table.
 
 import Gossip
+import NodeCertificates
 package import NodeConfiguration
 package import NodeSupport
+import Proxy
 
 extension ContainerStatus {
     package static let titles = ["host", "container", "names", "state", "reason"]
@@ -51,5 +53,44 @@ extension ContainerStatus {
             (status.state, status.reason) = ($0["state"].text.flatMap(State.init) ?? .waiting, $0["reason"].text ?? "")
             return status
         }
+    }
+}
+
+/// The names that have no certificate, because their order has failed.
+struct FailedOrders {
+    /// By host name or wildcard.
+    private var problems: [String: String] = [:]
+    private var certified: Set<String> = []
+    /// The host names with a route that needs no certificate.
+    private var plain: Set<String> = []
+
+    init(_ orders: [SitePlan], _ configuration: Configuration) {
+        for order in orders where order.certificate == nil && !order.problem.isEmpty {
+            for name in order.site.names { problems[name] = order.problem }
+        }
+        if problems.isEmpty { return }
+        certified = Set(configuration.servedCertificates.flatMap(\.names))
+        let frontends = configuration.frontends.filter { $0.tlsOptions == nil && !$0.redirects }
+        plain = Set(frontends.flatMap(\.routes).compactMap(\.host))
+    }
+
+    /// The container is `waiting` if clients reach none of its names.
+    func applied(to container: ContainerStatus) -> ContainerStatus {
+        guard container.state == .served, let reason = container.names.compactMap(failure).first else {
+            return container
+        }
+        var status = container
+        status.reason = reason
+        let isReachable = container.names.contains { plain.contains($0) || failure(of: $0) == nil }
+        if !isReachable { status.state = .waiting }
+        return status
+    }
+
+    private func failure(of name: String) -> String? {
+        let wildcard = "*\(name.drop { $0 != "." })"
+        guard let problem = problems[name] ?? problems[wildcard], certified.isDisjoint(with: [name, wildcard]) else {
+            return nil
+        }
+        return "\(name) has no HTTPS, because its certificate's order failed: \(problem); see `triad certificates`"
     }
 }
