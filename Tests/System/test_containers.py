@@ -372,10 +372,9 @@ def test_labels_take_nothing_from_others(cluster, docker):
 
     node.triad("containers", "forget", SHOP).expect("still runs", code=1)
     engine.remove("shop")
-    docker.expect("shop", "gone")
-    docker.expect("path", "refused", "project shop")
-    node.triad("containers", "forget", SHOP).expect("forgot shop")
     docker.expect("path", "served")
+    node.triad("containers", "forget", SHOP).expect("forgot shop")
+    wait("the end of its route", lambda: all(one["container"] != "shop" for one in node.status()["containers"]))
     assert (docker.get(), docker.get(f"{SHOP}/pay")) == (404, "path")
 
 
@@ -430,6 +429,19 @@ def test_certificates_are_ordered_within_the_limit(cluster, docker):
     engine.start("blog", labels("blog", secure))
     docker.expect("blog", "served", "ordersPerHour")
     assert ca.orders() == 1
+
+
+@stand_in_only
+def test_a_container_shows_that_its_order_failed(docker):
+    engine = docker.alone(
+        frontends=[{"name": "http", "port": 80}, {"name": "https", "port": 443, "tls": True}],
+        acme={"directory": "https://127.0.0.1:1/dir"},
+        docker={"names": ["*.apps.test"], "acme": True},
+    )
+    engine.start("shop", labels("shop", "routers.web.tls=true"))
+    docker.expect("shop", "waiting", "order failed")
+    engine.start("plain", labels("shop"))
+    docker.expect("plain", "served", "order failed")
 
 
 @stand_in_only

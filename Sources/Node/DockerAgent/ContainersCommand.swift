@@ -19,7 +19,7 @@ package enum ContainersCommand {
             .flag("yes", "forget a container even if that changes the guards of others"),
         ],
         details: [
-            "A site whose last container is gone answers 503, and keeps its name for 24h, or for as long as guards depend on it.",
+            "A stopped container keeps its names. A removed one reserves them for its host for 24h, and stays while guards depend on it.",
             "`triad containers forget NAME` releases it now. NAME is a site, a container, a project, or a host whose agent is silent.",
         ]
     ) { (arguments) throws(UsageError) in

@@ -21,9 +21,10 @@ enum ContainerFuzz {
         var events = EventStream(descriptor: -1)
         _ = (events.read(Array("HTTP/1.1 200 OK\r\n\r\n".utf8) + input), AgentReply(input), Inventory.page(input))
         let json = JSONValue(JSON5.parse(input).value)
+        _ = Inspection(listed: json, image: .rebuilt, LabelDefaults())
         var report = AgentReport(input) ?? AgentReport()
         report.containers =
-            report.containers ?? [Inspection(json, network: json, image: [:])?.container ?? labelled(input)]
+            report.containers ?? [Inspection(json, network: json, image: .labels([:]))?.container ?? labelled(input)]
         var configuration = try file.get()
         var editor = InventoryEditor(Inventory(), configuration, nowMs: 0)
         try editor.record(report, from: SocketAddress("10.0.0.1:0") ?? .nowhere, isScoped: false)
@@ -34,10 +35,12 @@ enum ContainerFuzz {
             routes.allSatisfy { $0.host?.hasSuffix(".test") == true }, "a route has a name that isn't delegated")
         let servers = configuration.backends.flatMap(\.servers)
         try require(servers.allSatisfy { $0.address.host == "10.0.0.1" }, "a server is on another host")
+        let all = editor.inventory.containers.map(\.labels)
         let isRefused = configuration.discovery.sites.containers.allSatisfy { $0.state == .refused }
-        try require(
-            !isRefused || routes.allSatisfy { configuration.backends[$0.backend].servers.isEmpty },
-            "a refused container is served")
+        let routers = all.filter { $0.error == nil && $0.violation == nil }.flatMap(\.routers)
+        let usable = min(routers.count { $0.refusal == nil }, routers.count - (isRefused ? 1 : 0))
+        let served = Set(routes.map(\.backend)).count { !configuration.backends[$0].servers.isEmpty }
+        try require(served <= max(0, usable), "a refused router is served")
     }
 
     private static func labelled(_ input: [UInt8]) -> Container {

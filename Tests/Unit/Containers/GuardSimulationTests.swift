@@ -25,13 +25,19 @@ private struct GuardSimulation {
     private var containers: [(host: Int, container: Container)] = []
     private(set) var trace: [String] = []
 
-    init(seed: UInt64) throws {
+    /// - Parameter knowsStopped: the agents tell stopped containers from removed ones.
+    init(seed: UInt64, knowsStopped: Bool) throws {
         (random, bench) = (SplitMix64(state: seed), try InventoryBench())
         add("auth", "sso", [], on: 0)
         for host in 0...1 { add("lender\(host)", "lender\(host)", [pick(Self.middlewares)], on: host) }
         for number in 1...pick([2, 3, 4]) {
             let labels = router(pick(["web", "web", "other"])) + pick([[], [], router("second")])
             add("c\(number)", "shop", labels + pick([[], [pick(Self.middlewares)]]), on: pick([0, 1]))
+        }
+        if knowsStopped {
+            let stopped = containers.map(\.container.id).filter { _ in pick([true, false, false]) }
+            bench.stopped = stopped
+            trace.append("only stopped when gone: \(stopped)")
         }
         try report()
     }
@@ -65,6 +71,10 @@ private struct GuardSimulation {
             try report()
         }
         if pick([true, false, false]) { trace.append(bench.forget(name)) }
+        if bench.stopped != nil, pick([true, false]) {
+            try bench.pass(minutes: 1)
+            trace.append("a minute later: \(bench.states)")
+        }
         if pick([true, false, false]) {
             try bench.pass(minutes: 1_500)
             trace.append("a day later: \(bench.states)")
@@ -109,7 +119,11 @@ private struct GuardSimulation {
     private static let rareSeeds: [UInt64] = [86, 131, 143, 188, 644, 1_468, 1_596, 2_009]
 
     @Test(arguments: Seeds.requested ?? Array(1...50) + rareSeeds) func noFailureRemovesAGuard(seed: UInt64) throws {
-        var simulation = try GuardSimulation(seed: seed)
+        for knowsStopped in [false, true] { try run(seed: seed, knowsStopped: knowsStopped) }
+    }
+
+    private func run(seed: UInt64, knowsStopped: Bool) throws {
+        var simulation = try GuardSimulation(seed: seed, knowsStopped: knowsStopped)
         let required = simulation.guards
         try #require(!required.isEmpty)
         for _ in 1...8 {

@@ -13,6 +13,8 @@ struct InventoryBench {
 
     var file: Configuration
     var nowMs: Int64 = 1_800_000_000_000
+    /// The ids of the stopped containers; nil for an agent that doesn't report them.
+    var stopped: [String]?
     private(set) var documents: [String: Document] = [:]
     private(set) var inventory = Inventory()
     private(set) var writes: UInt64 = 0
@@ -56,6 +58,7 @@ struct InventoryBench {
     mutating func report(_ containers: [Container], on host: Int = 0) throws {
         var (report, before) = (AgentReport(), UInt64.max)
         report.containers = containers
+        report.stopped = stopped.map { ids in StoppedContainers(ids.reduce(into: [:]) { $0[$1] = "" }) }
         while exchange(&before, with: writes) != writes {
             try edit { try $0.record(report, from: Self.hosts[host], isScoped: false) }
         }

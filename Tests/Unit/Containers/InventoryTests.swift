@@ -10,7 +10,7 @@ import Testing
     private static let auth = "middlewares.auth.ipallowlist.sourcerange"
     private let rival = Container("z", "rival", "routers.web.rule=Host(`shop.test`) && Path(`/z`)", created: 0)
 
-    @Test func aNameStaysWithItsProjectUntilADayAfterItsLastContainer() throws {
+    @Test func aNameStaysForADayIfTheAgentReportsNoStoppedContainers() throws {
         var (bench, seen) = (try InventoryBench(), [String]())
         for containers in [[Container("a")], [Container("a"), rival], [rival], [Container("b"), rival], [rival]] {
             try bench.report(containers)

@@ -15,6 +15,8 @@ package struct AgentReport: Sendable, Equatable {
     package var host: SocketAddress?
     /// All containers of the host; nil changes none.
     package var containers: [Container]?
+    /// nil if the agent doesn't know them, or is of an earlier version.
+    package var stopped: StoppedContainers?
     /// Why the list is missing or incomplete.
     package var problem = ""
     /// Asks what would be served, and changes nothing.
@@ -41,6 +43,7 @@ package struct AgentReport: Sendable, Equatable {
         }
         guard Set(valid.map(\.id)).count == valid.count, valid.count == json["containers"].integer else { return nil }
         containers = valid
+        stopped = StoppedContainers(report: json)
     }
 
     package var bytes: [UInt8] {
@@ -51,6 +54,7 @@ package struct AgentReport: Sendable, Equatable {
             writer.field("problem", problem)
             writer.field("check", isCheck)
             if let containers { writer.field("containers", containers.count) }
+            stopped?.write(to: &writer)
         }
         return (containers ?? []).reduce(into: head) {
             $0.append(10)

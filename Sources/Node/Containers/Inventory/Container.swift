@@ -10,10 +10,22 @@ package struct Container: Sendable, Equatable {
         case running, starting, unhealthy, paused, stopping
         /// Its published port has failed or been forbidden since the agent's last report, and may belong to another container now.
         case unconfirmed
-        /// The agent no longer lists it. Its sites and names stay.
+        /// The agent no longer lists it. `Absence` says what remains of it.
         case gone
         /// It has no sites or names. Its relay ports and middlewares stay for a while.
         case forgotten
+    }
+
+    /// Why a container is `gone`. It is a field of its own, so earlier versions read each case as `unknown`.
+    enum Absence: String, Sendable {
+        /// Its agent doesn't report stopped containers. It counts as stopped for 24 hours.
+        case unknown
+        /// It keeps its names and routes.
+        case stopped
+        /// Its names are free for its host, and its routes wait for a successor.
+        case removed
+        /// It is removed, and its routes have waited long enough.
+        case lapsed
     }
 
     /// What the agent has found that the labels don't show. `remark` says it in words.
@@ -48,6 +60,7 @@ package struct Container: Sendable, Equatable {
         var changedMs = 0
         /// By host name: when its certificate was first allowed to be ordered.
         var orders: [String: Int] = [:]
+        var absence = Absence.unknown
     }
 
     /// Unique in the cluster. An id alone isn't, because an agent can report any.
@@ -57,7 +70,7 @@ package struct Container: Sendable, Equatable {
     }
 
     package static let countMax = 1_000
-    private static let textBytesMax = 128
+    static let textBytesMax = 128
     static let remarkBytesMax = 256
 
     package let id: String
@@ -83,6 +96,9 @@ package struct Container: Sendable, Equatable {
     var key: Key { Key(host: host, id: id) }
     var title: String { "\(name) of project \(project)" }
     var isListed: Bool { state != .gone && state != .forgotten }
+    var isStopped: Bool { state == .gone && standing.absence == .stopped }
+    var isRemoved: Bool { state == .gone && [.removed, .lapsed].contains(standing.absence) }
+    var hasLapsed: Bool { state == .gone && standing.absence == .lapsed }
     /// An operator has forgotten it, so only its relay ports and orders count.
     var isErased: Bool { state == .forgotten && labels.all.isEmpty }
 
@@ -105,7 +121,8 @@ package struct Container: Sendable, Equatable {
         }
         standing = Standing(
             ownsNames: json["owns"].flag, changedMs: json["changed"].integer,
-            orders: json["orders"].dictionary.mapValues(\.integer))
+            orders: json["orders"].dictionary.mapValues(\.integer),
+            absence: Absence(rawValue: text("absence")) ?? .unknown)
         labels = Labels(json["labels"].dictionary.compactMapValues(\.text))
         guard Limits.isName(id), !name.isEmpty, endpoints.count <= Labels.countMax, !labels.isTooLarge else {
             return nil
@@ -130,6 +147,7 @@ package struct Container: Sendable, Equatable {
         if standing == Standing() { return }
         writer.field("owns", standing.ownsNames)
         writer.field("changed", standing.changedMs)
+        if standing.absence != .unknown { writer.field("absence", standing.absence.rawValue) }
         writer.object("orders") { for (name, ms) in standing.orders.sorted(by: <) { $0.field(name, ms) } }
     }
 }

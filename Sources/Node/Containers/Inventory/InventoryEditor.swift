@@ -1,7 +1,8 @@
 // InventoryEditor: works out how a report, the passing of time or an operator changes the inventory. Pure, apart from
 // OpenSSL.
 //
-//   listed ──▶ gone ── replaced, 24 hours, or `forget` ──▶ forgotten ── 10 minutes ──▶ deleted
+//   listed ──▶ gone: stopped ──▶ gone: removed ── a minute ──▶ gone: lapsed ── 24 hours ──▶ forgotten
+//              gone ── replaced, or `forget` ──▶ forgotten ── 10 minutes ──▶ deleted
 //
 // Neither time nor lack of space removes a container on which guards depend (`Dependencies`). Each step depends only on
 // what is stored, so any leader can continue after any write.
@@ -20,6 +21,8 @@ package struct InventoryEditor {
     }
 
     private enum Limit {
+        /// How long a removed container's routes wait for its successor.
+        static let routeMs = 60_000
         static let nameMs = 24 * hourMs
         static let relayPortMs = 600_000
         static let hourMs = 3_600_000
@@ -70,6 +73,7 @@ package struct InventoryEditor {
             }
             var fresh = Dictionary(listed.map { ($0.id, $0) }) { first, _ in first }
             host.containers = stored.containers.map { updated($0, by: fresh.removeValue(forKey: $0.id)) }
+            for index in host.containers.indices { updateAbsence(of: &host.containers[index], report.stopped) }
             host.containers += zip(stored.containers, host.containers).filter { $0.name != $1.name }.map {
                 $0.0.placeholder(at: nowMs)
             }
@@ -108,6 +112,19 @@ package struct InventoryEditor {
         return container
     }
 
+    private func updateAbsence(of container: inout Container, _ stopped: StoppedContainers?) {
+        guard container.state == .gone else { return container.standing.absence = .unknown }
+        // A removal is final, because another project may have taken the names since.
+        if container.isRemoved { return }
+        let wasStopped = container.isStopped
+        if let stopped {
+            container.standing.absence = stopped.includes(container) ? .stopped : .removed
+        } else {
+            container.standing.absence = .unknown
+        }
+        if wasStopped, !container.isStopped { container.standing.changedMs = nowMs }
+    }
+
     /// Stores who owns new names, and which certificates may be ordered.
     private mutating func grant() {
         guard let docker = file.docker else { return }
@@ -118,7 +135,7 @@ package struct InventoryEditor {
         let wildcards = Set(file.agreedCertificates.flatMap(\.names))
         for member in members where member.hasClaim {
             var standing = member.container.standing
-            standing.ownsNames = true
+            if !catalog.claims.isProvisional(member.container) { standing.ownsNames = true }
             for name in member.container.labels.names {
                 if docker.acme != nil, orders[name] == nil, allowance > 0, entrypoints.lacksCertificate(for: name),
                     !wildcards.contains(name.wildcard)
@@ -166,7 +183,7 @@ package struct InventoryEditor {
         let before = self
         // A container that is being recreated still needs its guards.
         lazy var needs = before.dependencies(
-            on: { !$0.isListed }, of: { $0.isListed || before.age(of: $0) < Limit.nameMs })
+            on: { !$0.isListed }, of: { !before.hasExpired($0) })
         var isFull = false
         for var (host, ended) in aged {
             ended.removeAll { !needs.allowsRelease(of: host.containers[$0]) }
@@ -188,12 +205,15 @@ package struct InventoryEditor {
             [$0.project, $0.service]
         }
         for (index, container) in host.containers.enumerated() where container.state == .gone {
+            if container.isRemoved, age(of: container) >= Limit.routeMs {
+                host.containers[index].standing.absence = .lapsed
+            }
             let successors = listed[[container.project, container.service], default: []].filter {
                 $0.standing.ownsNames || container.labels.routers.isEmpty
             }
             if container.finding == .ignored || successors.contains(where: { $0.createdMs >= container.createdMs }) {
                 host.containers[index].forget()
-            } else if !successors.isEmpty || age(of: container) >= Limit.nameMs || isSurplus(container) {
+            } else if !successors.isEmpty || hasExpired(container) || isSurplus(container) {
                 ended.append(index)
             }
         }
@@ -221,6 +241,10 @@ package struct InventoryEditor {
     {
         let (members, catalog) = SiteMember.all(in: inventory, file, file.docker ?? Configuration.DockerSection())
         return Dependencies(members, catalog, on: isLeaving, of: isUser)
+    }
+
+    private func hasExpired(_ container: Container) -> Bool {
+        !container.isListed && !container.isStopped && age(of: container) >= Limit.nameMs
     }
 
     private func age(of container: Container) -> Int { nowMs - container.standing.changedMs }
@@ -273,7 +297,11 @@ package struct InventoryEditor {
 }
 
 extension Container {
-    fileprivate mutating func forget() { (state, standing.ownsNames) = (.forgotten, false) }
+    fileprivate mutating func forget() {
+        state = .forgotten
+        standing.ownsNames = false
+        standing.absence = .unknown
+    }
 
     /// Holds the name of a renamed container for as long as a `forwardauth` middleware refers to it.
     fileprivate func placeholder(at nowMs: Int) -> Container {

@@ -1,4 +1,7 @@
 // Claims: decides which containers may use the host names in their labels. Pure.
+//
+// Rule 3: a name belongs to its project while that has a container, running or stopped. After the last is removed, any
+// project on the same host may take it. Other hosts wait until the cluster has forgotten that container.
 
 import Gossip
 package import NodeConfiguration
@@ -16,6 +19,8 @@ final class Claims {
     private let ownPorts: [SocketAddress: [UInt16]]
     /// By host name.
     private var owners: [String: Container] = [:]
+    /// By host name: the removed containers that owned it.
+    private var formerOwners: [String: [Container]] = [:]
 
     /// - Parameter containers: the oldest first.
     init(
@@ -31,7 +36,11 @@ final class Claims {
         }
         for container in containers where container.standing.ownsNames {
             for name in container.labels.names where objection(to: name, on: container.host) == nil {
-                owners[name] = owners[name] ?? container
+                if container.isRemoved {
+                    formerOwners[name, default: []].append(container)
+                } else {
+                    owners[name] = owners[name] ?? container
+                }
             }
         }
     }
@@ -49,7 +58,16 @@ final class Claims {
             }
         }
         if !container.isListed, !container.standing.ownsNames { throw LabelError("it ended without owning its names") }
+        if container.isRemoved { return }
         for name in container.labels.names { owners[name] = owners[name] ?? container }
+    }
+
+    /// Whether the container's claim must not be stored yet. Earlier versions give a name to the oldest stored owner, and
+    /// would drop the guarded paths of a newer one that is removed.
+    func isProvisional(_ container: Container) -> Bool {
+        container.labels.names.filter { !shared.covers($0) }.flatMap { formerOwners[$0, default: []] }.contains {
+            $0.project != container.project && $0.labels.isGuarded && $0.createdMs >= container.createdMs
+        }
     }
 
     /// The container's routers with middlewares, limited to the names that its project may use and that have an owner.
@@ -58,10 +76,10 @@ final class Claims {
         container.labels.routers.filter(\.isGuarded).map { router in
             var limited = router
             limited.alternatives = router.alternatives.flatMap { match in
-                let names = match.host.map { [$0] } ?? owners.filter { $1.project == container.project }.keys.sorted()
-                return names.filter {
-                    owners[$0] != nil && (objection(to: $0, on: container.host) ?? conflict(over: $0, container)) == nil
-                }.map { RouterRule.Alternative(host: $0, path: match.path, excluded: match.excluded) }
+                let wanted = match.host.map { [$0] } ?? names(of: container.project)
+                return wanted.filter { mayGuard($0, container) }.map {
+                    RouterRule.Alternative(host: $0, path: match.path, excluded: match.excluded)
+                }
             }
             limited.hosts = Set(limited.alternatives.compactMap(\.host)).sorted()
             return limited
@@ -73,6 +91,21 @@ final class Claims {
         !scoped.contains(host) || file.dockerScopes(of: host).contains(where: \.names.isEmpty)
     }
 
+    /// The names that it owns or has owned, sorted.
+    private func names(of project: String) -> [String] {
+        let former = formerOwners.keys.filter { hasOwned($0, project: project) }
+        return Set(owners.filter { $1.project == project }.keys).union(former).sorted()
+    }
+
+    private func hasOwned(_ name: String, project: String) -> Bool {
+        formerOwners[name, default: []].contains { $0.project == project }
+    }
+
+    private func mayGuard(_ name: String, _ container: Container) -> Bool {
+        let isClaimed = owners[name] != nil || hasOwned(name, project: container.project)
+        return isClaimed && objection(to: name, on: container.host) == nil && conflict(over: name, container) == nil
+    }
+
     private func objection(to name: String, on host: SocketAddress) -> String? {
         if routed.covers(name) { return "Triad's file routes \(name); remove it there, or use another name" }
         if !delegated.covers(name) { return "\(name) isn't in docker.names; add it there, or use another name" }
@@ -81,9 +114,22 @@ final class Claims {
     }
 
     private func conflict(over name: String, _ container: Container) -> String? {
-        guard let owner = owners[name], owner.project != container.project, !shared.covers(name) else { return nil }
-        let release = "\(owner.isListed ? "stop \(owner.name) and " : "")run `triad containers forget \(name)`"
-        return "\(name) belongs to project \(owner.project); list it in docker.shared, or \(release)"
+        if shared.covers(name) { return nil }
+        let wasOwner = hasOwned(name, project: container.project)
+        // Rules 4 and 5 decide about a removed container's routes, whichever project has the name now.
+        if wasOwner, container.isRemoved { return nil }
+        let forget = "run `triad containers forget \(name)`"
+        if let owner = owners[name] {
+            if owner.project == container.project { return nil }
+            let removal = "remove \(owner.name)\(owner.host == container.host ? "" : " and \(forget)")"
+            let release = owner.isListed || owner.isStopped ? removal : forget
+            return "\(name) belongs to project \(owner.project); list it in docker.shared, or \(release)"
+        }
+        let removed = formerOwners[name, default: []]
+        let isOnSameHost = removed.contains { $0.host == container.host }
+        guard let last = removed.last, !wasOwner, !isOnSameHost else { return nil }
+        return "project \(last.project) had \(name) on \(file.name(ofDockerHost: last.host)), "
+            + "so other hosts wait 24h for it; to move it now, \(forget)"
     }
 
     /// A port through which requests would reach Triad itself, or another container's relay.

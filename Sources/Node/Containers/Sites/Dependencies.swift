@@ -1,21 +1,31 @@
 // Dependencies: the containers that the cluster can't forget without changing the guards of others. Pure.
 //
+// Rule 5: a removed container's guarded path never falls to a wider, open route. Likewise, its middleware or login service
+// never falls to another project.
+//
 // It reads the labels, not the sites, because a refused container needs its guards again as soon as it is repaired.
 
 import NodeSupport
 
 struct Dependencies {
+    enum Kind {
+        /// The container may give up its names, because others need only its labels.
+        case middleware
+        case login, path
+    }
+
     struct Dependency {
+        let kind: Kind
         /// What forgetting the container would do.
         let effect: String
-        /// Others need only its middlewares, so it may give up its names.
-        var isMiddleware = false
     }
 
     private typealias Offer = (member: SiteMember, router: Labels.Router, match: RouterRule.Alternative)
 
     private let catalog: Catalog
     private let isLeaving: (Container) -> Bool
+    /// By host name: the routers of the containers that are gone.
+    private var absent: [String?: [Offer]] = [:]
     private var found: [Container.Key: [Dependency]] = [:]
 
     /// - Parameters:
@@ -29,32 +39,44 @@ struct Dependencies {
         let enabled = members.filter { $0.container.finding != .ignored }
         let leaving = enabled.filter { isLeaving($0.container) }
         if leaving.isEmpty { return }
-        var offers: [String?: [Offer]] = [:]
-        for member in enabled where isUser(member.container) {
-            addMiddlewares(of: member.container)
-            for router in member.container.labels.routers {
-                for match in router.alternatives { offers[match.host, default: []].append((member, router, match)) }
-            }
-        }
+        let users = enabled.filter { isUser($0.container) }
+        for user in users { addMiddlewares(of: user.container) }
+        let offers = Self.offers(of: users)
+        absent = Self.offers(of: enabled.filter { $0.hasClaim && !$0.container.isListed })
         for member in leaving where member.container.state != .forgotten { addPaths(of: member, offers) }
     }
 
     subscript(container: Container) -> [Dependency] { found[container.key, default: []] }
 
-    func allowsRelease(of container: Container) -> Bool { self[container].allSatisfy(\.isMiddleware) }
+    func allowsRelease(of container: Container) -> Bool { self[container].allSatisfy { $0.kind == .middleware } }
+
+    /// By host name.
+    private static func offers(of members: [SiteMember]) -> [String?: [Offer]] {
+        var offers: [String?: [Offer]] = [:]
+        for member in members {
+            for router in member.container.labels.routers {
+                for match in router.alternatives { offers[match.host, default: []].append((member, router, match)) }
+            }
+        }
+        return offers
+    }
 
     private mutating func addMiddlewares(of user: Container) {
-        var (open, seen) = (user.labels.routers.flatMap(\.middlewares), Set<String>())
+        if user.labels.routers.isEmpty { return }
+        var open = user.labels.routers.flatMap(\.middlewares) + catalog.frontendPolicies
+        var seen = Set<String>()
         while let reference = open.popLast() {
+            guard seen.insert(reference).inserted else { continue }
             let key = Catalog.key(reference)
-            guard seen.insert(key).inserted else { continue }
+            let policy = catalog.policy(reference)
+            let isBorrowed = policy == nil && user.labels.middlewares[key] == nil
             let definers =
-                user.labels.middlewares[key] != nil
-                ? [user] : add(key, isMiddleware: true, of: user, from: catalog.lenders(of: key, to: user))
-            for var options in definers.compactMap({ $0.labels.middlewares[key] }) {
-                open += options.list("chain.middlewares")
-                guard let name = LoginAddress(&options)?.name, !catalog.fileBackends.contains(name) else { continue }
-                add(name, isMiddleware: false, of: user, from: catalog.namesakes(name, for: user).map(\.container))
+                isBorrowed ? add(.middleware, key, of: user, from: catalog.lenders(of: key, to: user)) : [user]
+            var meanings = definers.compactMap { $0.labels.middlewares[key] }.map(Catalog.Middleware.labels)
+            if let policy { meanings.append(policy) }
+            open += meanings.flatMap(\.members)
+            for name in meanings.flatMap(\.loginNames) where !catalog.fileBackends.contains(name) {
+                add(.login, name, of: user, from: catalog.namesakes(name, for: user).map(\.container))
             }
         }
     }
@@ -63,9 +85,10 @@ struct Dependencies {
     /// If their definitions differ, it must be the newest.
     /// - Returns: those containers.
     @discardableResult
-    private mutating func add(_ name: String, isMiddleware: Bool, of user: Container, from candidates: [Container])
+    private mutating func add(_ kind: Kind, _ name: String, of user: Container, from candidates: [Container])
         -> [Container]
     {
+        let isMiddleware = kind == .middleware
         let versions =
             isMiddleware ? candidates.preferring { $0.project == user.project }.map { $0.labels.middlewares[name] } : []
         let areAlike = versions.allSatisfy { $0 == versions[0] }
@@ -75,7 +98,7 @@ struct Dependencies {
             let successors = candidates.filter { !isLeaving($0) }.providers(for: user, preferring: \.isListed)
             let source = successors.isEmpty ? "any project that offers it" : successors.map(\.title).listed(atMost: 3)
             found[provider.key, default: []].append(
-                Dependency(effect: "\(user.name) would take \(what) from \(source)", isMiddleware: isMiddleware))
+                Dependency(kind: kind, effect: "\(user.name) would take \(what) from \(source)"))
         }
         return providers
     }
@@ -86,15 +109,12 @@ struct Dependencies {
             router.alternatives.compactMap { effect(ofRemoving: (member, router, $0), offers[$0.host, default: []]) }
         }
         if effects.isEmpty { return }
-        found[container.key, default: []] += effects.map { Dependency(effect: $0) }
+        found[container.key, default: []] += effects.map { Dependency(kind: .path, effect: $0) }
         // Its guards must keep their meaning for as long as it is kept.
         addMiddlewares(of: container)
     }
 
-    /// The order in which `Site` prefers routers with the same match.
-    private static func rank(of offer: Offer) -> (Int, Int, Int) {
-        (offer.router.priority, offer.member.container.createdMs, offer.router.middlewares.count)
-    }
+    private static func rank(of offer: Offer) -> Site.Rank { Site.Rank(offer.router, of: offer.member) }
 
     /// nil if no router would get the offer's requests without its guards.
     private func effect(ofRemoving offer: Offer, _ rivals: [Offer]) -> String? {
@@ -111,9 +131,18 @@ struct Dependencies {
                 && $0.router.entrypoints == router.entrypoints && $0.router.usesTLS == router.usesTLS
                 && $0.member.container.labels.usesTLS == container.labels.usesTLS
         }
+        func isReplaced(by successor: Offer) -> Bool {
+            if successor.member.container.createdMs > container.createdMs { return true }
+            // A container that is gone still gives its rank to its older replicas.
+            let isOutranked = absent[match.host, default: []].contains {
+                let rank = Self.rank(of: $0)
+                let isBetween = Self.rank(of: successor) < rank && rank < Self.rank(of: offer)
+                return $0.match == match && isBetween && !missing(from: $0).isEmpty
+            }
+            return !isOutranked && missing(from: successor).isEmpty
+        }
         let successor = candidates.max { Self.rank(of: $0) < Self.rank(of: $1) }
-        if let successor, successor.member.container.createdMs > container.createdMs || missing(from: successor).isEmpty
-        {
+        if let successor, isReplaced(by: successor) {
             if successor.router.priority >= router.priority { return nil }
             others.removeAll { $0.router.priority < successor.router.priority }
         }

@@ -1,11 +1,54 @@
 // Site: a backend with the router that defines it, and the routes for which such sites compete. Pure.
 //
-// Each path that a host's rules name gets one route, to the router with the highest priority that matches it. The longest
-// path comes first, so the routes need neither priorities nor negations.
+// Which router gets a request; the first row that differs decides:
+//
+//   routers match       the winner
+//   different requests  1. has the higher priority
+//                       2. has the longer path
+//   the same requests   1. has more `Life`, if it has all guards of the other and no higher priority
+//                       2. has `tls`, or is a refused guard      ┐
+//                       3. has the higher priority               │
+//                       4. has the newer container               │ `Rank`
+//                       5. has more middlewares                  │
+//                       6. comes first by name                   ┘
+//
+// Each path that a host's rules name gets one route, to its winner. The longest path comes first, so the routes need
+// neither priorities nor negations.
 
 import NodeConfiguration
 
 final class Site {
+    enum Life: Comparable {
+        case gone, waiting, ready
+    }
+
+    /// The greater wins.
+    struct Rank: Comparable {
+        private let takesPrecedence: Bool
+        private let priority: Int
+        private let recency: Int
+        private let middlewares: Int
+        private let name: String
+
+        /// - Parameter takesPrecedence: the site has `tls`, or is a refused guard.
+        init(_ router: Labels.Router, of member: SiteMember, takesPrecedence: Bool = false) {
+            self.takesPrecedence = takesPrecedence
+            priority = router.priority
+            recency = member.recency
+            // An option that Triad doesn't know may be a misspelt `middlewares`.
+            middlewares = max(router.middlewares.count, router.isGuarded ? 1 : 0)
+            name = router.name
+        }
+
+        static func < (left: Rank, right: Rank) -> Bool {
+            if left.takesPrecedence != right.takesPrecedence { return right.takesPrecedence }
+            if left.priority != right.priority { return left.priority < right.priority }
+            if left.recency != right.recency { return left.recency < right.recency }
+            if left.middlewares != right.middlewares { return left.middlewares < right.middlewares }
+            return left.name > right.name
+        }
+    }
+
     private typealias Offer = (match: RouterRule.Alternative, site: Site)
 
     /// The backend for a path that a rule excludes, and that no other router serves.
@@ -13,9 +56,8 @@ final class Site {
 
     let backend: String
     let definition: SiteMember.Definition
-    /// These two decide between equal rules; the greater wins.
-    private let life: Int
-    private let rank: [Int]
+    private let life: Life
+    private let rank: Rank
     /// Names its container, if that is refused or gone.
     private let failure: String?
     /// A route leads to its servers.
@@ -23,7 +65,7 @@ final class Site {
     /// The `failure` of a site that takes all requests of one of this site's paths.
     private(set) var obstacle: String?
 
-    init(backend: String, _ definition: SiteMember.Definition, life: Int, rank: [Int], failure: String?) {
+    init(backend: String, _ definition: SiteMember.Definition, life: Life, rank: Rank, failure: String?) {
         (self.backend, self.definition, self.failure) = (backend, definition, failure)
         (self.life, self.rank) = (life, rank)
     }
@@ -51,7 +93,7 @@ final class Site {
     /// One offer for each match, in matching order, and the offers that have yielded to these.
     private static func select(_ offers: [Offer]) -> (ordered: [Offer], failed: [Offer]) {
         var (best, failed) = ([RouterRule.Alternative: Site](), [Offer]())
-        let ranked = offers.sorted { $1.site.rank.lexicographicallyPrecedes($0.site.rank) }
+        let ranked = offers.sorted { $0.site.rank > $1.site.rank }
         for (match, site) in ranked where best[match]?.yields(to: site) != false {
             if let former = best.updateValue(site, forKey: match) { failed.append((match, former)) }
         }

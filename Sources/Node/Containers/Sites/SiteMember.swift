@@ -1,5 +1,8 @@
 // SiteMember: one container with the sites that its routers define, or with the reason why it is refused. Pure. These are
 // classes because copying their values would take most of a derivation's time.
+//
+// Rule 1: a request reaches a container only through that container's own router and middlewares. A router that Triad
+// doesn't understand keeps its requests, and answers 503.
 
 import NodeConfiguration
 import NodeSupport
@@ -14,6 +17,10 @@ final class SiteMember {
         var backend: Configuration.Backend?
         var logins: [LoginService] = []
         var guards: [MiddlewareChain.Guard] = []
+        /// Why this router answers 503, although the container's others may be served.
+        var refusal: LabelError?
+        /// The options of its middlewares that Triad skips.
+        var omissions: [String] = []
         private var sources: [String] = []
 
         init(router: Labels.Router, frontends: [Entrypoints.Frontend]) {
@@ -58,9 +65,16 @@ final class SiteMember {
     let container: Container
     /// The name of its Docker host.
     let host: String
+    /// Its position among all containers; the oldest has 0.
+    let recency: Int
     /// The container may use its names. With an error, its sites then answer 503.
     private(set) var hasClaim = false
+    /// It closes all routers.
     var error: LabelError?
+    /// The reason of the first router that is refused by itself.
+    private(set) var routerRefusal: LabelError?
+    /// Why others need it, if it is gone.
+    var needs: [Dependencies.Dependency] = []
     var definitions: [Definition] = []
     /// The names that it serves over HTTPS, and that no certificate of the file covers.
     private(set) var uncertified: [String] = []
@@ -76,12 +90,16 @@ final class SiteMember {
             inventory.containers, inventory.hosts.mapValues { file.name(ofDockerHost: $0.address) }
         )
         let claims = Claims(containers, inventory, file, docker)
-        let members = containers.map { SiteMember($0, on: hosts[$0.host, default: ""], claims) }
+        let members = containers.enumerated().map {
+            SiteMember($1, on: hosts[$1.host, default: ""], recency: $0, claims)
+        }
         return (members, Catalog(members, claims, file))
     }
 
-    private init(_ container: Container, on host: String, _ claims: Claims) {
-        (self.container, self.host) = (container, host)
+    private init(_ container: Container, on host: String, recency: Int, _ claims: Claims) {
+        self.container = container
+        self.host = host
+        self.recency = recency
         guard container.state != .forgotten, container.finding != .ignored else { return }
         do {
             try claims.grant(to: container)
@@ -92,6 +110,12 @@ final class SiteMember {
 
     var isReady: Bool { definitions.contains { endpoint(for: $0) != nil } }
 
+    /// The names of its guards, and of the refused routers that may have one.
+    var guardNames: [String] {
+        let refused = definitions.filter { $0.refusal != nil && $0.router.isGuarded }
+        return definitions.flatMap(\.guards).map(\.name) + refused.map { "router \($0.router.name)" }
+    }
+
     /// The same for all replicas of a site. They match the same requests, so none takes a guarded path from another.
     func identity(of definition: Definition) -> [String] {
         let router = definition.router
@@ -100,51 +124,63 @@ final class SiteMember {
     }
 
     func endpoint(for definition: Definition) -> Container.Endpoint? {
-        error == nil ? container.endpoint(at: definition.port) : nil
+        error == nil && definition.refusal == nil ? container.endpoint(at: definition.port) : nil
     }
 
-    /// An error in one router closes all, because another router may serve the paths that this one guards.
     func define(_ entrypoints: Entrypoints, _ catalog: Catalog) {
-        guard hasClaim || error != nil else { return }
-        let routers = hasClaim ? container.labels.routers : catalog.claims.guardedRouters(of: container)
-        for router in routers where !router.alternatives.isEmpty {
-            let definition = Definition(router: router, frontends: frontends(of: router, entrypoints))
-            do { if error == nil { try translate(definition, catalog, entrypoints) } } catch { self.error = error }
-            definitions.append(definition)
-            if router.usesTLS || !router.entrypoints.isEmpty, definition.frontends.contains(where: \.hasTLS) {
-                uncertified += router.hosts.filter(entrypoints.lacksCertificate)
+        if error == nil { routerRefusal = container.labels.routers.compactMap(\.refusal).first }
+        for router in routers(catalog) where !router.alternatives.isEmpty {
+            for group in entrypoints.groups(frontends(of: router, entrypoints)) {
+                let definition = Definition(router: router, frontends: group)
+                do {
+                    if error == nil { try translate(definition, catalog, entrypoints) }
+                } catch { definition.refusal = error }
+                routerRefusal = routerRefusal ?? definition.refusal
+                definitions.append(definition)
+                if definition.refusal == nil, group.contains(where: \.hasTLS) {
+                    uncertified += router.hosts.filter(entrypoints.lacksCertificate)
+                }
             }
         }
     }
 
-    private func frontends(of router: Labels.Router, _ entrypoints: Entrypoints)
-        -> [Entrypoints.Frontend]
-    {
+    /// The routers that get routes. Those of a removed container vanish after a minute (rule 4), except the guarded ones
+    /// while another container would get their requests (rule 5).
+    private func routers(_ catalog: Catalog) -> [Labels.Router] {
+        guard hasClaim || error != nil else { return [] }
+        let claimed = hasClaim ? container.labels.routers : catalog.claims.guardedRouters(of: container)
+        guard container.hasLapsed else { return claimed }
+        return needs.contains { $0.kind == .path } ? claimed.filter(\.isGuarded) : []
+    }
+
+    /// A router with an unknown entry point closes its requests on all of them.
+    private func frontends(of router: Labels.Router, _ entrypoints: Entrypoints) -> [Entrypoints.Frontend] {
+        let wanted = router.entrypoints.isEmpty ? entrypoints.defaults : router.entrypoints
+        let areKnown = wanted.allSatisfy(entrypoints.names.contains)
+        let named = (areKnown ? wanted : entrypoints.names).compactMap { entrypoints.frontends[$0] }
+        if router.usesTLS { return named.preferring(\.isSecure) }
+        // Traefik's entry point may add TLS to a router. If the labels do that themselves, this router is for HTTP.
+        return container.labels.usesTLS ? named.preferring { !$0.isSecure } : named
+    }
+
+    private func checkRouter(of definition: Definition, _ entrypoints: Entrypoints) throws(LabelError) {
+        let router = definition.router
+        if let refusal = router.refusal { throw refusal }
         let known = entrypoints.names
-        let unknown = router.entrypoints.first { !known.contains($0) }
-        if let unknown {
-            error =
-                error
-                ?? router.error("entrypoints", "\(unknown) isn't one of \(known.listed); add it to docker.entrypoints")
+        if let unknown = router.entrypoints.first(where: { !known.contains($0) }) {
+            throw router.error("entrypoints", "\(unknown) isn't one of \(known.listed); add it to docker.entrypoints")
         }
-        let named = (router.entrypoints.isEmpty || unknown != nil ? known : router.entrypoints).compactMap {
-            entrypoints.frontends[$0]
+        if router.usesTLS, !definition.frontends.contains(where: \.isSecure) {
+            throw router.error("tls", "none of the router's entry points is a frontend with tls")
         }
-        guard router.usesTLS else {
-            // Traefik's entry point may add TLS to a router. If the labels do that themselves, this router is for HTTP.
-            return container.labels.usesTLS ? named.preferring { !$0.isSecure } : named
-        }
-        if !named.contains(where: \.isSecure) {
-            error = error ?? router.error("tls", "none of the router's entry points is a frontend with tls")
-        }
-        return named.preferring(\.isSecure)
     }
 
     private func translate(_ definition: Definition, _ catalog: Catalog, _ entrypoints: Entrypoints)
         throws(LabelError)
     {
+        try checkRouter(of: definition, entrypoints)
         let (router, reader) = (definition.router, entrypoints.reader)
-        let chain = try MiddlewareChain(of: router, in: container, catalog, reader)
+        let chain = try MiddlewareChain(of: router, on: definition.frontends, in: container, catalog, reader)
         var service = try ServiceLabels(of: router, in: container)
         var cookie: String { "_\("".asName(identity: [container.project, router.name]).dropFirst())" }
         var backend = try service.backend(reader, cookie: cookie, chain.compression)
@@ -154,54 +190,6 @@ final class SiteMember {
         backend.requestRules += chain.rules
         (definition.port, definition.backend) = (service.port, backend)
         (definition.logins, definition.guards) = (chain.logins, chain.guards)
-    }
-
-    /// nil for a container that users needn't see any more.
-    func status(in file: Configuration, _ dependencies: Dependencies) -> ContainerStatus? {
-        let need = dependencies[container].first?.effect
-        guard container.isListed || hasClaim || !definitions.isEmpty || need != nil else { return nil }
-        var status = ContainerStatus(host: host, name: container.name, project: container.project)
-        (status.servers, status.isKept) = (servers, need != nil)
-        if container.state != .forgotten { status.names = container.labels.names }
-        (status.state, status.reason) = container.isListed ? verdict : (.gone, retention(need: need))
-        if status.state == .served, let name = uncertified.first(where: { container.standing.orders[$0] == nil }) {
-            let cause =
-                file.docker?.acme == nil ? "add one, or docker.acme" : "its order waits for docker.ordersPerHour"
-            status.reason = "Triad's file has no certificate for \(name); \(cause)"
-        }
-        return status
-    }
-
-    private func retention(need: String?) -> String {
-        let since = "since \(StatusText.date(Int64(container.standing.changedMs))) UTC"
-        let until = "until `triad containers forget \(container.name)`"
-        if let need { return "\(since); kept \(until), because \(need)" }
-        return "\(since); \(hasClaim ? "its names are reserved" : "its guarded paths answer 503") for 24h, or \(until)"
-    }
-
-    private var verdict: (ContainerStatus.State, String) {
-        if container.finding == .ignored { return (.ignored, container.remark) }
-        if let error { return (.refused, error.text) }
-        if definitions.isEmpty, servers.isEmpty {
-            return (.ignored, "has no router; for a site, add traefik.http.routers.NAME.rule")
-        }
-        if container.state == .unconfirmed {
-            return (
-                .waiting,
-                "its published port has failed or is no longer allowed, and the agent hasn't confirmed the container since"
-            )
-        }
-        if container.state != .running { return (.waiting, "Docker reports it as \(container.state.rawValue)") }
-        if let closed = definitions.first(where: { endpoint(for: $0) == nil }) {
-            let text = "accepts no connections on port \(closed.port); check that its server listens there, on 0.0.0.0"
-            return (.waiting, container.remark.isEmpty ? text : container.remark)
-        }
-        let isReached = sites.isEmpty || sites.contains(where: \.isReached)
-        if let obstacle = sites.compactMap(\.obstacle).first {
-            return isReached
-                ? (.served, "some of its requests go to \(obstacle)") : (.waiting, "its requests go to \(obstacle)")
-        }
-        if !isReached { return (.served, "other routers take precedence for all its requests; see `triad explain`") }
-        return (.served, sites.compactMap(\.definition.adoption).first ?? container.remark)
+        definition.omissions = chain.omissions
     }
 }

@@ -13,8 +13,11 @@ extension Comparison {
             let (fresh, subject) = (
                 same.first { $0.host == before.host } ?? same.first, "container \(before.name) on \(before.host)"
             )
+            // A refused container may have other routers that are served.
+            let losesServers = (fresh?.servers.count ?? 0) < before.servers.count
             switch (before.state, fresh?.state) {
-            case (.served, .refused), (.served, nil), (.waiting, .refused), (.waiting, nil):
+            case (.served, .refused), (.served, nil), (.waiting, .refused), (.waiting, nil),
+                (.refused, .refused) where losesServers, (.refused, nil) where losesServers:
                 let text = "\(subject) would be refused: \(fresh?.reason ?? "the file has no docker section")"
                 return Plan.Change(kind: .container, text: text, isDisruptive: true)
             case (.refused, .served), (.refused, .waiting):

@@ -14,7 +14,9 @@ package struct ContainersFact: Fact {
     package init(_ containers: [ContainerStatus]) { self.containers = containers }
 
     package var problems: [Problem] {
-        let served = Set(containers.filter { $0.state == .served }.flatMap(\.names))
+        // A refused container may have other routers that are served.
+        let serving = containers.filter { $0.state == .served || $0.state == .refused && !$0.servers.isEmpty }
+        let served = Set(serving.flatMap(\.names))
         let ofHosts = hosts.map { name, problem, seconds in
             let cause =
                 problem ?? "its agent is silent; start `triad docker` there, or run `triad containers forget \(name)`"
