@@ -118,10 +118,14 @@ extension RuleText {
     init(_ text: String, values: [Value], hasCaptures: Bool, unknown: (String) -> Void = { _ in }) {
         var (pieces, rest, plain) = ([Piece](), text[...], "")
         while let character = rest.first {
+            guard character == "{" else {
+                plain.append(rest.removeFirst())
+                continue
+            }
             let name = rest.dropFirst().prefix {
                 $0.isASCII && ($0.isLetter || hasCaptures && ($0.isNumber || $0 == "_"))
             }
-            guard character == "{", !name.isEmpty, rest.dropFirst(name.count + 1).first == "}" else {
+            guard !name.isEmpty, rest.dropFirst(name.count + 1).first == "}" else {
                 plain.append(rest.removeFirst())
                 continue
             }
