@@ -1,6 +1,7 @@
 """Wildcard certificates through DNS providers: no fixed wait, no record left behind, and no leaked credentials."""
 
 import signal
+import socketserver
 import threading
 import time
 from contextlib import closing, suppress
@@ -295,6 +296,23 @@ def test_check_explains_what_bind_refuses(cluster, bind):
         check(cluster, credentials, provider="rfc2136").expect(RECORD, text, code=1)
     check(cluster, UPDATE, provider="rfc2136", resolvers=["127.0.0.1:1"]).expect("warning: can't poll")
     assert bind.texts() == []
+
+
+def test_check_names_the_key_when_a_server_rejects_it_without_a_reason(cluster):
+    class PowerDNS(socketserver.StreamRequestHandler):
+        def handle(self):
+            query = self.rfile.read(int.from_bytes(self.rfile.read(2), "big"))
+            question = query[12 : query.index(0, 12) + 5]
+            not_authorized = query[:2] + bytes.fromhex("8009 0001 0000 0000 0000") + question
+            self.wfile.write(len(not_authorized).to_bytes(2, "big") + not_authorized)
+
+    with cluster.host("primary", PRIMARY).entered():
+        server = socketserver.TCPServer((PRIMARY, 53), PowerDNS)
+    with server:
+        threading.Thread(target=server.serve_forever, daemon=True).start()
+        result = check(cluster, UPDATE, provider="rfc2136", wait="0s")
+        server.shutdown()
+    result.expect("rejects the key", "RFC2136_TSIG_SECRET", code=1)
 
 
 def test_check_explains_what_cloudflare_refuses(cluster, bind, cloudflare):

@@ -89,7 +89,7 @@ package final class CertificateOrders: Sendable {
         while true {
             let duty = duty.take { $0.current }
             let hasDNSChanged = assign(duty.acme.dns, to: &dns)
-            if hasDNSChanged, duty.leads { endBackoffs() }
+            if hasDNSChanged, duty.leads { endBackoffs(duty) }
             if duty.leads {
                 work(duty, &advice, records)
             } else {
@@ -118,9 +118,9 @@ package final class CertificateOrders: Sendable {
         }
     }
 
-    /// New DNS settings may correct the provider's error. A backoff after a rejection by the CA stays.
-    private func endBackoffs() {
-        for entry in store.state.orders where entry.order.silences > 0 && entry.order.hasRecords {
+    private func endBackoffs(_ duty: Duty) {
+        let plans = duty.sites.map { SitePlan($0, directory: duty.acme.url, store.state) }
+        for entry in plans.filter(\.isRetriedAfterDNSChange).compactMap(\.order) {
             var order = entry.order
             order.notBeforeMs = System.wallMilliseconds()
             _ = try? store.write(AgreedOrder.name(of: entry.id), order.bytes, replacing: entry.revision)

@@ -32,6 +32,11 @@ package struct SitePlan: Sendable, Equatable {
         return certificate.map { Self.renewalMs($0.certificate) } ?? 0
     }
 
+    /// New DNS settings may correct any failure of an order that used DNS, or that uses it from now on.
+    var isRetriedAfterDNSChange: Bool {
+        failures > 0 && (site.challenge == .dns || site.challenge == nil)
+    }
+
     /// The default renewal time: when a third of the lifetime remains.
     private static func renewalMs(_ certificate: TLSCertificate) -> Int64 {
         Int64(certificate.validUntil - (certificate.validUntil - certificate.validFrom) / 3) * 1_000

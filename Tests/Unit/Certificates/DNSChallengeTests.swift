@@ -1,6 +1,7 @@
 // DNSChallengeTests: credentials files as people write them, and the list of TXT records that a leader must delete.
 
 import Gossip
+import NodeSupport
 import Proxy
 import Testing
 
@@ -41,6 +42,30 @@ import Testing
     @Test(arguments: mistakes) func anErrorNamesTheCauseAndNoValue(row: [String]) {
         let errors = DNSCredentials.parse(row[1], for: DNSProviderName(rawValue: row[0])).errors
         #expect(errors.count == 1 && errors[0].contains(row[2]) && !errors[0].contains("s3cret"))
+    }
+
+    @Test(arguments: [
+        ("digitalocean", "DO_TTL", true), ("hetzner", "HETZNER_POLLING_INTERVAL", true), ("ovh", "LD_TTL", false),
+    ])
+    func lexiconAcceptsLegosTimings(provider: String, name: String, isAccepted: Bool) {
+        #expect((DNSVariables(provider: .lexicon(provider)).canonical(name) != nil) == isAccepted)
+    }
+
+    @Test(arguments: [("café.test", true), ("xn--caf-dma.test", true), ("cafe.test", false), ("café.other", false)])
+    func cloudflareShowsNamesInUnicode(shown: String, isSame: Bool) {
+        let zone = JSONValue(JSON5.parse(Array("{ name: '\(shown)' }".utf8)).value)
+        #expect(CloudflareResponse.hasName(zone, "xn--caf-dma.test") == isSame)
+    }
+
+    @Test func newSettingsRetryARejectedOrderUnlessItAvoidsDNS() {
+        func isRetried(refusals: Int, _ challenge: OrderedSite.Challenge?) -> Bool {
+            var order = AgreedOrder(names: site.names, directory: "")
+            order.refusals = refusals
+            let configured = OrderedSite(names: site.names, challenge: challenge)
+            return SitePlan(configured, directory: "", state(["order.\(id)": order.bytes])).isRetriedAfterDNSChange
+        }
+        #expect(isRetried(refusals: 2, nil) && isRetried(refusals: 2, .dns))
+        #expect(!isRetried(refusals: 0, nil) && !isRetried(refusals: 2, .http))
     }
 
     @Test func aTruncatedSecretIsHiddenToo() {

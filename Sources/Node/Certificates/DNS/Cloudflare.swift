@@ -47,7 +47,7 @@ final class Cloudflare: DNSProvider {
 
     private func ids(of record: TXTRecord) throws(DNSError) -> [String] {
         try list("\(try recordsPath(record))?type=TXT&name=\(record.name)", .editRecords).filter {
-            $0["name"].text == record.name && $0["content"].text?.filter { $0 != "\"" } == record.value
+            CloudflareResponse.hasName($0, record.name) && $0["content"].text?.filter { $0 != "\"" } == record.value
         }.compactMap(CloudflareResponse.id)
     }
 
@@ -55,7 +55,9 @@ final class Cloudflare: DNSProvider {
     private func recordsPath(_ record: TXTRecord) throws(DNSError) -> String {
         for domain in DNSName.ancestry(of: record.name).dropLast() where !domain.hasPrefix("_") {
             if !zoneIDs.keys.contains(domain) {
-                let zones = try list("zones?name=\(domain)", .readZones).filter { $0["name"].text == domain }
+                let zones = try list("zones?name=\(domain)", .readZones).filter {
+                    CloudflareResponse.hasName($0, domain)
+                }
                 // A domain that moves between accounts is in both.
                 let zone = zones.first { $0["status"].text == "active" } ?? zones.first
                 zoneIDs.updateValue(zone.flatMap(CloudflareResponse.id), forKey: domain)

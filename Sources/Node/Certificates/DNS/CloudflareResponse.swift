@@ -28,6 +28,14 @@ struct CloudflareResponse {
     /// The ID of a zone or record; nil unless it is safe in a path.
     static func id(of object: JSONValue) -> String? { object["id"].text.flatMap { DNSName.isValid($0) ? $0 : nil } }
 
+    /// Whether a result of a search for `name` has that name. The API finds a label by its `xn--` form, but shows it in Unicode.
+    static func hasName(_ object: JSONValue, _ name: String) -> Bool {
+        let labels = (object["name"].text ?? "").split(separator: ".")
+        return labels.elementsEqual(name.split(separator: ".")) { shown, wanted in
+            shown.allSatisfy(\.isASCII) ? shown == wanted : wanted.hasPrefix("xn--")
+        }
+    }
+
     /// nil if the request has had its effect.
     /// - Parameter variable: the name of the credential that the request used.
     func error(of variable: String, _ permission: Permission, _ credentials: DNSCredentials) -> DNSError? {

@@ -37,7 +37,12 @@ final class DNSScript: DNSProvider {
             "--content=\(record.value)", "--output=JSON",
         ]
         // lexicon would keep a cache in the home directory.
-        let result = try run([program] + options + arguments, ["TLDEXTRACT_CACHE_PATH=/dev/null"])
+        let result: String
+        do { result = try run([program] + options + arguments, ["TLDEXTRACT_CACHE_PATH=/dev/null"]) } catch {
+            var failure = error
+            failure.description += "; if the credentials are right, install a newer dns-lexicon from PyPI"
+            throw failure
+        }
         // Some providers report the deletion of a missing record as false too.
         if adds, result == "false" {
             throw DNSError(description: "lexicon reports that \(provider) refused the record", isInDoubt: true)

@@ -81,9 +81,16 @@ final class DynamicUpdate: DNSProvider {
         guard let response = DNSResponse(Array(bytes.dropFirst(2))), response.id == id else {
             throw DNSError(description: "\(server) doesn't speak the DNS protocol", isInDoubt: request.isUpdate)
         }
-        if response.code == Code.badKey, keys.count > 1 {
+        // PowerDNS doesn't say what is wrong with a signature. For a query, NOTAUTH has no other meaning.
+        let isKeyRejected = response.code == Code.notAuthoritative && !request.isUpdate && !keys.isEmpty
+        if response.code == Code.badKey || isKeyRejected, keys.count > 1 {
             keys.removeFirst()
             return try send(request)
+        }
+        if isKeyRejected {
+            throw DNSError(
+                description: "\(server) rejects the key (NOTAUTH); "
+                    + "check RFC2136_TSIG_KEY, RFC2136_TSIG_SECRET and RFC2136_TSIG_ALGORITHM")
         }
         if response.code >= Code.badSignature { throw error(response.code) }
         return response
@@ -99,7 +106,8 @@ final class DynamicUpdate: DNSProvider {
                 "refuses an unsigned update (REFUSED); set RFC2136_TSIG_KEY and RFC2136_TSIG_SECRET"
             case Code.refused:
                 "refuses the update (REFUSED); give the key the permission for this TXT record (update-policy in BIND)"
-            case Code.notAuthoritative: "isn't the zone's primary server (NOTAUTH); correct RFC2136_NAMESERVER"
+            case Code.notAuthoritative:
+                "isn't the zone's primary server, or rejects the key (NOTAUTH); check RFC2136_NAMESERVER and the key"
             case Code.serverFailure: "can't change the zone (SERVFAIL); see its log"
             default: "responds with DNS error \(code); see its log"
             }

@@ -10,7 +10,8 @@ package enum Lexicon {
     package static func problem(with settings: Configuration.DNSSection) -> String? {
         guard case .lexicon(let provider) = settings.provider else { return nil }
         guard Subprocess.find("lexicon") != nil else {
-            return "lexicon is not installed, or not in the service's PATH; install it with `apt install lexicon`"
+            return
+                "lexicon is not installed, or not in the service's PATH; install dns-lexicon from PyPI (see wildcards.md)"
         }
         // On a machine that is too busy for this, the real call reports the problem.
         guard let (help, end) = Subprocess.output(of: "lexicon", [provider, "--help"], timeoutMs: timeoutMs) else {

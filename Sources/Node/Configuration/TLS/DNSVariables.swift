@@ -65,6 +65,7 @@ struct DNSVariables {
             if name.hasPrefix(prefix) || ["LEXICON_DELEGATED", "LEXICON_TTL", "AWS_REGION"].contains(name) {
                 return name
             }
+            if Self.isTiming(name, of: provider) { return name }
             return Self.lexicon[provider]?[name].map { prefix + $0 }
         case nil:
             let isCredential = (Self.secretWords + Self.plainWords).contains(Self.lastWord(of: name))
@@ -81,6 +82,12 @@ struct DNSVariables {
             "write an option of `lexicon \(provider) --help`, such as --auth-token, as LEXICON_\(provider.uppercased())_AUTH_TOKEN"
         case nil: "a command takes names that begin with DNS_, or end in a word such as TOKEN, KEY, SECRET, USER or URL"
         }
+    }
+
+    /// lego's names for one provider share their first word, such as `DO` for `digitalocean`.
+    private static func isTiming(_ name: String, of provider: String) -> Bool {
+        let word = lexicon[provider]?.keys.first.map { String($0.prefix { $0 != "_" }) } ?? provider.uppercased()
+        return timing.contains { name == "\(word)_\($0)" }
     }
 
     private static func lastWord(of name: String) -> String { name.split(separator: "_").last?.uppercased() ?? "" }
