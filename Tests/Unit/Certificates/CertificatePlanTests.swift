@@ -105,6 +105,18 @@ import Testing
         #expect(plan([order, given]).superfluous == ["order.x"])
     }
 
+    @Test(arguments: [("blog.example", false), ("shop.example", true), ("*.example", true)])
+    func aRetiredCertificateMattersWhileItsNameIsRouted(host: String, isRouted: Bool) throws {
+        let configuration = try files.load(
+            frontends: "{ name: 'https', port: 443, tls: true, routes: [{ host: '\(host)', backend: 'api' }] }",
+            "certificates: [{ file: 'blog.pem', keyFile: 'blog.key' }],")
+        let issued = try certificate(Self.id, "site", from: Self.directory, revision: 30)
+        let state = AgreedState([issued], vault, former: AgreedState())
+        let retired = RetiredCertificates([], configuration, state)
+        #expect(retired.unused.isEmpty == isRouted && retired.routed.isEmpty != isRouted)
+        #expect(RetiredCertificates(plan([issued]).sites, configuration, state).unused.isEmpty)
+    }
+
     @Test("pauses keep to Let's Encrypt's five failures an hour, and to what the authority asks") func patience() {
         func seconds(_ problem: ACMEError, _ failures: Int) -> Double {
             OrderBackoff.after(problem, refusals: failures, silences: failures).milliseconds / 1_000

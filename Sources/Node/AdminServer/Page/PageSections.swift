@@ -45,7 +45,7 @@ extension StatusCertificates {
         page.table("Certificates", [("names", ""), ("key", ""), ("expires", ""), ("file", "")]) { page in
             let now = Int(System.wallMilliseconds() / 1_000)
             for certificate in report.certificates.sorted(by: { $0.validUntil < $1.validUntil }) {
-                let isDue = certificate.isDue(now: now)
+                let isDue = report.needsRenewal(certificate, now: now)
                 page.open("tr", ["id": "certificate-\(certificate.fingerprint.prefix(16))", "role": "row"])
                 page.cell("names", certificate.names.joined(separator: ", "))
                 page.cell("key", certificate.keyKind.rawValue)

@@ -4,7 +4,7 @@
 package import Proxy
 
 package struct KeptCertificates {
-    private static let orGiveUp = "or run `systemctl reload triad` to stop serving these names"
+    private static let orGiveUp = "or run `triad reload` to stop serving these names"
 
     /// Why certificates were rejected, each with its file and a remedy.
     private(set) var reasons: [String] = []

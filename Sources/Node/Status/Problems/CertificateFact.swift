@@ -83,8 +83,15 @@ extension CertificateFact {
     ) {
         // A name that no client requests causes no outage. A standby node sees no requests, so it assumes all are used.
         let asked = Configuration.askedNames.lately
-        served = certificates.map { certificate in
-            guard let concern = certificate.concern(now: now) else { return Served(names: certificate.names) }
+        let plans = configuration.orderedSites.map { SitePlan($0, directory: configuration.acme.url, state) }
+        let retired = RetiredCertificates(plans, configuration, state)
+        served = certificates.filter { !retired.unused.contains($0.fingerprint) }.map { certificate in
+            guard var concern = certificate.concern(now: now) else { return Served(names: certificate.names) }
+            if retired.routed.contains(certificate.fingerprint), let name = certificate.names.first {
+                concern =
+                    "it is valid until \(certificate.lastDay), and the configuration no longer orders it; "
+                    + "add it to `certificates`, or run `triad certificates remove \(name)`"
+            }
             let names = Set(certificate.names)
             let isAsked = asked.isEmpty || asked.contains { KeptCertificates.has($0, names) }
             return Served(
@@ -92,7 +99,6 @@ extension CertificateFact {
         }
         (agreed, unreadable, hasAged) = (state.problems, state.unreadable, !state.aged.isEmpty)
         (self.late, leftoverRecords) = (late, state.leftoverRecords)
-        failing = configuration.orderedSites.map { SitePlan($0, directory: configuration.acme.url, state) }
-            .filter { $0.failures > 0 }.map { ($0.site.names[0], $0.problem) }
+        failing = plans.filter { $0.failures > 0 }.map { ($0.site.names[0], $0.problem) }
     }
 }

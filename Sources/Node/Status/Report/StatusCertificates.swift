@@ -3,7 +3,7 @@
 import Gossip
 package import NodeCertificates
 import NodeSupport
-import Proxy
+package import Proxy
 
 extension TLSCertificate {
     /// Seconds until the certificate expires; negative afterwards.
@@ -21,10 +21,19 @@ extension TLSCertificate {
     }
 }
 
+extension StatusReport {
+    package func needsRenewal(_ certificate: TLSCertificate, now: Int) -> Bool {
+        certificate.isDue(now: now) && !unusedCertificates.contains(certificate.fingerprint)
+    }
+}
+
 extension SitePlan {
     /// The order's state for display: `renews 2027-01-30`.
     package var text: String {
-        if failures > 0 { return "failed: \(problem); next attempt \(WallTime.text(ms: dueMs).prefix(16)) UTC" }
+        if failures > 0 {
+            return "failed: \(problem); next attempt \(WallTime.text(ms: dueMs).prefix(16)) UTC, "
+                + "or now with `triad certificates renew \(site.names[0])`"
+        }
         if order?.order.hasRecords == true { return "is being ordered: waiting for its DNS records" }
         if isInProgress || certificate == nil { return "is being ordered" }
         return order?.order.isWanted ?? false
@@ -61,7 +70,7 @@ package enum StatusCertificates {
             "certificate_due", .gauge,
             "1 when renewal is due: 21 days before expiry, or in the last quarter of a shorter lifetime.")
         let now = Int(System.wallMilliseconds() / 1_000)
-        for (name, certificate) in sorted { writer.sample(certificate.isDue(now: now), ["name": name]) }
+        for (name, certificate) in sorted { writer.sample(report.needsRenewal(certificate, now: now), ["name": name]) }
         writer.family(
             "certificate_order_failures", .gauge,
             "Consecutive failed orders of a certificate for that name; 0 after a success.")

@@ -77,6 +77,8 @@ package struct StatusReport: Sendable, Equatable {
     package var refusals: [StatusEvent] = []
     /// The certificates that can be presented to clients.
     package var certificates: [TLSCertificate] = []
+    /// The fingerprints of those that may expire, because nothing orders or routes their names.
+    package var unusedCertificates: Set<String> = []
     /// The certificates that the cluster is configured to order.
     package var orders: [SitePlan] = []
     /// The path of this node's configuration file, and the cluster revision that it matches; 0: none.
