@@ -1,5 +1,5 @@
 // Agent: the loop of `triad docker`. Surveys and reports run in the background, so an event reaches the relay at once,
-// even while the engine or the cluster hangs. It retries for ever, and keeps nothing on disk.
+// even while the engine or the cluster hangs. It keeps nothing on disk, and retries for ever, unless only a restart helps.
 
 import Glibc
 import Gossip
@@ -19,6 +19,11 @@ final class Agent {
         /// How long a report waits for the relay to confirm new ports.
         static let relay = Duration.seconds(5)
     }
+
+    /// How long one container's inspection may delay the others.
+    private static let inspectionMs = 2_000
+    /// An engine that is just starting may look like a replaced socket once.
+    private static let staleSocketCountMax = 3
 
     private struct Schedule {
         var list = Instant.now
@@ -54,7 +59,8 @@ final class Agent {
         (signals, wake) = (try SignalDescriptor.open([SIGTERM, SIGINT]), try SignaledState(()))
         let runner = ThreadRunner(waking: wake)
         (surveying, reporting) = (BackgroundTask("survey", on: runner), BackgroundTask("report", on: runner))
-        (survey, self.cluster) = (Survey(engine), cluster)
+        survey = Survey(engine, waitMs: Self.inspectionMs)
+        self.cluster = cluster
         report.boot = RandomKey.bytes().prefix(8).hexadecimal()
     }
 
@@ -66,7 +72,7 @@ final class Agent {
             if let signal = SignalDescriptor.drain(signals).first { return stop(endsRelay: signal == SIGINT) }
             readEvents(now)
             readRelay(now)
-            if let finished = surveying.take() { finish(finished, now) }
+            if let finished = surveying.take() { try finish(finished, now) }
             if let result = reporting.take() { try finish(result, now) }
             if let settings {
                 startSurvey(settings, now)
@@ -126,14 +132,20 @@ final class Agent {
         }
     }
 
-    private func finish(_ finished: Survey, _ now: Instant) {
+    private func finish(_ finished: Survey, _ now: Instant) throws(HTTPError) {
         survey = finished
+        guard survey.staleSocketCount < Self.staleSocketCountMax else {
+            throw HTTPError(
+                description: "Docker has replaced its socket, and the agent still sees the old one; "
+                    + "exiting, so that a restart of the agent's container mounts the new one")
+        }
         events = survey.events.take() ?? events
         schedule.connect = now.advanced(by: now < schedule.eagerUntil ? Pause.eager : Pause.retry)
         log("engine", survey.failure ?? "watching the engine")
         guard survey.failure == nil else { return schedule.earliest.survey = now.advanced(by: Pause.retry) }
         host.finishSurvey(survey.containers, now: now)
         hasList = true
+        if survey.hasFailedInspections { schedule.list = min(schedule.list, now.advanced(by: Pause.retry)) }
     }
 
     // MARK: The relay
@@ -182,6 +194,7 @@ final class Agent {
         var fresh = report
         list = list ?? host.list
         fresh.containers = hasList && survey.failure == nil ? list : nil
+        fresh.stopped = fresh.containers.flatMap { survey.existing?.excluding($0) }
         let excess = "only the oldest \(Container.countMax) labelled containers of a host are served; move the others"
         fresh.problem = survey.failure ?? (survey.surplus > 0 ? excess : "")
         guard fresh != report || now >= schedule.report else { return }

@@ -11,15 +11,34 @@ struct ClusterLink: Sendable {
     private static let timeoutMs = (probe: 1_000, report: 10_000)
 
     let client: ClusterClient
+    private let urls: String
 
+    /// The agent may start before the name server, so only a check needs names that resolve at once.
     init(_ arguments: Arguments) throws(UsageError) {
-        client = try ClusterClient(arguments["url"], tokenFile: arguments["token-file"], probeMs: Self.timeoutMs.probe)
+        let tokenFile = arguments["token-file"]
+        urls = arguments["url"] ?? LocalNode.url
+        if arguments.has("check") {
+            client = try ClusterClient(urls, tokenFile: tokenFile, probeMs: Self.timeoutMs.probe)
+        } else {
+            client = try ClusterClient(unresolved: urls, tokenFile: tokenFile, probeMs: Self.timeoutMs.probe)
+        }
     }
 
     /// Reads the token each time, so that it can be rotated, or created after the agent has started.
     func send(_ report: AgentReport) throws(HTTPError) -> AgentReply {
         try client.loadToken()
-        let response = try client.send(.docker(report.bytes), timeoutMs: Self.timeoutMs.report)
+        if !client.isResolved { client.resolve(urls) }
+        guard client.isResolved else {
+            throw HTTPError(
+                description:
+                    "\(client.current.text.printable): the name doesn't resolve; check TRIAD_URL or --url, and DNS")
+        }
+        let response: HTTPAnswer
+        do { response = try client.send(.docker(report.bytes), timeoutMs: Self.timeoutMs.report) } catch {
+            // A name may have a new address.
+            client.resolve(urls)
+            throw error
+        }
         guard response.status == 200, let reply = AgentReply(response.body) else {
             client.moveOn()
             throw HTTPError(

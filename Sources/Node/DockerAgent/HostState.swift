@@ -8,6 +8,12 @@ import NodeContainers
 import Proxy
 
 struct HostState {
+    /// A stop signal. It concerns one run of the container, because the event of the next start may be lost.
+    private struct Stop {
+        let startedAt: String
+        let expiry: Instant
+    }
+
     /// Beyond its stop timeout, a container has evidently ignored the signal.
     private static let stopMargin = Duration.seconds(20)
     private static let sigkill = 9
@@ -15,8 +21,7 @@ struct HostState {
     private(set) var containers: [String: Inspection] = [:]
     /// The containers that have changed since the latest survey began.
     private(set) var changed: Set<String> = []
-    /// Until when each container counts as stopping.
-    private var stopping: [String: Instant] = [:]
+    private var stopping: [String: Stop] = [:]
     private var range: ClosedRange<UInt16>?
     /// By `AgentReply.key`. It includes former containers, for as long as the cluster does.
     private var ports: [String: RelayPort] = [:]
@@ -36,7 +41,7 @@ struct HostState {
     mutating func finishSurvey(_ found: [String: Inspection], now: Instant) {
         let before = exchange(&containers, with: found)
         for id in changed { containers[id] = before[id] }
-        stopping = stopping.filter { $0.value > now }
+        stopping = stopping.filter { id, stop in stop.expiry > now && stop.startedAt == containers[id]?.run.startedAt }
     }
 
     mutating func apply(_ event: EngineEvent, now: Instant) {
@@ -46,7 +51,8 @@ struct HostState {
         case .change: break
         case .signal(let number):
             guard let known = containers[id], number == known.stopSignal || number == Self.sigkill else { return }
-            stopping[id] = now.advanced(by: known.stopTimeout + Self.stopMargin)
+            let expiry = now.advanced(by: known.stopTimeout + Self.stopMargin)
+            stopping[id] = Stop(startedAt: known.run.startedAt, expiry: expiry)
         case .start: stopping[id] = nil
         case .exit, .disconnect: containers[id]?.accepted = [:]
         }
@@ -109,7 +115,8 @@ struct HostState {
         containers.map { id, known in
             var container = known.container
             if stopping[id] != nil { container.state = .stopping }
-            if let doubt = known.doubt, container.finding == .usable { container.remark = doubt }
+            let hasLabelError = ![.usable, .unverified].contains(container.finding)
+            if let obstacle = known.obstacle, !hasLabelError { container.remark = obstacle }
             for port in known.ports {
                 let (relay, target) = (ports[AgentReply.key(id, port: port)], known.accepted[port])
                 let open = (relay?.number).flatMap { routes[$0] != nil && !opening.contains($0) ? $0 : nil }

@@ -110,7 +110,7 @@ class DockerHost(ABC):
 
     @abstractmethod
     def stop_engine(self) -> None:
-        """The containers keep running."""
+        """With live-restore, the containers keep running."""
 
     @abstractmethod
     def start_engine(self) -> None: ...
@@ -160,12 +160,13 @@ class StandIn(DockerHost):
 class RealEngine(DockerHost):
     """dockerd in the host's network namespace, with a /run of its own. Its images are empty, and mount this machine's Python."""
 
-    def __init__(self, cluster: Cluster, host: Host) -> None:
+    def __init__(self, cluster: Cluster, host: Host, live_restore: bool = True) -> None:
         super().__init__(cluster, host)
+        self.run_options: list[str] = []
         # The path of a socket is short.
         self.folder = Path(tempfile.mkdtemp(prefix="triad-engine-"))
         self.url, self.images = f"unix://{self.folder}/socket", dict[str, str]()
-        settings = {"hosts": [self.url], "data-root": f"{self.folder}/data", "live-restore": True}
+        settings = {"hosts": [self.url], "data-root": f"{self.folder}/data", "live-restore": live_restore}
         (self.folder / "daemon.json").write_text(json.dumps(settings | {"bip": "172.17.0.1/16"}))
         script = "mount -t tmpfs run /run && echo ready && exec sleep infinity"
         self.mounts = host.spawn(f"{host}-mounts", "unshare", "--mount", "sh", "-c", script)
@@ -182,6 +183,7 @@ class RealEngine(DockerHost):
         folders = {"/usr", "/lib", "/lib64", "/etc/ld.so.cache", sys.base_prefix, SERVER[-1]}
         options = [f"--volume={folder}:{folder}:ro" for folder in folders if Path(folder).exists()]
         options += [f"--label={key}={value}" for key, value in labels.items()] + [f"-p{published}:{PORTS[0]}"] * bool(published)
+        options += self.run_options
         command = [self.images[str(changes)], *SERVER, name, *(f"0.0.0.0:{port}" for port in PORTS)]
         self.docker("run", "--detach", "--name", name, "--network", network, f"--env=LINGER={linger}", *options, *command)
 

@@ -30,6 +30,9 @@ class DockerAPI:
         self.subscribers: list[socket.socket] = []
         self.methods: set[str] = set()
         self.loses_events = False
+        # The names of the containers whose inspection hangs until `released` is set.
+        self.stuck: set[str] = set()
+        self.released = threading.Event()
         self.listen()
 
     def listen(self) -> None:
@@ -122,6 +125,8 @@ class DockerAPI:
             case ["containers", "json"]:
                 return [summary(one) for one in reversed(containers)]
             case ["containers", wanted, "json"]:
+                if any(one["Id"] == wanted and one["Name"][1:] in self.stuck for one in containers):
+                    self.released.wait()
                 return next((one for one in containers if one["Id"] == wanted), None)
             case ["images", wanted, "json"] if wanted in self.images:
                 return {"Id": wanted, "Config": {"Labels": self.images[wanted] or None}}
@@ -136,6 +141,7 @@ def summary(container: dict[str, Any]) -> dict[str, Any]:
         "ImageID": container["Image"],
         "Created": int(datetime.fromisoformat(container["Created"]).timestamp()),
         "Labels": container["Config"]["Labels"],
+        "Ports": [{"PrivatePort": int(port.partition("/")[0]), "Type": "tcp"} for port in container["Config"]["ExposedPorts"]],
         "State": container["State"]["Status"],
         "Status": "Up 1 second" + (f" ({health['Status']})" if health else ""),
         "NetworkSettings": {"Networks": container["NetworkSettings"]["Networks"]},

@@ -1,6 +1,7 @@
 // AgentTests: how the agent reads the engine, and what it tells the relay.
 
 import Gossip
+import NodeAdminAPI
 import NodeContainers
 import NodeSupport
 import Proxy
@@ -20,13 +21,14 @@ import Testing
     private func json(_ text: String) -> JSONValue { JSONValue(JSON5.parse(Array(text.utf8)).value) }
 
     private func inspect(
-        _ id: String = "a", labels: String = "", host: String = "", binding: String = "", image: [String: String]? = [:]
+        _ id: String = "a", labels: String = "", host: String = "", binding: String = "",
+        image: Inspection.Image = .labels([:]), startedAt: String = ""
     )
         throws -> Inspection
     {
         let description = json(
             """
-            { Id: '\(id)', State: { Running: true, Pid: 7 }, HostConfig: { \(host) },
+            { Id: '\(id)', State: { Running: true, Pid: 7, StartedAt: '\(startedAt)' }, HostConfig: { \(host) },
               Config: { StopSignal: 'SIGQUIT', Labels: { 'traefik.enable': 'true', 'traefik.http.routers.r.rule': 'Host(`a.test`)', \(labels) } },
               NetworkSettings: { Ports: { '53/udp': null, '80/tcp': [\(binding)] },
                                  Networks: { y: { IPAddress: '172.19.0.2' }, x: { IPAddress: '172.18.0.2' } } } }
@@ -57,10 +59,10 @@ import Testing
 
     @Test func anImagesLabelNeitherCountsNorRemovesAGuard() throws {
         let found = try ["traefik.http.routers.own.rule", "traefik.http.routers.r.middlewares"].map {
-            try inspect(labels: "'\($0)': 'x'", image: [$0: "x"]).container
+            try inspect(labels: "'\($0)': 'x'", image: .labels([$0: "x"])).container
         }
         #expect(found.map { "\($0.finding) \($0.labels.all.count)" } == ["usable 2", "closed 2"])
-        #expect(try inspect(image: nil).container.finding == .unverified)
+        #expect(try inspect(image: .hidden).container.finding == .unverified)
     }
 
     @Test func aContainerWithTooManyLabelsKeepsItsRouters() throws {
@@ -76,7 +78,61 @@ import Testing
             "{ Id: 'a', State: { Running: true, Pid: 8, StartedAt: '2026-01-02T00:00:00Z' }, Config: { Labels: { 'traefik.enable': '1' } } }"
         )
         let owner = json("{ Id: 'vpn', State: { Pid: \(process), StartedAt: '2026-01-\(day)T00:00:00Z' } }")
-        #expect(Inspection(guest, network: owner, image: [:])?.container.remark.contains("restart this one") == isLost)
+        #expect(
+            Inspection(guest, network: owner, image: .labels([:]))?.container.remark.contains("restart this one")
+                == isLost)
+    }
+
+    @Test(arguments: [("first", Container.State.stopping), ("second", .running)])
+    func aStopSignalConcernsOneRun(run: String, state: Container.State) throws {
+        var host = HostState()
+        host.finishSurvey(["a": try inspect(startedAt: "first")], now: now)
+        host.apply(EngineEvent(container: "a", kind: .signal(3)), now: now)
+        _ = host.beginSurvey()
+        host.finishSurvey(["a": try inspect(startedAt: run)], now: now)
+        #expect(host.list.map(\.state) == [state])
+    }
+
+    @Test func aRootlessContainerIsReachedOnlyThroughAPublishedPort() throws {
+        var published = try inspect(binding: "{ HostIp: '127.0.0.1', HostPort: '8001' }")
+        published.markRootless()
+        #expect(published.targets(of: 80, settings).map(\.address.description) == ["127.0.0.1:8001"])
+        #expect(published.container.finding == .usable)
+        var unpublished = try inspect()
+        unpublished.markRootless()
+        #expect(unpublished.targets(of: 80, settings).isEmpty)
+        #expect(unpublished.container.finding == .closed)
+    }
+
+    @Test func macvlanIsNamedOnlyIfNothingReachesTheContainer() throws {
+        var known = try inspect()
+        known.drivers = ["macvlan"]
+        #expect(known.obstacle == nil)
+        known.accepted = [:]
+        #expect(known.obstacle?.contains("macvlan") == true)
+        known.drivers.insert("bridge")
+        #expect(known.obstacle == nil)
+    }
+
+    @Test(arguments: [
+        ("00010000", "docker.sock", true), ("00010000", "engine", true), ("00010000", "other", false),
+        ("00000000", "docker.sock", false),
+    ])
+    func aSocketIsStaleOnlyWhileItsSuccessorListens(flags: String, name: String, isStale: Bool) {
+        let sockets = "0000: 00000002 00000000 \(flags) 0001 01  4711 /run/\(name)\n"
+        let mounts = "90 80 0:25 /engine//deleted /run/docker.sock rw - tmpfs tmpfs rw\n"
+        #expect(StaleSocket.hasSuccessor("/var/run/docker.sock", sockets: sockets, mounts: mounts) == isStale)
+    }
+
+    @Test func aNodesNameMayResolveLateAndChange() throws {
+        let client = try ClusterClient(unresolved: "lb.test", tokenFile: nil, probeMs: 1)
+        let answers: [String?] = [nil, "10.0.0.1", nil, "10.0.0.2"]
+        let used = answers.map { answer in
+            client.resolve("lb.test") { _ in answer }
+            return client.current.addresses.map(\.host).joined()
+        }
+        #expect(used == ["", "10.0.0.1", "10.0.0.1", "10.0.0.2"])
+        #expect(throws: UsageError.self) { try ClusterClient(unresolved: "ftp://lb.test", tokenFile: nil, probeMs: 1) }
     }
 
     @Test func theRelayFollowsEventsAndReusesNoReservedPort() throws {

@@ -22,6 +22,7 @@ package final class ClusterClient: Sendable {
     }
 
     private struct State {
+        var given: [StatusURL]
         /// The given and the learned nodes, in the order in which they are tried. Never empty.
         var urls: [StatusURL]
         /// This node is used even if it isn't ready, as long as it has a quorum.
@@ -29,7 +30,6 @@ package final class ClusterClient: Sendable {
         var token: String?
     }
 
-    private let given: [StatusURL]
     private let tokenFile: String?
     private let probeMs: Int
     private let state: Mutex<State>
@@ -47,9 +47,17 @@ package final class ClusterClient: Sendable {
         try self.init(firstOnly ? StatusURL.entries(of: list).first ?? list : list, tokenFile: arguments["token-file"])
     }
 
+    /// Checks only the syntax of the list. The client reaches no node until `resolve` has found one.
+    package convenience init(unresolved list: String, tokenFile: String?, probeMs: Int) throws(UsageError) {
+        var urls = try StatusURL.list(list, lookUp: { _ in "0.0.0.0" })
+        for index in urls.indices { urls[index].addresses = [] }
+        self.init(urls: urls, tokenFile: tokenFile, probeMs: probeMs)
+    }
+
     private init(urls: [StatusURL], tokenFile: String?, probeMs: Int) {
-        (given, self.tokenFile, self.probeMs) = (urls, tokenFile, probeMs)
-        state = Mutex(State(urls: urls))
+        self.tokenFile = tokenFile
+        self.probeMs = probeMs
+        state = Mutex(State(given: urls, urls: urls))
     }
 
     // MARK: Nodes
@@ -61,6 +69,20 @@ package final class ClusterClient: Sendable {
 
     /// Whichever node gets a request, it can't be read on the network.
     package var isPrivate: Bool { urls.allSatisfy(\.isPrivate) }
+
+    package var isResolved: Bool { !current.addresses.isEmpty }
+
+    /// Replaces the given nodes with those of the list that resolve now, if any do. The learned nodes stay.
+    package func resolve(_ list: String, lookUp: (String) -> String? = { NameLookup.address(of: $0) }) {
+        let found = StatusURL.entries(of: list).compactMap { try? StatusURL($0, lookUp: lookUp) }
+        guard !found.isEmpty else { return }
+        state.withLock { state in
+            let outdated = state.given.filter { !found.contains($0) }
+            state.urls.removeAll { outdated.contains($0) }
+            for url in found where !state.urls.contains(url) { state.urls.append(url) }
+            state.given = found
+        }
+    }
 
     /// Forgets all nodes but the current one.
     package func pin() { state.withLock { $0.urls = [$0.urls[0]] } }
@@ -78,6 +100,7 @@ package final class ClusterClient: Sendable {
     package func learn(_ named: [StatusURL]) {
         guard !named.isEmpty else { return }
         let source = current
+        let given = state.withLock { $0.given }
         let nodes = named.compactMap(source.peer).filter { node in !given.contains { $0.isSamePort(as: node) } }
         state.withLock { state in
             let kept = state.urls.filter { $0 == source || given.contains($0) || nodes.contains($0) }

@@ -16,12 +16,14 @@ struct Engine: Sendable {
     static let standard = "unix:///var/run/docker.sock"
     /// The latest API version whose specification this code follows.
     private static let latest = [1, 56]
-    private static let timeoutMs = 20_000
+    static let timeoutMs = 20_000
     private static let bytesMax = 64 << 20
 
     let location: String
     /// Such as `/v1.44`.
     private var version = ""
+    /// Its networks are in a namespace of their own. On the host, their addresses may belong to anything else.
+    private(set) var isRootless = false
 
     init(_ location: String) throws(UsageError) {
         self.location = location
@@ -38,7 +40,20 @@ struct Engine: Sendable {
     /// Chooses an API version. An engine that restarts may support other ones.
     mutating func negotiate() throws {
         version = ""
-        version = "/v\(try Self.version(of: try get("/version")))"
+        let engine = try get("/version")
+        version = "/v\(try Self.version(of: engine))"
+        isRootless = engine["Components"].elements.contains { $0["Name"].text == "rootlesskit" }
+        if isRootless { return }
+        // Older engines say it only here, where a socket proxy may deny access.
+        do {
+            isRootless = try get("/info")["SecurityOptions"].elements.contains { $0.text == "name=rootless" }
+        } catch is Unavailable {}
+    }
+
+    /// Whether the error means that the engine runs, but behind a new socket that this process can't open.
+    func isSocketStale(after error: any Error) -> Bool {
+        guard location.hasPrefix("unix://"), (error as? HTTPError)?.isRefused == true else { return false }
+        return StaleSocket.hasSuccessor(location)
     }
 
     static func version(of engine: JSONValue) throws(HTTPError) -> String {
@@ -51,9 +66,19 @@ struct Engine: Sendable {
         return (newest.lexicographicallyPrecedes(wanted) ? newest : wanted).map(String.init).joined(separator: ".")
     }
 
-    func get(_ path: String) throws -> JSONValue {
+    func get(_ path: String) throws -> JSONValue { try response(to: path, on: try send(path)) }
+
+    /// - Returns: the socket on which the response will arrive.
+    func send(_ path: String) throws(HTTPError) -> Int32 {
+        let descriptor = try connect()
+        _ = System.write(descriptor, request(path), from: 0)
+        return descriptor
+    }
+
+    /// Closes the socket.
+    func response(to path: String, on descriptor: Int32) throws -> JSONValue {
         let response = try HTTPCall(timeoutMs: Self.timeoutMs, bodyBytesMax: Self.bytesMax).send(
-            request(path), on: try connect(), deadline: System.deadline(afterMs: Self.timeoutMs))
+            [], on: descriptor, deadline: System.deadline(afterMs: Self.timeoutMs))
         let json = JSONValue(JSON5.parse(response.body, bytesMax: Self.bytesMax, valuesMax: Self.bytesMax).value)
         if response.status == 200, !json.isMissing { return json }
         let text =
@@ -64,8 +89,7 @@ struct Engine: Sendable {
 
     /// Returns once the engine has responded, so that a list made afterwards misses no change.
     func subscribe() throws(HTTPError) -> EventStream {
-        let stream = EventStream(descriptor: try connect())
-        _ = System.write(stream.descriptor, request("/events"), from: 0)
+        let stream = EventStream(descriptor: try send("/events"))
         Self.wait(stream.descriptor, for: POLLIN)
         return stream
     }
@@ -90,13 +114,17 @@ struct Engine: Sendable {
             throw SystemError(call: "connect", code: code)
         } catch {
             let remedy = error.code == EACCES ? "run the agent as root" : "start Docker, or set DOCKER_HOST"
-            throw HTTPError(description: "\(System.explain(error.code).lowercased()); \(remedy)")
+            throw HTTPError(
+                description: "\(System.explain(error.code).lowercased()); \(remedy)",
+                isRefused: error.code == ECONNREFUSED)
         }
     }
 
-    private static func wait(_ descriptor: Int32, for events: Int32) {
+    /// - Returns: false after the timeout.
+    @discardableResult
+    static func wait(_ descriptor: Int32, for events: Int32, timeoutMs: Int = 1_000) -> Bool {
         var entry = pollfd(fd: descriptor, events: Int16(events), revents: 0)
-        _ = poll(&entry, 1, 1_000)
+        return poll(&entry, 1, Int32(clamping: timeoutMs)) > 0
     }
 }
 

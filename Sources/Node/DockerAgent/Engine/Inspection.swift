@@ -33,6 +33,16 @@ struct Inspection: Sendable, Equatable {
         var sockets: Set<UInt32> = []
     }
 
+    /// What is known about the labels of the container's image.
+    enum Image: Equatable {
+        case labels([String: String])
+        /// The image is gone, and the one that has its tag now has no Traefik labels.
+        case rebuilt
+        case removed
+        /// The engine or a socket proxy doesn't show it.
+        case hidden
+    }
+
     private static let swarmLabel = "com.docker.swarm.service.name"
     private static let lostNetwork =
         "the container whose network it uses has stopped or restarted; restart this one after it"
@@ -42,12 +52,18 @@ struct Inspection: Sendable, Equatable {
     private(set) var run = Run()
     private(set) var ports: [UInt16] = []
     private var isRelayable = true
+    private var isRootless = false
+    /// The ids of the networks of `run.addresses`, and their drivers.
+    private(set) var networks: [String] = []
+    var drivers: Set<String> = []
     let stopSignal: Int?
     let stopTimeout: Duration
     /// By port: where the container has accepted a connection.
     var accepted: [UInt16: Target] = [:]
     /// Why a port that accepts connections isn't among them.
     var doubt: String?
+    /// Why the latest inspection failed. The rest is then from an earlier one, or from the engine's list.
+    var failure: String?
 
     /// Whether users would expect a container with these labels to be served.
     static func isRelevant(_ labels: JSONValue) -> Bool {
@@ -55,11 +71,8 @@ struct Inspection: Sendable, Equatable {
             && labels["traefik.enable"].text?.lowercased() != "false"
     }
 
-    /// - Parameters:
-    ///   - network: the container whose network this one uses; usually `json` itself.
-    ///   - image: the labels of its image; nil if they are unknown.
-    init?(_ json: JSONValue, network: JSONValue, image: [String: String]?, _ defaults: LabelDefaults = LabelDefaults())
-    {
+    /// - Parameter network: the container whose network this one uses; usually `json` itself.
+    init?(_ json: JSONValue, network: JSONValue, image: Image, _ defaults: LabelDefaults = LabelDefaults()) {
         let (config, state) = (json["Config"], json["State"])
         guard let id = json["Id"].text, Limits.isName(id), state["Running"].flag || state["Status"].text == "running"
         else { return nil }
@@ -74,9 +87,6 @@ struct Inspection: Sendable, Equatable {
         let exposed = [config["ExposedPorts"], json["NetworkSettings"]["Ports"]].flatMap(\.members)
         container.exposedPort = exposed.compactMap { Self.tcpPort($0.key) }.min() ?? 0
         read(config["Labels"].dictionary.compactMapValues(\.text), image: image, defaults)
-        if container.finding != .refused, !container.labels.all.isEmpty {
-            ports = container.labels.ports(exposed: container.exposedPort)
-        }
         (run.process, run.startedAt) = (network["State"]["Pid"].integer, state["StartedAt"].text ?? "")
         locate(network)
         if container.usesHostNetwork || network["Id"].text != id { run.guest = state["Pid"].integer }
@@ -88,8 +98,29 @@ struct Inspection: Sendable, Equatable {
         }
     }
 
-    private mutating func read(_ all: [String: String], image: [String: String]?, _ defaults: LabelDefaults) {
-        var labels = Labels(all.filter { Labels.isTraefik($0.key) && image?[$0.key] != $0.value })
+    /// A container that can't be inspected, from its entry in the engine's list. It has its names and guards, but no address.
+    init?(listed entry: JSONValue, image: Image, _ defaults: LabelDefaults) {
+        guard let id = entry["Id"].text, Limits.isName(id) else { return nil }
+        let name = (entry["Names"].elements.first?.text ?? "").trimmingPrefix("/")
+        container = Container(id: id, name: name.isEmpty ? id : String(name))
+        stopSignal = nil
+        stopTimeout = .zero
+        container.createdMs = entry["Created"].integer *| 1_000
+        let exposed = entry["Ports"].elements.filter { $0["Type"].text == "tcp" }
+        container.exposedPort = exposed.map { $0["PrivatePort"].port }.min() ?? 0
+        read(entry["Labels"].dictionary.compactMapValues(\.text), image: image, defaults)
+    }
+
+    /// Takes bad news from the engine's list. Only an inspection brings a container back.
+    mutating func adoptState(listed entry: JSONValue) {
+        if entry["Status"].text?.hasSuffix("(unhealthy)") == true { container.state = .unhealthy }
+        if entry["State"].text == "restarting" { container.state = .starting }
+        if entry["State"].text == "paused" { container.state = .paused }
+    }
+
+    private mutating func read(_ all: [String: String], image: Image, _ defaults: LabelDefaults) {
+        let imageLabels: [String: String] = if case .labels(let labels) = image { labels } else { [:] }
+        var labels = Labels(all.filter { Labels.isTraefik($0.key) && imageLabels[$0.key] != $0.value })
         let inherited = all.keys.filter { Labels.isTraefik($0) && labels.all[$0] == nil }.sorted()
         let isEnabled = labels.isEnabled ?? (!defaults.requiresEnable && labels.firstRouter != nil)
         let (project, service) = (all["com.docker.compose.project"], all["com.docker.compose.service"])
@@ -117,10 +148,12 @@ struct Inspection: Sendable, Equatable {
                 (.ignored, "lacks the label traefik.enable=true; add it, or set docker.requireEnable: false")
             } else if labels.isTooLarge {
                 (.refused, "has more than \(Quantity.text(bytes: Labels.bytesMax)) of Traefik labels")
-            } else if image == nil {
+            } else if image == .removed {
+                (.unverified, "its image no longer exists, so inherited labels can't be told from its own; recreate it")
+            } else if image == .hidden {
                 (
                     .unverified,
-                    "its image can't be inspected for inherited labels; allow GET /images in the socket proxy, or recreate it"
+                    "its image can't be inspected for inherited labels; allow GET /images in the socket proxy"
                 )
             } else if let key = inherited.first(where: { subjects.contains(subject($0)) }) {
                 (.closed, "\(key) comes from the image, whose labels don't count; use another name than the image does")
@@ -128,6 +161,9 @@ struct Inspection: Sendable, Equatable {
                 (.usable, inherited.first.map { "labels from the image are ignored, such as \($0)" } ?? "")
             }
         if isEnabled { container.labels = container.finding == .refused ? labels.outline : labels }
+        if container.finding != .refused, !container.labels.all.isEmpty {
+            ports = container.labels.ports(exposed: container.exposedPort)
+        }
     }
 
     private mutating func locate(_ json: JSONValue) {
@@ -135,7 +171,9 @@ struct Inspection: Sendable, Equatable {
         let all = json["NetworkSettings"]["Networks"].dictionary.sorted { $0.key < $1.key }
         let wanted = container.labels.network.map { [$0, "\(container.project)_\($0)"] } ?? []
         let named = all.filter { wanted.contains($0.key) }
-        run.addresses = (named.isEmpty ? all : named).flatMap {
+        let used = named.isEmpty ? all : named
+        networks = used.compactMap { $1["NetworkID"].text }
+        run.addresses = used.flatMap {
             [$1["IPAddress"], $1["GlobalIPv6Address"]].compactMap(\.host)
         }
         for (key, bindings) in json["NetworkSettings"]["Ports"].dictionary {
@@ -161,6 +199,33 @@ struct Inspection: Sendable, Equatable {
         container.remark = "the agent can't see its process; if the agent runs in a container, give that `pid: host`"
     }
 
+    /// The host reaches the containers of a rootless engine only through published ports.
+    mutating func markRootless() {
+        // On the host's network, `PortOwner` checks who listens.
+        if container.usesHostNetwork { return }
+        isRootless = true
+        let unpublished = ports.first { run.published[$0] == nil && run.assigned[$0] == nil }
+        guard let unpublished, container.finding == .usable else { return }
+        container.finding = .closed
+        container.remark =
+            "the host can't reach the networks of rootless Docker; publish port \(unpublished) on 127.0.0.1"
+    }
+
+    /// Whether another inspection would show nothing new while the container stays the same.
+    var isComplete: Bool { failure == nil && container.finding != .unverified }
+
+    /// What keeps the agent from reaching the container, with the remedy.
+    var obstacle: String? {
+        if let failure {
+            return "the engine can't inspect it (\(failure.prefix(160))); restart the container, or Docker"
+        }
+        guard container.finding == .usable else { return nil }
+        let isIsolated = drivers.isSubset(of: ["macvlan", "ipvlan"]) && !awaitedPorts.isEmpty
+        guard isIsolated, let driver = drivers.min() else { return doubt }
+        return "a host can't reach its own containers on \(driver) networks; "
+            + "add a bridge network, and name it in traefik.docker.network"
+    }
+
     /// The ways to a port, the best first.
     /// - Parameter bound: the host's addresses at which a port has listeners.
     func targets(of port: UInt16, _ settings: AgentReply, bound: (UInt16) -> [SocketAddress] = { _ in [] }) -> [Target]
@@ -171,7 +236,7 @@ struct Inspection: Sendable, Equatable {
             let outer = address.isAny && address.isIPv6 == host.isIPv6 ? host.at(address.port) : address
             return Target(address: outer, server: own.first?.at(port) ?? outer)
         }
-        var all = own.map { Target(address: $0.at(port), server: $0.at(port)) }
+        var all = (isRootless ? [] : own).map { Target(address: $0.at(port), server: $0.at(port)) }
         for var target in run.published[port, default: []].map(forwarded) {
             // Only the relay would notice that a port of a shared network stack has changed hands.
             target.needsRelay =
@@ -183,7 +248,9 @@ struct Inspection: Sendable, Equatable {
     }
 
     /// The ports that have yet to accept a connection.
-    var awaitedPorts: [UInt16] { container.state == .running ? ports.filter { accepted[$0] == nil } : [] }
+    var awaitedPorts: [UInt16] {
+        container.state == .running && failure == nil ? ports.filter { accepted[$0] == nil } : []
+    }
 
     /// The number of a signal with which containers are stopped. The default is SIGTERM.
     static func signal(_ name: String) -> Int? {

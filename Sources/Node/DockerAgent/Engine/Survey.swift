@@ -20,6 +20,7 @@ struct Survey: Sendable {
     private static let joinsMax = 8
 
     private var engine: Engine
+    private var inspector: Inspector
     private var defaults = LabelDefaults()
     /// By id. Before `run`: those that are known.
     var containers: [String: Inspection] = [:]
@@ -27,32 +28,54 @@ struct Survey: Sendable {
     var events: EventStream?
     /// Why the engine couldn't be read.
     private(set) var failure: String?
+    /// How many surveys in a row have found that the engine's socket was replaced.
+    private(set) var staleSocketCount = 0
     /// The containers beyond `Container.countMax`.
     private(set) var surplus = 0
+    /// All labelled containers, whether they run or not; nil if the engine doesn't list them.
+    private(set) var existing: StoppedContainers?
     /// By id, the parts of the list that show a change whose event was lost.
     private var summaries: [String: [String?]] = [:]
     /// The labels of images, by their id.
     private var images: [String: [String: String]] = [:]
+    /// The drivers of networks, by their id.
+    private var drivers: [String: String] = [:]
 
-    init(_ engine: Engine) { self.engine = engine }
+    /// - Parameter waitMs: how long one container may delay the others.
+    init(_ engine: Engine, waitMs: Int = Engine.timeoutMs) {
+        self.engine = engine
+        inspector = Inspector(waitMs: waitMs)
+    }
+
+    var hasFailedInspections: Bool { containers.values.contains { $0.failure != nil } }
 
     /// - Parameter changed: the containers to inspect again; nil makes no list, and only tries the awaited ports.
     mutating func run(subscribes: Bool, changed: Set<String>?, _ settings: AgentReply) {
         if assign(settings.defaults, to: &defaults) { summaries = [:] }
         do {
+            if subscribes || failure != nil { try engine.negotiate() }
             if subscribes {
-                try engine.negotiate()
                 (events, summaries) = (try engine.subscribe(), [:])
             }
             if let changed { try list(changed) }
             try connect(settings)
             failure = nil
-        } catch { (failure, summaries) = ("the engine at \(engine.location) can't be read: \(error)", [:]) }
+            staleSocketCount = 0
+        } catch {
+            failure = "the engine at \(engine.location) can't be read: \(error)"
+            summaries = [:]
+            staleSocketCount = engine.isSocketStale(after: error) ? staleSocketCount + 1 : 0
+        }
     }
 
     private mutating func list(_ changed: Set<String>) throws {
+        inspector.beginSurvey()
         let json = try engine.get("/containers/json")
         guard json.members.isEmpty else { throw HTTPError(description: "its list of containers is malformed") }
+        // This list comes second, so it has the replacement of a container that the first one lacks.
+        existing = (try? engine.get("/containers/json?all=1")).map { all in
+            StoppedContainers(entries: all.elements.filter { Inspection.isRelevant($0["Labels"]) })
+        }
         let listed = json.elements.filter { Inspection.isRelevant($0["Labels"]) }
             .map { (created: $0["Created"].integer, id: $0["Id"].text ?? "", json: $0) }
             .sorted { ($0.created, $0.id) < ($1.created, $1.id) }
@@ -64,41 +87,78 @@ struct Survey: Sendable {
             let health = entry["Status"].text.map { String($0.drop { $0 != "(" }) }
             summaries[id] = [entry["State"].text, entry["Names"].elements.first?.text, health] + networks
             let isSame = !changed.contains(id) && former.removeValue(forKey: id) == summaries[id] && !networks.isEmpty
-            found[id] =
-                try containers[id].flatMap { isSame && $0.container.finding != .unverified ? $0 : nil } ?? inspect(id)
+            if isSame, let known = containers[id], known.isComplete {
+                found[id] = known
+                continue
+            }
+            do { found[id] = try inspect(id) } catch let error as Inspector.Failure {
+                found[id] = containers[id].flatMap { $0.container.finding == .unverified ? nil : $0 } ?? outline(entry)
+                found[id]?.adoptState(listed: entry)
+                found[id]?.failure = error.text
+            }
         }
         (containers, surplus) = (found, max(0, listed.count - Container.countMax))
         if images.count > 2 * Container.countMax { images = [:] }
+        if drivers.count > 2 * Container.countMax { drivers = [:] }
     }
 
     /// nil if the container no longer runs.
     private mutating func inspect(_ id: String) throws -> Inspection? {
         guard let json = try description(of: id) else { return nil }
-        let (network, image) = (try networkOwner(of: json), json["Image"].text ?? "")
-        if images[image] == nil, image.utf8.allSatisfy({ (33...126).contains($0) }) {
-            do {
-                images[image] = try engine.get("/images/\(image)/json")["Config"]["Labels"].dictionary.compactMapValues(
-                    \.text)
-            } catch is Engine.Unavailable {}
-        }
-        var inspection = Inspection(json, network: network, image: images[image], defaults)
-        if !AddressOwner.isVisible(inspection?.run.process ?? 0) { inspection?.markProcessHidden() }
-        if let known = containers[id], known.run == inspection?.run { inspection?.accepted = known.accepted }
+        let network = try networkOwner(of: json)
+        let image = try image(json["Image"].text ?? "", tag: json["Config"]["Image"].text ?? "")
+        guard var inspection = Inspection(json, network: network, image: image, defaults) else { return nil }
+        if engine.isRootless { inspection.markRootless() }
+        if !AddressOwner.isVisible(inspection.run.process) { inspection.markProcessHidden() }
+        inspection.drivers = Set(inspection.networks.map { driver(of: $0) })
+        if let known = containers[id], known.run == inspection.run { inspection.accepted = known.accepted }
         return inspection
     }
 
-    private func networkOwner(of json: JSONValue, depth: Int = 0) throws -> JSONValue {
+    private mutating func outline(_ entry: JSONValue) -> Inspection? {
+        let image = try? image(entry["ImageID"].text ?? "", tag: entry["Image"].text ?? "")
+        return Inspection(listed: entry, image: image ?? .hidden, defaults)
+    }
+
+    /// With the containerd image store, building a tag again removes the image of a container that still runs.
+    private mutating func image(_ id: String, tag: String) throws -> Inspection.Image {
+        if let labels = images[id] { return .labels(labels) }
+        let image = try image(named: id)
+        if case .labels(let labels) = image { images[id] = labels }
+        guard image == .removed, case .labels(let successor) = try self.image(named: tag) else { return image }
+        return successor.keys.contains { Labels.isTraefik($0) } ? .removed : .rebuilt
+    }
+
+    private mutating func image(named name: String) throws -> Inspection.Image {
+        guard !name.isEmpty, name.utf8.allSatisfy({ (33...126).contains($0) }) else { return .removed }
+        do {
+            let json = try inspector.get("/images/\(name)/json", from: engine)
+            return .labels(json["Config"]["Labels"].dictionary.compactMapValues(\.text))
+        } catch let error as Engine.Unavailable {
+            return error.status == 404 ? .removed : .hidden
+        }
+    }
+
+    /// Empty if it is unknown. It only explains why a container can't be reached.
+    private mutating func driver(of network: String) -> String {
+        if drivers[network] == nil, Limits.isName(network) {
+            drivers[network] = (try? inspector.get("/networks/\(network)", from: engine))?["Driver"].text
+        }
+        return drivers[network] ?? ""
+    }
+
+    private mutating func networkOwner(of json: JSONValue, depth: Int = 0) throws -> JSONValue {
         guard depth < Self.joinsMax, let mode = json["HostConfig"]["NetworkMode"].text, mode.hasPrefix("container:"),
             let joined = try description(of: String(mode.trimmingPrefix("container:")))
         else { return json }
         return try networkOwner(of: joined, depth: depth + 1)
     }
 
-    private func description(of container: String) throws -> JSONValue? {
+    private mutating func description(of container: String) throws -> JSONValue? {
         guard Limits.isName(container) else { return nil }
-        do { return try engine.get("/containers/\(container)/json") } catch let error as Engine.Unavailable
-            where error.status == 404
-        {
+        do {
+            return try inspector.get("/containers/\(container)/json", from: engine)
+        } catch let error as Engine.Unavailable where error.status == 404 {
             return nil
         }
     }
@@ -122,7 +182,12 @@ struct Survey: Sendable {
                     } catch { doubts[port] = error.text }
                 }
             }
-            if accepted != known.accepted { containers[id] = try inspect(id) }
+            do {
+                if accepted != known.accepted { containers[id] = try inspect(id) }
+            } catch let error as Inspector.Failure {
+                containers[id]?.failure = error.text
+                continue
+            }
             guard containers[id]?.run == known.run else { continue }
             containers[id]?.accepted = accepted
             containers[id]?.doubt = doubts.values.min()
