@@ -88,6 +88,8 @@ SECTIONS: dict[str, tuple[str, dict[str, Any], dict[str, Any]]] = {
         "notify": {"command": TRUE}, "docker": {"names": ["a.example"]}}),
     "docker": ("docker", {"/docker": {"names": ["a.example"]}}, {
         "names": ["b.example"], "shared": ["a.example"], "entrypoints": {"web": "http"}, "acme": True, "relayClients": OWN,
+        "defaultEntrypoints": ["web"], "tlsOptions": ["modern"],
+        "frontendPolicies": With({"http": ["zip"]}, {"policies": {"zip": {"compress": "true"}}}),
         "policies": {"lan": [{"notFrom": OWN, "answer": 403}]}, "relayPorts": "21000-21999", "defaultHost": "{service}.example"}),
     "nodes[]": ("nodes/0", {}, {
         "id": With([PEERS[0], PEERS[1] | {"id": "n4"}, PEERS[2]], {}), "address": "127.0.0.9", "gossipPort": 7947,

@@ -25,11 +25,28 @@ package struct LabelDefaults: Sendable, Equatable {
 
 extension Configuration {
     package struct DockerSection: Sendable, Equatable {
+        package enum Policy: Sendable, Equatable {
+            case rules([RequestRule])
+            /// The options of a middleware, as in labels. They are translated for each router that uses them.
+            case options([String: String])
+
+            fileprivate var digested: DigestValue {
+                switch self {
+                case .rules(let rules): .objects(RequestRule.keyTable, rules)
+                case .options(let options): .named(options.sorted(by: <).map { ($0, $1) })
+                }
+            }
+        }
+
         package var names: [String] = []
         package var shared: [String] = []
         /// A frontend's name for each of Traefik's entry points.
         package var entrypoints: [String: String] = [:]
-        package var policies: [String: [RequestRule]] = [:]
+        package var defaultEntrypoints: [String] = []
+        package var policies: [String: Policy] = [:]
+        /// By the frontend's name.
+        package var frontendPolicies: [String: [String]] = [:]
+        package var tlsOptions: [String] = []
         /// The settings of each certificate, without its names.
         package var acme: OrderedSite?
         package var ordersPerHour = 10
@@ -57,9 +74,24 @@ extension Configuration {
                 "The frontend for each of Traefik's entry points. By default `web` and `http` are the frontend on port 80, and `websecure` and `https` the one on port 443.",
                 onChange: .sample.consent(if: .altered, Impact.altersGuard))
             Key(
-                "policies", \.policies, Form("{ TEXT: [ RULE… ] … }", digested: { digested($0) }),
-                "Named lists of backend rules, which labels use as `middlewares=NAME@file`.",
+                "defaultEntrypoints", \.defaultEntrypoints, .names(of: "entry points"),
+                "The entry points of a router that names none. An empty list means all.",
+                onChange: .sample.consent(if: .changed, "publish or withdraw sites"))
+            Key(
+                "policies", \.policies, Form("{ TEXT: [ RULE… ] | { TEXT: TEXT … } … }", digested: { digested($0) }),
+                "Middlewares that labels use as `middlewares=NAME@file`. Each is a list of backend rules, or a middleware's options as in labels: `{ \"ratelimit.average\": \"100\" }`. A name that ends in `@file` or `@docker` stands only for that provider.",
                 onChange: .sample.consent(if: .memberAltered, Impact.altersGuard))
+            Key(
+                "frontendPolicies", \.frontendPolicies,
+                Form(
+                    "{ NAME: [ TEXT… ] … }",
+                    digested: { .named($0.mapValues { $0.joined(separator: "\n") }.sorted(by: <).map { ($0, $1) }) }),
+                "For each frontend, the policies that precede the middlewares of all its routers, like the middlewares of an entry point.",
+                onChange: .sample.consent(if: .memberAltered, Impact.altersGuard))
+            Key(
+                "tlsOptions", \.tlsOptions, .names(of: "TLS options"),
+                "The names, without `@file`, that a router's `tls.options` may have because the frontends' `tls` does the same. A router with any other but `default` is refused.",
+                onChange: .sample.consent(if: .gainsEntry, Impact.weakensGuard))
             Key(
                 "requireEnable", \.defaults.requiresEnable, .flag,
                 "Serves only containers with `traefik.enable=true`. With `false`, the labels of a router are enough.",
@@ -89,8 +121,8 @@ extension Configuration {
                 onChange: .trial.consent(if: .enabled, "send requests to the next owner of a port"))
         }
 
-        private static func digested(_ policies: [String: [RequestRule]]) -> DigestValue {
-            .named(policies.sorted { $0.key < $1.key }.map { ($0, DigestValue.objects(RequestRule.keyTable, $1).word) })
+        private static func digested(_ policies: [String: Policy]) -> DigestValue {
+            .named(policies.sorted { $0.key < $1.key }.map { ($0, $1.digested.word) })
         }
     }
 }
@@ -111,6 +143,12 @@ extension Form where Value == String {
             reader.report.add(setting, "\(setting.shown) isn't \(expected)")
             return nil
         }
+    }
+}
+
+extension Form where Value == [String] {
+    fileprivate static func names(of what: String) -> Form {
+        list("[ NAME… ]", "a list of the names of \(what)", \.self) { $0.name(what, &$1.report) }
     }
 }
 
@@ -147,10 +185,8 @@ extension ConfigurationReader {
             order.names = ["a container's name"]
             if let error = configuration.acme.challengeError(of: order) { report.add(origin, error) }
         }
-        for (name, rules) in members(setting.member("policies"), "{ \"lan-only\": [{ notFrom: […], answer: 403 }] }") {
-            let policy = requestRules(rules, backends, ofBackend: true)
-            checkGuards(ofPolicy: policy.map(\.settings), rules)
-            docker.policies[name] = policy
+        for (name, value) in members(setting.member("policies"), "{ \"lan-only\": [{ notFrom: […], answer: 403 }] }") {
+            docker.policies[name] = policy(value, backends)
         }
         if let frontend = configuration.frontends.first(where: { !$0.isUDP && docker.relayPorts.contains($0.port) }) {
             report.add(
@@ -159,7 +195,49 @@ extension ConfigurationReader {
             )
         }
         docker.entrypoints = entrypoints(setting, configuration.frontends.filter { $0.mode == .http })
+        docker.defaultEntrypoints = docker.defaultEntrypoints.map { $0.lowercased() }
+        for name in docker.defaultEntrypoints {
+            require(
+                name, among: docker.entrypoints.keys, "entry point", setting.member("defaultEntrypoints") ?? setting)
+        }
+        for (frontend, list) in members(setting.member("frontendPolicies"), "{ https: [\"lan-only\"] }") {
+            require(frontend, among: docker.entrypoints.values, "frontend of an entry point", list)
+            for element in list.elements("a list of the names of policies", &report) ?? [] {
+                guard let name = element.string("the name of a policy", &report) else { continue }
+                require(name, among: docker.policies.keys, "policy", element)
+                docker.frontendPolicies[frontend, default: []].append(name)
+            }
+        }
         configuration.docker = docker
+    }
+
+    private mutating func require(
+        _ name: String, among known: some Collection<String>, _ what: String, _ setting: Setting
+    ) {
+        if known.contains(name) { return }
+        let advice = known.isEmpty ? "add one" : Nearest.suggestion(name, in: Set(known).sorted())
+        report.add(setting, "no \(what) is named \"\(name.printable)\"; \(advice)")
+    }
+
+    private mutating func policy(_ setting: Setting, _ backends: [FileBackend]) -> Configuration.DockerSection.Policy {
+        guard case .object(let given) = setting.value.content, !given.isEmpty else {
+            let rules = requestRules(setting, backends, ofBackend: true, ofPolicy: true)
+            checkGuards(ofPolicy: rules.map(\.settings), setting)
+            return .rules(rules)
+        }
+        var options: [String: String] = [:]
+        var keys: Set<String> = []
+        for (key, option) in members(setting, "{ compress: \"true\" }") {
+            guard case .string(let text) = option.value.content else {
+                report.add(option, "must be a string, as in a label; for a rule, put the object into a list: [{ … }]")
+                continue
+            }
+            if !keys.insert(key.lowercased()).inserted {
+                report.add(option, "differs from another key only in case; remove one")
+            }
+            options[key] = text
+        }
+        return .options(options)
     }
 
     private mutating func entrypoints(_ docker: Setting, _ frontends: [Configuration.Frontend]) -> [String: String] {

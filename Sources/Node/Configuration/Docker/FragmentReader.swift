@@ -8,11 +8,15 @@ package import Proxy
 package final class FragmentReader {
     package typealias Fragment = (inout JSONWriter) -> Void
 
+    package let requestBodyBytesMax: UInt64
     private let bufferBytes: Int
     private var backends: [[UInt8]: Configuration.Backend] = [:]
     private var rules: [[UInt8]: Configuration.RequestRule] = [:]
 
-    package init(for file: Configuration) { bufferBytes = file.limits.bufferBytes }
+    package init(for file: Configuration) {
+        bufferBytes = file.limits.bufferBytes
+        requestBodyBytesMax = file.limits.requestBodyBytesMax
+    }
 
     /// - Parameter keys: writes the keys other than `name` and `servers`.
     package func backend(_ keys: Fragment) throws(ConfigurationError) -> Configuration.Backend {

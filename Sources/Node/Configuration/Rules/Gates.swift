@@ -44,13 +44,22 @@ extension Configuration {
         var copiedHeaders: [String] = []
         var isFromLabels = false
 
+        /// The container or Compose service that a policy names in place of a backend.
+        package var container: (name: String, port: UInt16)? {
+            let parts = backendName.split(separator: ":", omittingEmptySubsequences: false)
+            guard parts.count == 2, !parts[0].isEmpty, let port = UInt16(parts[1]), port != 0 else { return nil }
+            return (String(parts[0]), port)
+        }
+
         static let keyTable = KeyTable(
             "frontends[].rules[].forwardAuth",
             "A login service, such as Authelia, authentik or oauth2-proxy, that decides whether a request may continue.",
             ForwardAuth()
         ) {
             Key(
-                "backend", \.backendName, .name("a backend"), "The backend of the login service.", onChange: .sample,
+                "backend", \.backendName, .loginService,
+                "The backend of the login service. In `docker.policies`, `NAME:PORT` names a labelled container or service.",
+                onChange: .sample,
                 required: "the backend of the login service: backend: \"sso\"")
             Key(
                 "path", \.path, .servicePath, "The path at which the service checks requests. It may have a query.",
@@ -74,6 +83,17 @@ extension Form where Value == String? {
 }
 
 extension Form where Value == String {
+    fileprivate static var loginService: Form {
+        Form("NAME", digested: { .text($0) }) { setting, reader in
+            if case .string(let text) = setting.value.content,
+                Configuration.ForwardAuth(backendName: text).container != nil
+            {
+                return setting.string("NAME:PORT", &reader.report)
+            }
+            return setting.name("a backend", &reader.report)
+        }
+    }
+
     fileprivate static var servicePath: Form {
         Form("PATH", digested: { .text($0) }, read: { $1.requestTarget($0, "/verify") })
     }

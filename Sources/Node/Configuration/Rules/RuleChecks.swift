@@ -7,7 +7,9 @@ import Proxy
 extension ConfigurationReader {
     static let emptyFrom = "is empty, so the rule applies to every client; list their networks, or remove the key"
 
-    mutating func requestRules(_ setting: Setting?, _ backends: [FileBackend], ofBackend: Bool = false)
+    mutating func requestRules(
+        _ setting: Setting?, _ backends: [FileBackend], ofBackend: Bool = false, ofPolicy: Bool = false
+    )
         -> [Configuration.RequestRule]
     {
         guard let setting else { return [] }
@@ -19,7 +21,7 @@ extension ConfigurationReader {
                 report.add(setting, "can't be chosen by a backend's rule; move the rule to a frontend")
                 continue
             }
-            guard let rule = requestRule(element, backends) else { continue }
+            guard let rule = requestRule(element, backends, ofPolicy: ofPolicy) else { continue }
             // The target of a backend's redirect may belong to another backend.
             if !ofBackend { checkCircle(rule, element) }
             if isDecided, rule.isDecision {
@@ -68,7 +70,7 @@ extension ConfigurationReader {
     }
 
     private mutating func requestRule(
-        _ element: Setting, _ backends: [FileBackend]
+        _ element: Setting, _ backends: [FileBackend], ofPolicy: Bool
     ) -> Configuration.RequestRule? {
         let before = report.count
         readsCaptures = Configuration.Conditions.patternKeys.contains { element.member($0) != nil }
@@ -79,10 +81,16 @@ extension ConfigurationReader {
         if let setting = fields.optional("backend"), let index = backend(setting, backends) {
             (rule.backend, rule.backendName) = (index, backends[index].backend.name)
         }
-        if rule.forwardAuth?.backendName.isEmpty == false,
+        if let login = rule.forwardAuth, !login.backendName.isEmpty,
             let setting = fields.optional("forwardAuth")?.member("backend")
         {
-            rule.loginBackend = backend(setting, backends) ?? 0
+            if !ofPolicy || backendIndices[login.backendName] != nil {
+                rule.loginBackend = backend(setting, backends) ?? 0
+            } else if login.container == nil {
+                report.add(
+                    setting,
+                    "no backend is named \(setting.shown); for a container, write \"\(login.backendName):PORT\"")
+            }
         }
         guard report.count == before else { return nil }
         let decisions = ["redirect", "answer", "backend"].filter { fields.optional($0) != nil }

@@ -1,5 +1,6 @@
 // HeaderLabels: the header changes that the labels of a `headers` middleware ask for. Pure.
 
+import NodeConfiguration
 import NodeSupport
 import Proxy
 
@@ -18,10 +19,10 @@ struct HeaderLabels {
         ("Feature-Policy", "featurepolicy", nil),
     ]
 
-    let request: Changes
-    private(set) var response: Changes
+    private let request: Changes
+    private var response: Changes
     /// Only for requests over HTTPS.
-    private(set) var secureResponse: Changes = []
+    private var secureResponse: Changes = []
 
     init(_ options: inout LabelOptions) throws(LabelError) {
         request = options.all(after: "headers.customrequestheaders.")
@@ -36,12 +37,63 @@ struct HeaderLabels {
         let seconds = try options.number("headers.stsseconds", in: 0...Int.max) ?? 0
         let subdomains = try options.flag("headers.stsincludesubdomains") == true ? "; includeSubDomains" : ""
         let preload = try options.flag("headers.stspreload") == true ? "; preload" : ""
-        if seconds > 0 { secureResponse = [("Strict-Transport-Security", "max-age=\(seconds)\(subdomains)\(preload)")] }
+        let isDevelopment = try options.flag("headers.isdevelopment") == true
+        if seconds > 0, !isDevelopment {
+            secureResponse = [("Strict-Transport-Security", "max-age=\(seconds)\(subdomains)\(preload)")]
+        }
         if try options.flag("headers.forcestsheader") == true { response += exchange(&secureResponse, with: []) }
         for (name, value) in request + response
         where name.contains("*") || RuleText.Value.allCases.contains(where: { value.contains("{\($0.rawValue)}") }) {
             throw options.error("headers", "\(name) has a wildcard or placeholder of Triad's; set it in a policy")
         }
+    }
+
+    var fragments: [FragmentReader.Fragment] {
+        let groups: [(changes: Changes, side: String, scheme: String?)] = [
+            (request, "Request", nil), (response, "Response", nil),
+            (secureResponse, "Response", "https"),
+        ]
+        return groups.filter { !$0.changes.isEmpty }.map { group in
+            { writer in
+                if let scheme = group.scheme { writer.field("scheme", scheme) }
+                Self.write(group.changes, of: group.side, to: &writer)
+            }
+        }
+    }
+
+    /// The rules for CORS: one answers preflight requests, and the others add to responses.
+    static func crossOrigin(_ options: inout LabelOptions) throws(LabelError) -> [FragmentReader.Fragment] {
+        let key = "headers.accesscontrol"
+        let origins = options.list("\(key)alloworiginlist")
+        let maxAge = try options.number("\(key)maxage", in: -1...Int.max) ?? 0
+        let varies = try options.flag("headers.addvaryheader") == true
+        let preflight: Changes = [
+            ("Access-Control-Allow-Headers", options.list("\(key)allowheaders").joined(separator: ",")),
+            ("Access-Control-Allow-Methods", options.list("\(key)allowmethods").joined(separator: ",")),
+        ].filter { !$0.1.isEmpty }
+        let common: Changes = [
+            ("Access-Control-Allow-Credentials", try options.flag("\(key)allowcredentials") == true ? "true" : ""),
+            ("Access-Control-Expose-Headers", options.list("\(key)exposeheaders").joined(separator: ",")),
+        ].filter { !$0.1.isEmpty }
+        if origins.isEmpty, maxAge == 0, !varies, preflight.isEmpty, common.isEmpty { return [] }
+        // The last matching rule sets the header, and in Traefik the first matching origin does.
+        var fragments: [FragmentReader.Fragment] = origins.reversed().map { origin in
+            { writer in
+                if origin != "*" { writer.object("header") { $0.field("Origin", origin) } }
+                write([("Access-Control-Allow-Origin", origin)], of: "Response", to: &writer)
+            }
+        }
+        if !common.isEmpty { fragments.append { write(common, of: "Response", to: &$0) } }
+        if varies { fragments.append { $0.object("addResponseHeaders") { $0.field("Vary", "Origin") } } }
+        fragments.append { writer in
+            writer.field("method", "OPTIONS")
+            writer.object("header") {
+                for name in ["Origin", "Access-Control-Request-Method"] { $0.field(name, true) }
+            }
+            writer.field("answer", 200)
+            write(preflight + [("Access-Control-Max-Age", "\(maxAge)")], of: "Response", to: &writer)
+        }
+        return fragments
     }
 
     /// Writes the keys of a rule.

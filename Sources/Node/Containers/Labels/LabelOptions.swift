@@ -23,7 +23,13 @@ struct LabelOptions: Sendable, Equatable {
     /// By key in lower case, which is how Traefik compares them.
     private var options: [String: Option] = [:]
 
-    init(prefix: String) { self.prefix = prefix }
+    init(prefix: String, _ values: [String: String] = [:]) {
+        self.prefix = prefix
+        for (key, value) in values.sorted(by: <) { options[key.lowercased()] = Option(key: key, value: value) }
+    }
+
+    /// By their keys as written.
+    var values: [String: String] { Dictionary(options.values.map { ($0.key, $0.value) }) { first, _ in first } }
 
     /// The first parts of the keys: for a middleware, its type.
     var kinds: Set<String> { Set(options.keys.map { String($0.prefix { $0 != "." }) }) }
@@ -38,10 +44,12 @@ struct LabelOptions: Sendable, Equatable {
 
     func error(_ key: String, _ text: String) -> LabelError { LabelError("\(prefix).\(key): \(text)") }
 
-    /// Names the label in an error of the configuration's reader.
+    /// Names the label in an error, such as one of the configuration's reader.
     func checked<Value>(_ key: String, _ read: () throws -> Value) throws(LabelError) -> Value {
         do { return try read() } catch let problem as ConfigurationError {
             throw self.error(key, "\(problem.path.split(separator: ".").last ?? ""): \(problem.text)")
+        } catch let problem as LabelError {
+            throw self.error(key, problem.text)
         } catch { throw self.error(key, "\(error)") }
     }
 
@@ -83,6 +91,12 @@ struct LabelOptions: Sendable, Equatable {
 
     mutating func list(_ key: String) -> [String] {
         (text(key) ?? "").split(separator: ",").map { String($0.trimmed) }.filter { !$0.isEmpty }
+    }
+
+    mutating func required(_ key: String) throws(LabelError) -> [String] {
+        let entries = list(key)
+        if entries.isEmpty { throw error(key, "is missing or empty") }
+        return entries
     }
 
     /// The options whose keys begin with `start`, with the rest of each key as written.

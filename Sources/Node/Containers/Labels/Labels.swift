@@ -14,13 +14,28 @@ package struct Labels: Sendable, Equatable {
         var service: String?
         /// Sorted.
         var hosts: [String] = []
+        /// The name in `tls.options`, without its provider; nil for the default ones.
+        var tlsOptions: String?
+        /// Why this router answers 503. The container's other routers aren't affected.
+        var refusal: LabelError?
+        var hasUnknownOption = false
+        var isCatchAll = false
 
-        /// Any middleware may be a guard, so the router's requests must never go to another router instead.
-        var isGuarded: Bool { !middlewares.isEmpty }
+        /// Any of these may be a guard, so the router's requests must never go to another router instead.
+        var isGuarded: Bool { !middlewares.isEmpty || tlsOptions != nil || hasUnknownOption }
+        /// Only its middlewares respond.
+        var hasNoService: Bool { service == "noop@internal" }
 
         func error(_ key: String, _ text: String) -> LabelError {
             LabelError("traefik.http.routers.\(name).\(key): \(text)")
         }
+    }
+
+    /// A router for all requests of its entry points.
+    package struct CatchAll: Sendable {
+        package let name: String
+        package let entrypoints: [String]
+        package let middlewares: [String]
     }
 
     package static let bytesMax = 16 << 10
@@ -30,7 +45,7 @@ package struct Labels: Sendable, Equatable {
     /// The agent reads the first two. The others guard nothing, and Traefik 2 and 3 don't route by them.
     private static let passedOver: Set<Substring> = [
         "enable", "docker.network", "port", "backend", "protocol", "frontend.rule", "frontend.entrypoints", "tags",
-        "constraint-label",
+        "constraint-label", "domain", "frontend.passhostheader", "frontend.priority", "docker.lbswarm", "swarm.network",
     ]
 
     package let all: [String: String]
@@ -41,7 +56,9 @@ package struct Labels: Sendable, Equatable {
     private(set) var middlewares: [String: LabelOptions] = [:]
     /// The hosts of all routers.
     package private(set) var names: [String] = []
-    /// The first label that Triad doesn't understand.
+    /// Its TCP and UDP routers, which Triad doesn't serve, each with the remedy.
+    package private(set) var omissions: [String] = []
+    /// The first label that Triad doesn't understand, and that might guard any of the routers.
     private(set) var error: LabelError?
     /// The first label that reaches beyond the container's own sites. Such a container claims nothing.
     private(set) var violation: LabelError?
@@ -55,10 +72,15 @@ package struct Labels: Sendable, Equatable {
         }
         for (name, options) in routers.sorted(by: { $0.key < $1.key }) {
             var router = Router(name: name)
-            do { try read(options, into: &router) } catch { self.error = self.error ?? error }
+            do { try read(options, into: &router) } catch {
+                router.refusal = error
+                let affectsAll = router.isGuarded || routers.count == 1
+                if affectsAll { self.error = self.error ?? error }
+            }
             self.routers.append(router)
         }
         names = Set(self.routers.flatMap(\.hosts)).sorted()
+        self.routers = self.routers.map { confined($0) }
         if max(routers.count, services.count, names.count) > Self.countMax {
             (violation, names) = (LabelError("has more than \(Self.countMax) routers, services or host names"), [])
         }
@@ -67,6 +89,26 @@ package struct Labels: Sendable, Equatable {
     package static func == (left: Labels, right: Labels) -> Bool { left.all == right.all }
 
     package static func isTraefik(_ key: String) -> Bool { key.prefix(8).lowercased() == "traefik." }
+
+    /// Whether the rule is one of the usual ways to match every request.
+    package static func isCatchAll(rule: String) -> Bool {
+        let text = rule.lowercased().filter { !$0.isWhitespace && !"`\"^$()".contains($0) }
+        guard text.hasPrefix("hostregexp") else { return text == "pathprefix/" }
+        let argument = text.trimmingPrefix("hostregexp")
+        // Traefik 2 has `{NAME:EXPRESSION}`.
+        let isNamed = argument.hasPrefix("{") && argument.hasSuffix("}")
+        let expression =
+            isNamed ? argument.dropFirst().drop { $0.isLetter || $0 == "_" }.dropFirst().dropLast() : argument
+        return [".+", ".*", "[a-z-.]+", "[a-z0-9-.]+", "[a-z0-9.-]+"].contains(expression)
+    }
+
+    package var catchAlls: [CatchAll] {
+        routers.filter(\.isCatchAll).map {
+            CatchAll(name: $0.name, entrypoints: $0.entrypoints, middlewares: $0.middlewares)
+        }
+    }
+
+    package var middlewareOptions: [String: [String: String]] { middlewares.mapValues(\.values) }
 
     /// nil if `traefik.enable` is missing.
     package var isEnabled: Bool? { value("traefik.enable").map { LabelOptions.flag($0) == true } }
@@ -93,6 +135,8 @@ package struct Labels: Sendable, Equatable {
     /// With a rule for each router that has none.
     /// - Parameter router: the name of the router to add if there is none.
     package func completed(host: String, router: String) -> Labels {
+        let servesOnlyStreams = routers.isEmpty && services.isEmpty && all.keys.contains(where: Self.isStream)
+        if servesOnlyStreams { return self }
         let keys = (routers.isEmpty ? [router] : routers.map(\.name)).map { "traefik.http.routers.\($0).rule" }
         return Labels(all.merging(keys.filter { value($0) == nil }.map { ($0, "Host(`\(host)`)") }) { own, _ in own })
     }
@@ -111,6 +155,34 @@ package struct Labels: Sendable, Equatable {
         for (key, value) in all.sorted(by: { $0.key < $1.key }) { writer.field(key, value) }
     }
 
+    private static func isStream(_ key: String) -> Bool {
+        ["traefik.tcp.", "traefik.udp."].contains(where: key.lowercased().hasPrefix)
+    }
+
+    private mutating func omit(stream name: String, mode: String) {
+        let omission = LabelError(
+            "traefik.\(mode).routers.\(name): is ignored, because labels can't open ports; publish the container's port, "
+                + "or add a backend for it and the frontend { name: \"\(name)\", mode: \"\(mode)\", port: PORT, backend: \"\(name)\" }"
+        )
+        if !omissions.contains(omission.text), omissions.count < Self.countMax { omissions.append(omission.text) }
+    }
+
+    /// Limits the usual redirect of all requests to the container's own names. Any other router needs its hosts.
+    private mutating func confined(_ router: Router) -> Router {
+        guard router.alternatives.contains(where: { $0.host == nil }) else { return router }
+        let kinds = Set(router.middlewares.map { middlewares[Catalog.key($0)]?.kinds })
+        guard router.isCatchAll, kinds == [["redirectscheme"]], !names.isEmpty else {
+            violation =
+                violation
+                ?? router.error("rule", "could match other sites' requests; give each alternative a Host(`…`)")
+            return router
+        }
+        var confined = router
+        confined.hosts = names
+        confined.alternatives = names.map { RouterRule.Alternative(host: $0) }
+        return confined
+    }
+
     private func value(_ key: String) -> String? { all.filter { $0.key.lowercased() == key }.values.min() }
 
     private mutating func add(_ key: String, _ value: String, _ routers: inout [String: LabelOptions])
@@ -119,10 +191,12 @@ package struct Labels: Sendable, Equatable {
         if Self.passedOver.contains(key.lowercased().dropFirst("traefik.".count)) { return }
         let parts = key.split(separator: ".", maxSplits: 4, omittingEmptySubsequences: false).map(String.init)
         let section = parts.dropFirst().prefix(2).joined(separator: ".").lowercased()
+        if Self.isStream(key) {
+            if parts.count == 5, section.hasSuffix(".routers") { omit(stream: parts[3], mode: parts[1].lowercased()) }
+            return
+        }
         guard parts.count == 5, ["http.routers", "http.services", "http.middlewares"].contains(section) else {
-            let isStream = section.hasPrefix("tcp.") || section.hasPrefix("udp.")
-            let remedy = "labels can't open TCP or UDP ports; publish the port, and add a frontend to Triad's file"
-            throw LabelError("\(key): \(isStream ? remedy : LabelOptions.unsupported)")
+            throw LabelError("\(key): \(LabelOptions.unsupported)")
         }
         let (name, option) = (parts[3].lowercased(), parts[4])
         let empty = LabelOptions(prefix: "traefik.\(section).\(name)")
@@ -135,44 +209,59 @@ package struct Labels: Sendable, Equatable {
         }
     }
 
+    /// - Throws: if it is unclear which requests the router takes.
     private mutating func read(_ options: LabelOptions, into router: inout Router) throws(LabelError) {
         var options = options
         router.entrypoints = options.list("entrypoints").map { $0.lowercased() }
-        (router.middlewares, router.service) = (options.list("middlewares"), options.text("service")?.lowercased())
+        router.middlewares = options.list("middlewares")
+        router.service = options.text("service")?.lowercased()
         router.usesTLS = options.has("tls")
+        let tlsOptions = options.text("tls.options")?.replacing("@file", with: "")
+        router.tlsOptions = tlsOptions == "default" ? nil : tlsOptions
+        options.ignore(["tls.certresolver", "rulesyntax"])
+        for start in ["tls.domains", "observability."] { _ = options.all(after: start) }
+        var unknown = options
+        unknown.ignore(["rule", "priority", "tls"])
+        router.hasUnknownOption = !unknown.kinds.isEmpty
+        let unsupported = try readRule(&options, into: &router)
+        if let priority = try options.number("priority", in: Int.min...Int.max), priority != 0 {
+            router.priority = priority
+        }
+        if try options.flag("tls") == false { router.usesTLS = false }
+        if let unsupported {
+            let effect = router.isGuarded ? ", so all requests that it might match get 503" : ""
+            router.refusal = options.error(
+                "rule", "Triad doesn't support \(unsupported)\(effect); use Host, Path and PathPrefix")
+            if !router.isGuarded { router.priority = Int.min }
+        }
+        do { try options.finish() } catch {
+            // It may be a misspelt priority, without which another router would take the guarded requests.
+            if !router.middlewares.isEmpty { throw error }
+            router.refusal = error
+        }
+    }
+
+    /// - Returns: the part of the rule that Triad doesn't support.
+    private mutating func readRule(_ options: inout LabelOptions, into router: inout Router) throws(LabelError)
+        -> String?
+    {
         guard let text = options.text("rule") else {
             throw options.error(
                 "rule", "is missing; add one, such as Host(`app.example.com`), or set docker.defaultHost")
         }
         let rule: RouterRule
-        var malformed: LabelError?
         do { rule = try RouterRule(text) } catch {
-            guard router.isGuarded else { throw options.error("rule", error.text) }
-            malformed = options.error("rule", error.text)
+            let malformed = options.error("rule", error.text)
+            guard router.isGuarded else { throw malformed }
             rule = RouterRule(covering: text)
+            self.error = self.error ?? malformed
+            if rule.alternatives.contains(where: { $0.host == nil }) { violation = malformed }
         }
-        (router.alternatives, router.priority) = (rule.alternatives, text.utf8.count)
+        router.alternatives = rule.alternatives
+        router.priority = text.utf8.count
         router.hosts = Set(rule.alternatives.compactMap(\.host)).sorted()
-        if rule.alternatives.contains(where: { $0.host == nil }) {
-            violation =
-                malformed
-                ?? options.error("rule", "could match other sites' requests; give each alternative a Host(`…`)")
-        }
-        if let priority = try options.number("priority", in: Int.min...Int.max), priority != 0 {
-            router.priority = priority
-        }
-        if try options.flag("tls") == false { router.usesTLS = false }
-        if let malformed { throw malformed }
-        if let part = rule.unsupported {
-            let effect = router.isGuarded ? ", so all requests that it might match get 503" : ""
-            throw options.error("rule", "Triad doesn't support \(part)\(effect); use Host, Path and PathPrefix")
-        }
-        if let name = options.text("tls.options"), !["default", "default@file"].contains(name) {
-            throw options.error("tls.options", "labels can't change TLS options; set them on the frontend")
-        }
-        options.ignore(["tls.certresolver", "rulesyntax"])
-        for start in ["tls.domains[", "observability."] { _ = options.all(after: start) }
-        try options.finish()
+        router.isCatchAll = Self.isCatchAll(rule: text)
+        return router.isCatchAll ? nil : rule.unsupported
     }
 }
 

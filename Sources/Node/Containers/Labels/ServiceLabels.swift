@@ -9,6 +9,11 @@ struct ServiceLabels {
 
     /// The service to which a router of this container sends its requests.
     init(of router: Labels.Router, in container: Container) throws(LabelError) {
+        if router.hasNoService, let any = container.labels.ports(exposed: container.exposedPort).first {
+            port = any
+            options = LabelOptions(prefix: "traefik.http.services")
+            return
+        }
         let services = container.labels.services
         let name = router.service?.replacing("@docker", with: "")
         // Traefik creates a service if the labels define none, and names it after the container.

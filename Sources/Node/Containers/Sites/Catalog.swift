@@ -22,7 +22,10 @@ struct Catalog {
     }
 
     let fileBackends: Set<String>
-    private let policies: [String: [Configuration.RequestRule]]
+    private let policies: [String: Configuration.DockerSection.Policy]
+    /// The references that any router may get from its frontend.
+    let frontendPolicies: [String]
+    let tlsOptions: [String]
     let claims: Claims
     /// By middleware, the containers that define it; the oldest first.
     private var definers: [String: [Container]] = [:]
@@ -30,7 +33,11 @@ struct Catalog {
     private var named: [String: [Namesake]] = [:]
 
     init(_ members: [SiteMember], _ claims: Claims, _ file: Configuration) {
-        (fileBackends, policies, self.claims) = (Set(file.backends.map(\.name)), file.docker?.policies ?? [:], claims)
+        fileBackends = Set(file.backends.map(\.name))
+        policies = file.docker?.policies ?? [:]
+        frontendPolicies = Set((file.docker?.frontendPolicies ?? [:]).values.joined()).sorted()
+        tlsOptions = file.docker?.tlsOptions ?? []
+        self.claims = claims
         for member in members where member.container.finding != .ignored {
             let container = member.container
             for name in container.labels.middlewares.keys where container.finding == .usable {
@@ -43,11 +50,29 @@ struct Catalog {
         }
     }
 
+    /// A policy whose name has no provider stands for all providers.
+    func policy(_ reference: String) -> Middleware? {
+        let names = [
+            reference, "\(reference)@docker", "\(Self.key(reference))@docker", String(reference.prefix { $0 != "@" }),
+        ]
+        guard let name = names.first(where: { policies[$0] != nil }), let policy = policies[name] else { return nil }
+        switch policy {
+        case .rules(let rules): return .policy(rules)
+        case .options(let values):
+            var options = LabelOptions(prefix: "docker.policies.\(name)", values)
+            let provider = name.hasSuffix("@docker") ? "@docker" : "@file"
+            let members = options.list("chain.middlewares").map { $0.contains("@") ? $0 : $0 + provider }
+            var qualified = options.values
+            if !members.isEmpty { qualified["chain.middlewares"] = members.joined(separator: ",") }
+            return .labels(LabelOptions(prefix: options.prefix, members.isEmpty ? values : qualified))
+        }
+    }
+
     func middleware(_ reference: String, for container: Container) throws(LabelError) -> Middleware {
-        let (name, key) = (String(reference.prefix { $0 != "@" }), Self.key(reference))
-        let isOfFile = reference == "\(name)@file"
-        if let own = container.labels.middlewares[key] { return .labels(own) }
-        if let rules = policies[name] { return .policy(rules) }
+        let key = Self.key(reference)
+        let isOfFile = reference.hasSuffix("@file")
+        if !isOfFile, let own = container.labels.middlewares[key] { return .labels(own) }
+        if let policy = policy(reference) { return policy }
         if isOfFile { throw LabelError("\(reference) isn't in docker.policies; add its rules there") }
         // An older container of a project doesn't overrule a newer one by outliving it.
         let lenders = lenders(of: key, to: container)
@@ -99,6 +124,22 @@ struct Catalog {
 
     static func key(_ reference: String) -> String {
         reference.dropLast(reference.hasSuffix("@docker") ? "@docker".count : 0).lowercased()
+    }
+}
+
+extension Catalog.Middleware {
+    /// Of a chain.
+    var members: [String] {
+        guard case .labels(var options) = self else { return [] }
+        return options.list("chain.middlewares")
+    }
+
+    /// The login services that may be containers.
+    var loginNames: [String] {
+        switch self {
+        case .policy(let rules): rules.compactMap { $0.forwardAuth?.container?.name }
+        case .labels(var options): LoginAddress(&options).map { [$0.name] } ?? []
+        }
     }
 }
 

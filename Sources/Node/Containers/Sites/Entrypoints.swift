@@ -11,12 +11,16 @@ final class Entrypoints {
         let hasTLS: Bool
         /// Clients use HTTPS, to this frontend or to a proxy in front of it.
         let isSecure: Bool
+        /// They precede the middlewares of each router.
+        let policies: [String]
     }
 
     /// By entry point.
     let frontends: [String: Frontend]
     /// Sorted.
     let names: [String]
+    /// For a router that names none.
+    let defaults: [String]
     let reader: FragmentReader
     private let certified: Set<String>
     /// By the ports for HTTP and HTTPS.
@@ -27,15 +31,22 @@ final class Entrypoints {
             file.frontends.first { $0.settings.name == name }.map {
                 Frontend(
                     name: name, port: $0.port, hasTLS: $0.tlsOptions != nil,
-                    isSecure: $0.tlsOptions != nil || $0.settings.rules.isClientSecure)
+                    isSecure: $0.tlsOptions != nil || $0.settings.rules.isClientSecure,
+                    policies: docker.frontendPolicies[name] ?? [])
             }
         }
         (names, reader) = (frontends.keys.sorted(), FragmentReader(for: file))
+        defaults = docker.defaultEntrypoints.isEmpty ? names : docker.defaultEntrypoints
         let own = file.certificates + file.frontends.flatMap { $0.settings.tls?.certificates ?? [] }
         certified = Set(own.flatMap(\.names) + file.orderedSites.flatMap(\.names))
     }
 
     func lacksCertificate(for name: String) -> Bool { !certified.contains(name) && !certified.contains(name.wildcard) }
+
+    /// The frontends with the same policies. A router needs a backend for each group.
+    func groups(_ used: [Frontend]) -> [[Frontend]] {
+        Dictionary(grouping: used, by: \.policies).sorted { $0.key.lexicographicallyPrecedes($1.key) }.map(\.value)
+    }
 
     /// The rules for two headers on which applications behind Traefik rely.
     func forwardingRules(for used: [Frontend]) throws(ConfigurationError) -> [Configuration.RequestRule] {

@@ -21,7 +21,7 @@ struct RouterGuards {
             guard middlewares[reference] == nil else { continue }
             let meaning = Self.meaning(of: reference, in: container, catalog)
             middlewares[reference] = meaning
-            if case .known(.labels(var options)) = meaning { open += options.list("chain.middlewares") }
+            if case .known(let middleware) = meaning { open += middleware.members }
         }
     }
 
@@ -45,12 +45,10 @@ struct RouterGuards {
 }
 
 extension Catalog.Middleware {
-    /// It lists the harmless types, so that a new or misspelt one counts as a guard.
     fileprivate var mayGuard: Bool {
         switch self {
         case .policy(let rules): rules.contains(where: \.settings.isGuard)
-        case .labels(let options):
-            !options.kinds.isSubset(of: ["chain", "compress", "headers", "redirectscheme", "stripprefix"])
+        case .labels(let options): options.mayGuard
         }
     }
 }
