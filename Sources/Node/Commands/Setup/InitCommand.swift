@@ -42,7 +42,8 @@ package enum InitCommand {
                 "  triad init --vip 10.0.0.53/24 --vip-only",
                 "  triad init --vip 10.0.0.100/24 --docker '*.apps.example.com'",
                 "Writes keys and a short configuration, and starts the systemd service if the package installed one. An existing",
-                "configuration is never overwritten. You can omit --vip only with --docker, --example, or --run on an existing node.",
+                "configuration is never overwritten. You can omit --vip with --docker, --example, or --run on an existing node.",
+                "Without options, it creates the node for a triad.json5 from `triad docker --print` that is in the directory.",
             ],
             run: { (arguments) throws(UsageError) in
                 if arguments.has("example") {
@@ -54,16 +55,20 @@ package enum InitCommand {
                     warnOfUnusedNames(arguments, folder)
                     return runNode(folder)
                 }
-                let vip = try validate(arguments)
+                let prepared = describesFile(arguments) ? nil : folder.preparedText
+                let vip = prepared == nil ? try validate(arguments) : nil
                 do {
-                    try folder.requireFree()
-                    let file = try file(arguments, vip: vip)
-                    let configuration = try make(folder, file, advice)
-                    let role = arguments["vip"].map { "\(file.interface) gets the VIP \($0)" } ?? "it has no VIP"
-                    Console.error("this machine is node n1 (\(configuration.nodes[0].address)); \(role)")
-                    if file.docker != nil {
-                        Console.error(
-                            "start the agent on each machine with containers: systemctl enable --now triad-docker")
+                    try folder.requireFree(keepsFile: prepared != nil)
+                    let configuration: Configuration
+                    if let prepared {
+                        configuration = try make(folder, advice) { try $0.read(prepared).get() }
+                        Console.error("this machine is node \(configuration.nodes[0].id) of \(folder.file)")
+                    } else {
+                        configuration = try make(folder, advice, arguments, vip: vip)
+                    }
+                    if configuration.docker != nil {
+                        let agent = arguments.has("run") ? "triad docker" : "systemctl enable --now triad-docker"
+                        Console.error("each machine with containers needs the agent: \(agent)")
                     } else if list("servers", arguments).isEmpty {
                         let missing = arguments.has("vip-only") ? "a check of your service" : "your servers"
                         Console.error(
@@ -76,6 +81,12 @@ package enum InitCommand {
                     return 1
                 }
             })
+    }
+
+    /// The compose file passes an empty `--docker` if it has no names.
+    private static func describesFile(_ arguments: Arguments) -> Bool {
+        let options = ["vip", "servers", "docker", "email", "interface", "address"]
+        return arguments.has("vip-only") || options.contains { arguments[$0]?.isEmpty == false }
     }
 
     /// - Returns: the VIP, which only `--docker` can do without.
@@ -113,6 +124,8 @@ package enum InitCommand {
             vip: arguments["vip"], interface: placement?.interface ?? "",
             servers: arguments.has("vip-only") ? nil : list("servers", arguments))
         if arguments["docker"] != nil { file.docker = (list("docker", arguments), arguments["email"]) }
+        let staysAlone = vip == nil && arguments["address"] == nil
+        if staysAlone { file.statusPort = FirstFile.spareStatusPort() }
         return file
     }
 
@@ -125,17 +138,33 @@ package enum InitCommand {
         }
     }
 
+    /// Creates the node that the options describe.
+    private static func make(_ folder: NodeFolder, _ advice: Advice, _ arguments: Arguments, vip: SocketAddress?) throws
+        -> Configuration
+    {
+        let file = try file(arguments, vip: vip)
+        if file.docker?.names.isEmpty == true {
+            let remedy = "give it some (NAMES in the compose file), or save `triad docker --print` as \(folder.file)"
+            throw ChangeError(description: "--docker has no names; \(remedy)")
+        }
+        let origins = [
+            "backends": "--servers", "vip.address": "--vip", "docker.names": "--docker", "docker.acme": "--email",
+        ]
+        let configuration = try make(folder, advice) { try $0.read(file.text, madeFrom: origins) }
+        let role = arguments["vip"].map { "\(file.interface) gets the VIP \($0)" } ?? "it has no VIP"
+        Console.error("this machine is node n1 (\(configuration.nodes[0].address)); \(role)")
+        if let port = file.statusPort { Console.error("the usual status port is in use, so status.port is \(port)") }
+        return configuration
+    }
+
     /// Validates the configuration on this machine, then writes it and the keys.
-    private static func make(_ folder: NodeFolder, _ file: FirstFile, _ advice: Advice) throws -> Configuration {
+    private static func make(
+        _ folder: NodeFolder, _ advice: Advice, read: (inout ConfigurationReader) throws -> Configuration
+    ) throws -> Configuration {
         let secrets = ["gossip.key": folder.secret("gossip.key"), "admin.token": folder.secret("admin.token")]
         let variables = ["TRIAD_GOSSIP_KEY": secrets["gossip.key"], "TRIAD_TOKEN": secrets["admin.token"]]
-        let text = Array(file.text.utf8)
         var reader = ConfigurationReader(file: folder.file) { variables[$0] ?? nil }
-        let configuration = try reader.read(
-            file.text,
-            madeFrom: [
-                "backends": "--servers", "vip.address": "--vip", "docker.names": "--docker", "docker.acme": "--email",
-            ])
+        let configuration = try read(&reader)
         let problems = FencePreflight.check(
             vips: configuration.fenceAddresses(on: MemberID(0)), gate: configuration.gateUse)
         let fatal = problems.filter(\.isFatal).map(\.text)
@@ -148,7 +177,7 @@ package enum InitCommand {
             CarriedFile(path: $0.key, mode: 0o600, bytes: Array($0.value.utf8))
         }
         try folder.keep(CarriedFiles(files))
-        try folder.write(text, node: "n1", newcomer: nil)
+        try folder.write(configuration.source.text, node: configuration.nodes[0].id, newcomer: nil)
         return configuration
     }
 

@@ -1,6 +1,8 @@
 // FirstFile: the initial configuration of a cluster: short, commented, and meant to be edited.
 
+import Glibc
 import NodeSupport
+import Proxy
 
 package struct FirstFile {
     package var nodes: [Newcomer]
@@ -11,6 +13,23 @@ package struct FirstFile {
     var servers: [String]?
     /// The names that labels may claim, and the contact address for the CA.
     package var docker: (names: [String], email: String?)?
+    /// In place of `docker`: the sections that were converted from Traefik's configuration.
+    package var converted: String?
+    /// nil for the default.
+    package var statusPort: UInt16?
+
+    /// Let's Encrypt issues this many certificates for one domain at once.
+    package static let ordersPerHour = 50
+    /// The first is the default.
+    private static let statusPorts: ClosedRange<UInt16> = 8_084...8_183
+
+    package static let containerLimits = """
+          // Like Traefik, wait for long polls, quiet streams and paused downloads.
+          // `queue` is how long requests wait for a container that is being recreated.
+          timeouts: { queue: "15s", request: "60s", client: "24h", server: "24h", keepAlive: "3m", tunnel: "24h" },
+          // Single sign-on makes large headers.
+          limits: { requestHead: "128KiB", buffer: "128KiB", headers: 1000, minimumRate: "0B" },
+        """
 
     package init(nodes: [Newcomer], vip: String?, interface: String, servers: [String]? = nil) {
         (self.nodes, self.vip, self.interface) = (nodes, vip, interface)
@@ -58,7 +77,19 @@ package struct FirstFile {
         interface: "eth0", servers: ["192.0.2.21:8080", "192.0.2.22:8080"]
     ).text(adding: "")
 
-    package var text: String { text(adding: servers == nil && docker == nil ? "" : Self.adaptive) }
+    package var text: String { text(adding: servers == nil && containers == nil ? "" : Self.adaptive) }
+
+    /// A free port for a single machine on which an application has the default one; otherwise nil.
+    package static func spareStatusPort() -> UInt16? {
+        let free = statusPorts.first { port in
+            SocketAddress(address: "127.0.0.1", port: port).flatMap { OwnPorts.refusal(SOCK_STREAM, at: $0) } == nil
+        }
+        return free == statusPorts.lowerBound ? nil : free
+    }
+
+    private var containers: String? {
+        (converted ?? docker.map(Self.containers)).map { "\($0)\n\(Self.containerLimits)" }
+    }
 
     private static let adaptive = """
           // Avoids servers that fail, hang or lag, and retries GET and HEAD requests that meet one.
@@ -78,8 +109,8 @@ package struct FirstFile {
               nodes: [
             \(nodes)  ],
             \(vip)  gossip: { keyFile: "gossip.key" },
-              status: { tokenFile: "admin.token" },
-            \(keys)\(docker.map(Self.containers) ?? servers.map(Self.balancing) ?? Self.checks)
+              status: { \(statusPort.map { "port: \($0), " } ?? "")tokenFile: "admin.token" },
+            \(keys)\(containers ?? servers.map(Self.balancing) ?? Self.checks)
             }
 
             """
@@ -107,10 +138,9 @@ package struct FirstFile {
             names: \(names),
             // Certificates come from Let's Encrypt.
             acme: \(email.map { "{ email: \($0.debugDescription) }" } ?? "true"),
+            ordersPerHour: \(ordersPerHour),
             // For middlewares=lan-only@file: policies: { "lan-only": [{ notFrom: ["10.0.0.0/8"], answer: 403 }] },
           },
-          // How long requests wait for a container that is being recreated.
-          timeouts: { queue: "15s" },
         """
     }
 

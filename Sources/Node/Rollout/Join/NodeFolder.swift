@@ -74,15 +74,22 @@ package struct NodeFolder: Sendable {
 
     // MARK: Creating a node
 
+    /// The file, if it is for one node that serves containers, as `triad docker --print` writes it.
+    package var preparedText: [UInt8]? {
+        let text = ownText
+        let json = JSONValue(text.flatMap { JSON5.parse($0).value })
+        return json["nodes"].elements.count == 1 && !json["docker"].isMissing ? text : nil
+    }
+
     /// Throws if creating a node here would overwrite an existing configuration or state.
-    package func requireFree() throws(ChangeError) {
+    package func requireFree(keepsFile: Bool = false) throws(ChangeError) {
         if let node {
             throw ChangeError(
                 description:
                     "this machine is node \(node) of a cluster already (\(path)). Use `triad invite` to add machines; to "
                     + "start over, stop the node and move \(path)/* and \(data)/* away")
         }
-        if let text = ownText, !Self.examples.contains(text) {
+        if !keepsFile, let text = ownText, !Self.examples.contains(text) {
             throw ChangeError(
                 description:
                     "\(file) already has a configuration: use it as it is (`triad check \(file)`), or "
