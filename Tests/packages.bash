@@ -5,7 +5,8 @@
 . cluster/packages.bash
 
 # PROGRAM, or PROGRAM=PACKAGE if the Debian package has another name.
-forUnitTests=(ip=iproute2 nft=nftables curl openssl ps=procps python3 cc=gcc man=man-db mandoc zsh fish)
+forUnitTests=(ip=iproute2 nft=nftables curl openssl ps=procps python3 cc=gcc man=man-db mandoc zsh fish
+    /usr/share/doc/libyaml-0-2=libyaml-0-2)
 forSystemTests=(haproxy nginx wrk jq nghttp=nghttp2-client hey pebble ab=apache2-utils chromium nm=binutils redis-server
     systemd-nspawn=systemd-container node=nodejs php=php-cli /usr/sbin/apache2=apache2-bin /usr/share/tomcat10=tomcat10-user
     /usr/share/doc/libisal2=libisal2 dnsmasq=dnsmasq-base bird=bird2 conntrack iptables

@@ -35,6 +35,9 @@ RUN { apt-get update && apt-get install -y --no-install-recommends libbrotli1 li
 # PCRE2, for rules with regular expressions.
 RUN [ -n "$(find /usr/lib -name libpcre2-8.so.0)" ] \
     || { apt-get update && apt-get install -y --no-install-recommends libpcre2-8-0 && rm -rf /var/lib/apt/lists/*; }
+# libyaml, with which `triad docker` reads Traefik's files.
+RUN { apt-get update && apt-get install -y --no-install-recommends libyaml-0-2 && rm -rf /var/lib/apt/lists/*; } \
+    || echo "no libyaml in this image: Traefik's files can't be converted"
 COPY cluster/node /usr/local/bin/triad-node
 # For clouds. They need curl, jq or the platform's client, which an image of your own adds.
 COPY cluster/platforms /usr/share/triad/platforms

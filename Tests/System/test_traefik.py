@@ -1,17 +1,19 @@
 """Triad and a real Traefik read the same labels. Each request gets the same container, path, status and headers from both,
-unless Triad refuses the container and names the label."""
+unless Triad refuses the container and names the label. The same holds for Traefik's own configuration, once printed."""
 
 import base64
 import itertools
 import json
+import shutil
+import socket
 from contextlib import closing
 
 import pytest
 
 from harness import VIP, wait
-from harness.docker import StandIn, fetch, labels
+from harness.docker import RealEngine, StandIn, fetch, labels
+from harness.manual import parse
 
-pytestmark = [pytest.mark.slow, pytest.mark.needs("traefik")]
 USERS = "basicauth.users=ann:$apr1$r31.....$HqJZimcKQFAMYayBlzkrA/,bob:{SHA}W6ph5Mm5Pz8GgiULbPgzG37mj9g="
 STRIP, REDIRECT = "stripprefix.prefixes=/api", "redirectscheme.scheme=https"
 LOGIN = "forwardauth.address=http://login:8000/verify?a=b\nforwardauth.authResponseHeaders=Remote-User,X-Test"
@@ -62,13 +64,16 @@ SERVED = {
     "twice": chain(*(headers(f"customRequestHeaders.X-A={n} customResponseHeaders.X-B={n}") for n in (1, 2))),
     "compress": chain("compress=true"),
     "borrowed": chain("chain.middlewares=password1,strip0"),
+    "regex": chain("replacepathregex.regex=^/a\nreplacepathregex.replacement=/b"),
+    "cors": chain(headers("accessControlAllowOriginList=*")),
+    "added": chain("addprefix.prefix=/v2"),
+    "moved": chain("redirectregex.regex=^https?://(.*)/api/(.*)\nredirectregex.replacement=https://www.${1}/new/${2}"),
+    "limited": chain("ratelimit.average=1000\nratelimit.burst=1000", "retry.attempts=2"),
     "checked": ["services.NAME.loadbalancer.healthcheck.path=/health", "services.NAME.loadbalancer.sticky.cookie.name=lb"],
 }
 REFUSED = {
-    "regex": (chain("replacepathregex.regex=^/a\nreplacepathregex.replacement=/b"), "replacepathregex"),
-    "method": (second("HOST && Method(`POST`)"), "Method"),
+    "method": (second("HOST && Method(`POST`)", "middlewares=strip0"), "Method"),
     "order": (chain(STRIP, LOGIN), "wouldn't see"),
-    "cors": (chain(headers("accessControlAllowOriginList=*")), "accessControlAllowOriginList"),
 }
 PATHS = ["/", "/api", "/api/", "/apix", "/api?q=%20", "/api/v1/a%20b?c", "/API"]
 FORGED = {"X-Real-Ip": "192.0.2.1", "X-Forwarded-For": "192.0.2.1", "X-Forwarded-Prefix": "/x", "X-Forwarded-Port": "1"}
@@ -109,6 +114,8 @@ def start_traefik(cluster, engine, certificate):
     engine.host.spawn("traefik", *private, "traefik", *(f"--{option}" for option in options))
 
 
+@pytest.mark.slow
+@pytest.mark.needs("traefik")
 def test_both_treat_every_request_alike(cluster):
     certificate = cluster.certify("site", "DNS:*.apps.test")
     frontends = [{"name": "http", "port": 80, "hideHeaders": []}, {"name": "https", "port": 443, "tls": True, "hideHeaders": []}]
@@ -133,10 +140,136 @@ def test_both_treat_every_request_alike(cluster):
         assert [listed[name] for name in SERVED if listed[name]["state"] != "served"] == []
         for name, (_, label) in REFUSED.items():
             assert label in listed[name]["reason"] and fetch(cluster.client, f"{name}.apps.test").status == 503
-        differences = []
-        for name, scheme, (path, fields, body) in itertools.product(SERVED, ["", "https://"], REQUESTS):
-            url = f"{scheme}{name}.apps.test{path}"
-            ours, theirs = (essence(fetch(cluster.client, url, fields, body, at)) for at in (VIP, engine.host.address))
-            if ours != theirs:
-                differences.append(f"{url} {list(fields)}: only Triad {ours - theirs}, only Traefik {theirs - ours}")
-        assert not differences, f"{len(differences)} differences:\n" + "\n".join(differences)
+        compare(cluster, engine, SERVED)
+
+
+def compare(cluster, engine, names, allowed=frozenset()):
+    differences = []
+    for name, scheme, (path, fields, body) in itertools.product(names, ["", "https://"], REQUESTS):
+        url = f"{scheme}{name}.apps.test{path}"
+        ours, theirs = (essence(fetch(cluster.client, url, fields, body, at)) for at in (VIP, engine.host.address))
+        if (ours ^ theirs) - allowed:
+            differences.append(f"{url} {list(fields)}: only Triad {ours - theirs}, only Traefik {theirs - ours}")
+    assert not differences, f"{len(differences)} differences:\n" + "\n".join(differences)
+
+
+STATIC = """
+global: { checkNewVersion: false }
+providers:
+  docker: { endpoint: "ENGINE", exposedByDefault: false }
+  file: { directory: "FOLDER/rules" }
+entryPoints:
+  plain: { address: ":80", http: PLAIN }
+  public:
+    address: ":443"
+    asDefault: true
+    http: { tls: {}, middlewares: [lan@file, marked@file] }
+"""
+DYNAMIC = """
+http:
+  middlewares:
+    lan: { ipAllowList: { sourceRange: [192.0.2.1, {{ env "LAN" }}] } }
+    office: { ipallowlist: { sourcerange: [192.0.2.0/24] } }
+    marked:
+      headers: &marks
+        customRequestHeaders: { X-Env: live, X-Test: "" }
+    framed: { headers: { <<: *marks, frameDeny: true } }
+    strip: { stripPrefix: { prefixes: [/api] } }
+    gzip: { compress: {} }
+    secured: { chain: { middlewares: [staff@docker, strip] } }
+"""
+FILE_MIDDLEWARES = ["office", "framed", "gzip", "secured"]
+
+
+def describe_traefik(cluster, engine, plain):
+    """Writes Traefik's files, and lists its container. Returns its arguments, of which it ignores the second."""
+    folder = cluster.folder
+    certificate = cluster.certify("site", "DNS:*.apps.test")
+    tls = {"tls": {"certificates": [{"certFile": certificate["file"], "keyFile": certificate["keyFile"]}]}}
+    (folder / "rules/more").mkdir(parents=True)
+    (folder / "rules/more/tls.yaml").write_text(json.dumps(tls))
+    (folder / "rules/middlewares.yml").write_text(DYNAMIC)
+    (folder / "static.yml").write_text(
+        STATIC.replace("PLAIN", plain).replace("ENGINE", engine.url).replace("FOLDER", str(folder))
+    )
+    arguments = [f"--configFile={folder}/static.yml", "--entrypoints.public.http.middlewares=office@file"]
+    own = {"traefik.enable": "true", "traefik.http.middlewares.staff.basicauth.users": USERS.partition("=")[2]}
+    engine.api.add("edge", own, "172.17.1.1", [80, 443], image={"org.opencontainers.image.title": "Traefik"})
+    edge = engine.api.containers["edge"]
+    edge |= {"Path": "traefik", "Args": arguments, "Mounts": [{"Source": str(folder), "Destination": str(folder)}]}
+    edge["Config"]["Env"] = ["LAN=10.0.0.0/8"]
+    edge["HostConfig"]["PortBindings"] = {f"{port}/tcp": [{"HostPort": str(port)}] for port in (80, 443)}
+    return arguments
+
+
+def print_file(cluster, engine):
+    printed = engine.host.run(cluster.binary, "docker", "--print", DOCKER_HOST=engine.url)
+    printed.expect()
+    return printed.out
+
+
+@pytest.mark.slow
+@pytest.mark.needs("traefik")
+@pytest.mark.parametrize("plain", ["{ redirections: { entryPoint: { to: public } } }", "{ middlewares: [staff@docker] }"])
+def test_the_printed_file_does_what_traefik_does(cluster, plain):
+    sites = {name: ["routers.web.entrypoints=plain,public", f"routers.web.middlewares={name}@file"] for name in FILE_MIDDLEWARES}
+    sites["default"] = []
+    with closing(StandIn(cluster, cluster.servers)) as engine:
+        for name, lines in sites.items():
+            engine.start(name, {key.replace(".web.", f".{name}."): value for key, value in labels(name, *lines).items()})
+        engine.host.spawn("traefik", "traefik", *describe_traefik(cluster, engine, plain), LAN="10.0.0.0/8")
+        wait("Traefik", lambda: fetch(cluster.client, "https://secured.apps.test", at=engine.host.address).status == 401)
+        printed = parse(print_file(cluster, engine))
+        # Without an event, Traefik keeps the labels that Triad must do without.
+        edge = engine.api.containers.pop("edge")
+        sections = {key: printed[key] for key in ("certificates", "docker", "timeouts", "limits")}
+        frontends = [one | {"hideHeaders": []} for one in printed["frontends"]]
+        cluster.lengthen_lease()
+        (node,) = cluster.start(cluster.add_nodes(1), frontends=frontends, backends=None, **sections)
+        engine.start_agent("--url", node.address)
+        wait("Triad", lambda: [one["state"] for one in node.status()["containers"]] == ["served"] * len(sites))
+        compare(cluster, engine, sites, allowed={301, 308})
+        engine.api.containers["edge"] = edge
+        engine.check("--url", node.address).expect("No guard would be lost")
+
+
+@pytest.mark.needs("openssl")
+def test_one_machine_starts_from_the_printed_file_and_keeps_its_guards(cluster):
+    file = cluster.folder / "etc/triad.json5"
+    file.parent.mkdir()
+    with closing(StandIn(cluster, cluster.servers)) as engine:
+        engine.start("shop", labels("shop", "routers.web.entrypoints=plain,public"))
+        describe_traefik(cluster, engine, "{ middlewares: [office@file] }")
+        engine.check().expect("guard: middleware office@file on entry point plain", code=1)
+        with engine.host.entered():
+            application = socket.create_server(("127.0.0.1", 8084))
+        with application:
+            file.write_text(print_file(cluster, engine))
+            engine.check("--config", file).expect("No guard would be lost")
+            engine.api.remove("edge")
+            node = engine.host.spawn("node", cluster.binary, "init", "--run", "--docker", "", "--directory", file.parent)
+            node.wait_for("this machine is node n1")
+            engine.start_agent("--url", "127.0.0.1:8085", "--token-file", file.parent / "admin.token")
+            wait("the site", lambda: fetch(cluster.client, "https://shop.apps.test", at=engine.host.address).outcome == "shop")
+            assert fetch(cluster.client, "shop.apps.test", at=engine.host.address).status == 403
+
+
+@pytest.mark.slow
+@pytest.mark.needs("traefik", "dockerd")
+def test_a_real_engine_sends_files_that_are_in_no_volume(cluster):
+    folder = cluster.folder / "conf"
+    (folder / "rules/büro").mkdir(parents=True)
+    (folder / "real.txt").write_text(DYNAMIC)
+    (folder / "rules/büro/a link.yml").symlink_to("../../real.txt")
+    (folder / "traefik.yml").write_text(
+        "global: { checkNewVersion: false }\nproviders: { docker: {}, file: { directory: rules } }"
+    )
+    with closing(RealEngine(cluster, cluster.servers)) as engine:
+        image = engine.docker("import", "-", stdin="\0" * 1024)
+        options = [f"--volume={shutil.which('traefik')}:/traefik:ro", "--workdir=/conf", "--env=LAN=10.0.0.0/8", "-p8080:80"]
+        engine.docker("create", "--name=edge", *options, image, "/traefik")
+        engine.docker("cp", f"{folder}/.", "edge:/conf")
+        engine.docker("start", "edge")
+        printed = parse(print_file(cluster, engine))
+        assert printed["frontends"] == [{"name": "http", "port": 8080}]
+        assert printed["docker"]["policies"]["lan@file"] == {"ipAllowList.sourceRange": "192.0.2.1,10.0.0.0/8"}

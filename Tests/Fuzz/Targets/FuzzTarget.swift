@@ -12,7 +12,7 @@ enum FuzzTarget: String, CaseIterable {
     case request, response, chunked, encodings, configuration, gossip, proxy, hello, hpack, frames
     case checks, answers, authority, names, metrics, documents, imports
     case status, rules, rewrites, worker, calls, entries, storage, files, samples
-    case lists, containers, hour
+    case lists, containers, traefik, hour
 
     /// Bytes that make sense as one input; the fuzzer stays below.
     static let inputBytesMax = 4096
@@ -36,6 +36,7 @@ enum FuzzTarget: String, CaseIterable {
         case .gossip: try GossipFuzz.run(input)
         case .proxy: try ProxyHeaderFuzz.run(input)
         case .lists: try AddressListFuzz.run(input)
+        case .traefik: try TraefikFuzz.run(input)
         case .containers: try ContainerFuzz.run(input)
         case .hello: try HelloFuzz.run(input)
         case .hpack: try HPACKFuzz.run(input)

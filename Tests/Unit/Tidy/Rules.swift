@@ -72,6 +72,7 @@ enum Rules {
         "Sources/Node/Support/Processes/Subprocess.swift",  // child processes, the kill timer
         "Sources/Node/Support/Processes/SignalDescriptor.swift",  // signalfd's records
         "Sources/Node/DockerAgent/UnixSocket.swift",  // sockaddr_un
+        "Sources/Node/DockerAgent/Traefik/YAMLDocument.swift",  // libyaml's structures
         "Sources/Node/DockerAgent/Relay/RelayedConnection.swift",  // one buffer for all connections
         "Sources/Proxy/System/ArrayTransfers.swift",  // sockets to and from arrays
         "Sources/Proxy/Counters.swift",  // a block of atomic words, read by another thread

@@ -1,0 +1,219 @@
+// TraefikConversion: the configuration that does what one Traefik does, and what any configuration would lose. Each of
+// Traefik's options is converted, ignored by name because it changes nothing for clients, or listed.
+
+import NodeConfiguration
+import NodeContainers
+import NodeRollout
+import NodeSupport
+import Proxy
+
+struct TraefikConversion {
+    private let setup: TraefikSetup
+    private let policies: TraefikPolicies
+    private var entrypoints: [TraefikEntrypoint]
+    private var sections = ""
+
+    /// - Parameters:
+    ///   - others: the engine's list of containers, without Traefik's.
+    ///   - file: has the limits of the printed file.
+    init(_ container: TraefikContainer, others: [JSONValue], file: Configuration) {
+        setup = TraefikSetup(container, others: others)
+        policies = TraefikPolicies(setup, file: file)
+        entrypoints = TraefikEntrypoint.all(in: setup)
+        sections = convert().body(indent: "  ")
+        nameOtherOptions()
+    }
+
+    /// Whether all of Traefik's configuration could be read. Otherwise all frontends are closed.
+    var isComplete: Bool { !setup.losses.contains { $0.kind == .unread } }
+
+    /// The file for one machine. It begins with what it loses.
+    func text(statusPort: UInt16? = nil) -> String {
+        var file = FirstFile(nodes: [Newcomer(id: "n1", address: "127.0.0.1")], vip: nil, interface: "")
+        file.converted = sections
+        file.statusPort = statusPort
+        let closure = "Each frontend has a rule that answers 503. Remove it once this file has the unread guards."
+        let lines = losses(with: Array(file.text.utf8)).map(\.line) + (isComplete ? [] : [closure])
+        return lines.map { "// \($0)\n" }.joined() + file.text
+    }
+
+    /// What a switch to this configuration would lose, the most serious first.
+    func losses(with text: [UInt8]) -> [SwitchLoss] {
+        let file = JSONValue(JSON5.parse(text).value)
+        var lines: Set<String> = []
+        let losses = setup.losses.filter { !$0.isPrevented(file) && lines.insert($0.line).inserted }
+        return SwitchLoss.Kind.allCases.flatMap { kind in losses.filter { $0.kind == kind } }
+    }
+
+    private mutating func convert() -> PrintedValue {
+        let tls = TraefikTLS(setup)
+        let resolvers = TraefikResolvers(setup, entrypoints)
+        var order = resolvers.order
+        if order == nil, tls.certificates.isEmpty { order = replaceSelfSigned() }
+        if order != nil { warnOfOrders() }
+        for router in setup.routers { review(router) }
+        let securePorts = entrypoints.filter(\.usesTLS).map(\.port)
+        let docker = docker(order: order, tlsOptions: tls.openOptions)
+        let frontends = entrypoints.map { entrypoint in
+            if !isComplete { entrypoint.isClosed = true }
+            let settings = entrypoint.usesTLS ? tls.settings(of: entrypoint) : nil
+            return entrypoint.frontend(tls: settings, securePorts: securePorts)
+        }
+        return .keys([
+            "frontends": .list(frontends),
+            "certificates": PrintedValue.list(tls.certificates + resolvers.certificates).nonEmpty,
+            "acme": resolvers.section, "docker": docker,
+        ])
+    }
+
+    /// A frontend with TLS needs a source of certificates, so one without sites is left out.
+    /// - Returns: `docker.acme`.
+    private mutating func replaceSelfSigned() -> PrintedValue? {
+        let secure = entrypoints.filter(\.usesTLS)
+        let isNeeded = secure.contains { entrypoint in
+            let isWanted = entrypoint.options["http.tls"] != nil || entrypoint.options.flag("asDefault") == true
+            return isWanted || setup.sites.contains { $0.usesTLS || $0.entrypoints.contains(entrypoint.name) }
+        }
+        if isNeeded || secure.count == entrypoints.count {
+            let reason = "Triad has none, and orders from Let's Encrypt; for private names, add a file to certificates"
+            setup.lose(.certificate, "Traefik's self-signed certificate", reason) { !$0["certificates"].isMissing }
+            return .flag(true)
+        }
+        for entrypoint in secure {
+            setup.lose(.note, entrypoint.title, "it gets no frontend, because it has no certificate and no HTTPS site")
+        }
+        entrypoints.removeAll(where: \.usesTLS)
+        return nil
+    }
+
+    private func warnOfOrders() {
+        let secure = setup.sites.filter { site in entrypoints.contains { $0.usesTLS && $0.serves(site) } }
+        let names = Set(secure.flatMap { $0.hosts ?? [] })
+        let reason = "those beyond docker.ordersPerHour wait for their certificates; add a wildcard (wildcards.md)"
+        setup.lose(.certificate, "\(names.count) names with HTTPS", reason) { file in
+            let listed = Set(file["certificates"].elements.flatMap { $0["names"].elements }.compactMap(\.text))
+            let limit = file["docker"]["ordersPerHour"]
+            let orders = names.count { listed.isDisjoint(with: [$0, Self.wildcard(for: $0)]) }
+            return orders <= (limit.isMissing ? Configuration.DockerSection().ordersPerHour : limit.integer)
+        }
+    }
+
+    /// Converts a redirect of all requests, and names any other router that Triad won't have.
+    private func review(_ router: TraefikSetup.Router) {
+        let used = entrypoints.filter { $0.serves(router) }
+        let kind = policies.kind(of: router.middlewares)
+        let redirectsAll = Labels.isCatchAll(rule: router.rule) && !router.usesTLS && kind == .redirect
+        if redirectsAll, let options = policies.redirect(among: router.middlewares) {
+            for entrypoint in used where !entrypoint.usesTLS && entrypoint.redirect == nil {
+                entrypoint.redirect = TraefikEntrypoint.Redirect(
+                    subject: "the redirect of \(router.title)", scheme: "https",
+                    port: UInt16(options.text("port") ?? "") ?? 443, isPermanent: options.flag("permanent") == true,
+                    priority: router.priority)
+            }
+            return
+        }
+        // An application's router without a host is refused, which closes what it guards. Its redirect may reach further.
+        if router.survives, router.hosts != nil || kind != .redirect { return }
+        let shared = router.hosts.map(setup.names.intersection) ?? setup.names
+        let accompaniesDashboard =
+            shared.isEmpty && setup.routers.contains { $0.isInternal && $0.hosts == router.hosts }
+        let isOnlyForTraefik = router.provider == "docker" && shared.isEmpty && pointsAtDashboard(router)
+        if router.isInternal || accompaniesDashboard || isOnlyForTraefik {
+            return setup.lose(.note, router.title, "Traefik's own pages end with it; Triad has a status page")
+        }
+        let remedy = "write it as labels with a Host rule, or as a route or rule (routing.md)"
+        let outranksSite = setup.sites.contains { $0.hosts != nil && $0.priority <= router.priority }
+        guard kind == .guard, !shared.isEmpty, outranksSite else {
+            let middlewares = router.middlewares.isEmpty ? "" : ", with \(router.middlewares.listed)"
+            let reason = "\(router.rule) isn't converted\(middlewares); \(remedy)"
+            return setup.lose(kind == .redirect ? .redirect : .route, router.title, reason)
+        }
+        if router.hosts == nil {
+            for entrypoint in used { entrypoint.isClosed = true }
+        } else {
+            setup.closedHosts.formUnion(shared)
+        }
+        let effect = "\(router.middlewares.listed) may guard \(shared.sorted().listed(atMost: 3))"
+        setup.lose(.guard, router.title, "\(effect), which the printed file closes; \(remedy)")
+    }
+
+    /// A router on Traefik's own container leads to that container, unless it only redirects or names a service.
+    private func pointsAtDashboard(_ router: TraefikSetup.Router) -> Bool {
+        router.options["service"] == nil && policies.kind(of: router.middlewares) != .redirect
+    }
+
+    private func docker(order: PrintedValue?, tlsOptions: [String]) -> PrintedValue {
+        var shared: [String: PrintedValue] = [:]
+        var frontends: [String: PrintedValue] = [:]
+        for entrypoint in entrypoints {
+            frontends[entrypoint.name] = .text(entrypoint.name)
+            shared[entrypoint.name] = .texts(entrypoint.middlewares)
+            for middleware in entrypoint.middlewares { keep(middleware, of: entrypoint) }
+        }
+        let hasOthers = entrypoints.contains { !$0.isDefault }
+        let defaults = hasOthers ? PrintedValue.texts(entrypoints.filter(\.isDefault).map(\.name)) : nil
+        if let defaults, setup.sites.contains(where: \.entrypoints.isEmpty) {
+            setup.keep(.guard, "asDefault, which keeps sites off the other entry points") {
+                defaults.matches($0["docker"]["defaultEntrypoints"])
+            }
+        }
+        if let host = setup.defaults.host {
+            setup.keep(.route, "providers.docker.defaultRule") { $0["docker"]["defaultHost"].text == host }
+        }
+        let names = setup.constraint == nil ? Set(setup.names.map(Self.wildcard)) : setup.names
+        let contested = setup.names.filter { name in
+            Set(setup.routers.filter { $0.hosts?.contains(name) == true }.compactMap(\.project)).count > 1
+        }
+        if names.isEmpty { setup.lose(.note, "docker.names", "no running container has a site; add your names") }
+        return .keys([
+            "names": .texts(names.isEmpty ? ["*.example.com"] : names.sorted()), "shared": .texts(contested.sorted()),
+            "entrypoints": .sorted(frontends), "defaultEntrypoints": defaults,
+            "requireEnable": setup.defaults.requiresEnable ? nil : .flag(false),
+            "defaultHost": setup.defaults.host.map(PrintedValue.text), "acme": order,
+            "ordersPerHour": order == nil ? nil : .number(FirstFile.ordersPerHour), "tlsOptions": .texts(tlsOptions),
+            "frontendPolicies": PrintedValue.sorted(shared).nonEmpty,
+            "policies": policies.convert(shared: entrypoints.flatMap(\.middlewares)),
+        ])
+    }
+
+    private func keep(_ middleware: String, of entrypoint: TraefikEntrypoint) {
+        let subject = "middleware \(middleware) on \(entrypoint.title)"
+        setup.keep(policies.kind(of: [middleware]), subject) { [name = entrypoint.name, port = entrypoint.port] file in
+            let frontend = TraefikEntrypoint.frontend(for: name, at: port, in: file)["name"].text ?? ""
+            let listed = file["docker"]["frontendPolicies"][frontend].elements.compactMap(\.text)
+            return TraefikPolicies.keys(for: middleware).contains(where: listed.contains)
+        }
+    }
+
+    /// Covers a subdomain's siblings, so that a new container needs no change of the file.
+    private static func wildcard(for name: String) -> String {
+        let isSubdomain = name.split(separator: ".").count > 2 || name.hasSuffix(".localhost")
+        return isSubdomain && SocketAddress(address: name, port: 0) == nil ? "*\(name.drop { $0 != "." })" : name
+    }
+
+    private func nameOtherOptions() {
+        let options = setup.options
+        // A plugin acts only through a middleware, and Traefik ignores dynamic sections in its static file.
+        options.ignore("log", "global.checkNewVersion", "global.sendAnonymousUsage", "core.defaultRuleSyntax", "pilot")
+        options.ignore("experimental.plugins", "experimental.localPlugins", "serversTransport.insecureSkipVerify")
+        options.ignore("http", "tcp", "udp", "tls")
+        let replacements = [
+            "api": "Triad has a status page instead (monitoring.md)", "ping": "use /health on the status port",
+            "metrics": "use /metrics on the status port", "accessLog": "not converted; see logging.md",
+            "tracing": "Triad has no tracing",
+        ]
+        for (key, reason) in replacements.sorted(by: <) {
+            if options.isEnabled(key) { setup.lose(.option, key, reason) }
+            options.ignore(key)
+        }
+        let reason = "not converted; Triad uses its own defaults"
+        for key in options.takeUnread() { setup.lose(.option, key, reason) }
+        for (path, tree) in setup.files {
+            for section in ["http", "tls"] {
+                for key in tree[section]?.takeUnread() ?? [] {
+                    setup.lose(.option, "\(section).\(key) in \(path)", reason)
+                }
+            }
+        }
+    }
+}

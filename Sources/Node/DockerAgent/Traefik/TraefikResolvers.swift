@@ -1,0 +1,142 @@
+// TraefikResolvers: converts Traefik's certificate resolvers. Triad has one CA and one DNS provider, so the resolver with
+// the most users decides. Credentials are never read.
+
+import NodeConfiguration
+import NodeSupport
+import Proxy
+
+struct TraefikResolvers {
+    private static let letsEncrypt = Configuration.ACMESection().directory
+    /// The providers that lego and lexicon name alike.
+    private static let lexicon: Set<String> = [
+        "azure", "cloudns", "digitalocean", "dnsimple", "dnsmadeeasy", "dnspod", "dreamhost", "duckdns", "dynu",
+        "easydns", "gandi", "godaddy", "hetzner", "infomaniak", "inwx", "namecheap", "namesilo", "netcup", "njalla",
+        "ovh", "porkbun", "route53", "transip", "vultr",
+    ]
+    private static let otherProviders: [String: DNSProviderName] = [
+        "cloudflare": .cloudflare, "rfc2136": .rfc2136, "dnsupdate": .rfc2136, "pdns": .lexicon("powerdns"),
+        "gandiv5": .lexicon("gandi"), "linode": .lexicon("linode4"), "namedotcom": .lexicon("namecom"),
+    ]
+
+    private let setup: TraefikSetup
+    /// The top-level `acme`.
+    private(set) var section: PrintedValue?
+    /// `docker.acme`; nil if Traefik orders no certificates.
+    private(set) var order: PrintedValue?
+    private(set) var certificates: [PrintedValue] = []
+
+    init(_ setup: TraefikSetup, _ entrypoints: [TraefikEntrypoint]) {
+        self.setup = setup
+        let generated = setup.files.compactMap { $0.options["tls.stores.default.defaultGeneratedCert"] }
+        let sections = entrypoints.map { $0.options["http.tls"] } + setup.routers.map { $0.options["tls"] }
+        let users = sections.compactMap(\.self) + generated
+        defer { for user in users { user.ignore("certResolver", "domains") } }
+        func uses(of resolver: OptionTree) -> [OptionTree] {
+            users.filter { ($0.text("certResolver") ?? $0.text("resolver"))?.lowercased() == resolver.key.lowercased() }
+        }
+        let defined = setup.options.members("certificatesResolvers").sorted { uses(of: $0).count > uses(of: $1).count }
+        let main = defined.first { $0["acme"] != nil }
+        let used = defined.filter { $0 === main || !uses(of: $0).isEmpty }
+        let publisher = used.first { Self.provider(of: $0) != nil }
+        for resolver in used { compare(resolver, main: main) }
+        for resolver in defined where resolver !== main { resolver.ignore("") }
+        guard let main, let acme = main["acme"] else { return }
+        let email = acme.text("email").flatMap { $0.contains("@") ? PrintedValue.text($0) : nil }
+        func settings(_ resolver: OptionTree) -> PrintedValue {
+            let avoidsDNS = publisher != nil && Self.provider(of: resolver) == nil
+            let challenge = PrintedValue.text(resolver.isEnabled("acme.tlsChallenge") ? "tls" : "http")
+            return PrintedValue.keys(["email": email, "challenge": avoidsDNS ? challenge : nil]).nonEmpty ?? .flag(true)
+        }
+        order = settings(main)
+        section = authority(of: main, dns: publisher.flatMap(dns))
+        var covered: Set<String> = []
+        for resolver in used {
+            let domains = uses(of: resolver).flatMap { $0.members("domains") + [$0["domain"]].compactMap(\.self) }
+            for domain in domains {
+                let names = names(of: domain, hasDNS: Self.provider(of: resolver) != nil)
+                if covered.isSuperset(of: names) { continue }
+                covered.formUnion(names)
+                certificates.append(.keys(["names": .texts(names), "acme": settings(resolver)]))
+            }
+        }
+    }
+
+    private static func provider(of resolver: OptionTree) -> DNSProviderName? {
+        resolver.text("acme.dnsChallenge.provider").flatMap { lexicon.contains($0) ? .lexicon($0) : otherProviders[$0] }
+    }
+
+    private static func directory(of resolver: OptionTree) -> String { resolver.text("acme.caServer") ?? letsEncrypt }
+
+    private func compare(_ resolver: OptionTree, main: OptionTree?) {
+        let subject = "resolver \(resolver.key)"
+        guard let main, resolver["acme"] != nil else {
+            return setup.lose(.certificate, subject, "Triad orders only by ACME; add its certificates as files")
+        }
+        if let name = resolver.text("acme.dnsChallenge.provider"), Self.provider(of: resolver) == nil {
+            let reason = "Triad has no provider \(name) for the DNS challenge; set acme.dns.command (wildcards.md)"
+            setup.lose(.certificate, subject, reason) { !$0["acme"]["dns"]["command"].isMissing }
+        } else if Self.directory(of: resolver) != Self.directory(of: main) {
+            setup.lose(.certificate, subject, "Triad has one CA, that of \(main.key); add other certificates as files")
+        } else if Self.provider(of: resolver) != Self.provider(of: main) {
+            let reason = "sites get the challenge of \(main.key); list its names in certificates, with their challenge"
+            setup.lose(.certificate, subject, reason)
+        }
+    }
+
+    private func authority(of resolver: OptionTree, dns: PrintedValue?) -> PrintedValue? {
+        let subject = "resolver \(resolver.key)"
+        let directory = Self.directory(of: resolver)
+        resolver["acme"]?.ignore("storage", "keyType", "httpChallenge", "tlsChallenge", "dnsChallenge", "eab")
+        resolver["acme"]?.ignore("certificatesDuration", "certificateTimeout", "clientTimeout")
+        setup.keep(.certificate, subject) {
+            let orders = $0["docker"]["acme"].flag || !$0["docker"]["acme"].members.isEmpty
+            return orders && ($0["acme"]["directory"].text ?? Self.letsEncrypt) == directory
+        }
+        let account = resolver.text("acme.eab.kid").map { id -> PrintedValue in
+            setup.lose(.note, subject, "write its eab.hmacEncoded into eab.key, beside Triad's file")
+            return .keys(["id": .text(id), "keyFile": .text("eab.key")])
+        }
+        let roots = resolver.list("acme.caCertificates").first ?? setup.container.environment["LEGO_CA_CERTIFICATES"]
+        return PrintedValue.keys([
+            "directory": directory == Self.letsEncrypt ? nil : .text(directory),
+            "caFile": roots.flatMap(setup.adopt).map(PrintedValue.text), "account": account,
+            "profile": resolver.text("acme.profile").map(PrintedValue.text), "dns": dns,
+        ]).nonEmpty
+    }
+
+    private func dns(of resolver: OptionTree) -> PrintedValue? {
+        guard let provider = Self.provider(of: resolver), let options = resolver["acme.dnsChallenge"] else {
+            return nil
+        }
+        let subject = "the DNS challenge of resolver \(resolver.key)"
+        setup.keep(.certificate, subject) { !$0["acme"]["dns"].isMissing }
+        setup.lose(.note, subject, "its credentials belong into dns.env, beside Triad's file (wildcards.md)")
+        if case .lexicon = provider {
+            setup.lose(.note, subject, "it needs the program lexicon, which Triad's image lacks (wildcards.md)")
+        }
+        let servers = options.list("resolvers")
+        let addresses = servers.filter { (SocketAddress($0) ?? SocketAddress(address: $0, port: 53)) != nil }
+        if addresses != servers { setup.lose(.option, subject, "acme.dns.resolvers takes no names; add the addresses") }
+        // Triad polls the name servers, so a delay matters only where Traefik doesn't.
+        let skipsChecks = ["disablePropagationCheck", "propagation.disableChecks"].contains { options.flag($0) == true }
+        let delay = options.text("propagation.delayBeforeChecks") ?? options.text("delayBeforeCheck") ?? ""
+        let wait = skipsChecks ? Quantity.duration(delay) ?? Quantity.duration("\(delay)s") : nil
+        let followsCNAME = setup.container.environment["LEGO_DISABLE_CNAME_SUPPORT"] != "true"
+        return .keys([
+            "provider": .text(provider.rawValue), "credentialsFile": .text("dns.env"), "resolvers": .texts(addresses),
+            "wait": wait.map { .text(Quantity.text($0)) }, "followCNAME": followsCNAME ? .flag(true) : nil,
+        ])
+    }
+
+    /// The names of one of `tls.domains` that Triad can order.
+    private func names(of domain: OptionTree, hasDNS: Bool) -> [String] {
+        Set((domain.list("main") + domain.list("sans")).map { $0.lowercased() }).sorted().filter { name in
+            guard name.hasPrefix("*") else { return name.contains(".") }
+            let reason = hasDNS ? SwitchLoss.converted : "a wildcard needs acme.dns; each site gets its own certificate"
+            setup.lose(.certificate, name, reason) {
+                $0["certificates"].elements.flatMap { $0["names"].elements }.contains { $0.text == name }
+            }
+            return hasDNS
+        }
+    }
+}

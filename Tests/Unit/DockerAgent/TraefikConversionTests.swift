@@ -1,0 +1,169 @@
+// TraefikConversionTests: Traefik's own configuration is converted or named, and no guard vanishes.
+
+import NodeConfiguration
+import NodeRollout
+import NodeSupport
+import Testing
+
+@testable import NodeDockerAgent
+
+/// A host with Traefik and the site shop.example.com.
+private struct TraefikHost {
+    var arguments = [
+        "--providers.docker", "--entryPoints.web.address", ":80", "--entrypoints.websecure.address=:443",
+        "--certificatesresolvers.le.acme.tlschallenge",
+    ]
+    var environment: [String] = []
+    var files: [String: String] = [:]
+    var ownLabels: [String: String] = [:]
+    var labels = ["traefik.enable": "true", "traefik.http.routers.shop.rule": "Host(`shop.example.com`)"]
+    var settings = "{}"
+
+    init(_ more: String..., dynamic: String? = nil) {
+        arguments += more
+        files["/rules/a.yml"] = dynamic
+        if dynamic != nil { arguments.append("--providers.file.directory=rules/") }
+    }
+
+    /// The printed file, which must be valid, its losses, and those of the file that `triad init` writes.
+    func convert() throws -> (file: JSONValue, text: String, losses: [SwitchLoss], usual: [SwitchLoss]) {
+        func json(_ text: String) -> JSONValue { JSONValue(JSON5.parse(Array(text.utf8)).value) }
+        func object(_ labels: [String: String]) -> String {
+            "{\(PrintedValue.sorted(labels.mapValues(PrintedValue.text)).body(indent: ""))}"
+        }
+        let config = "Config: { Env: \(environment), Labels: \(object(ownLabels)) }"
+        let description = json("{ Name: '/edge', Args: \(arguments), HostConfig: \(settings), \(config) }")
+        let container = TraefikContainer(json: description) { path in
+            if let text = files[path] { return [(path, .file(Array(text.utf8)))] }
+            return path == "/rules" ? [(path, .directory)] + files.keys.map { ($0, .file([])) } : nil
+        }
+        let shop = json("{ Names: ['/shop'], Labels: \(object(labels)) }")
+        let conversion = TraefikConversion(container, others: [shop], file: try SwitchCheck.usualFile())
+        let text = conversion.text()
+        var reader = SwitchCheck.reader(of: "/nowhere/triad.json5")
+        _ = try reader.read(Array(text.utf8)).get()
+        var first = FirstFile(nodes: [], vip: nil, interface: "")
+        first.docker = (names: [], email: nil)
+        let losses = conversion.losses(with: Array(text.utf8)).filter { $0.kind != .note }
+        return (json(text), text, losses, conversion.losses(with: Array(first.text.utf8)))
+    }
+}
+
+struct TraefikConversionTests {
+    @Test func aPlainTraefikLosesNothing() throws {
+        let result = try TraefikHost("--log.level=DEBUG").convert()
+        #expect(result.losses.isEmpty && result.usual.isEmpty)
+        #expect(result.text.contains(#"names: ["*.example.com"]"#))
+    }
+
+    @Test func onlyThePrintedFileKeepsTheGuardsOfAnEntryPoint() throws {
+        let dynamic = """
+            x-lan: &lan { sourceRange: [10.0.0.0/8, {{ env "OFFICE" }}] }
+            HTTP: { middlewares: { lan: { ipAllowList: { <<: *lan } } } }
+            """
+        let option = "--entrypoints.web.http.middlewares"
+        var host = TraefikHost("\(option)=lan@file", "\(option)=staff@docker", dynamic: dynamic)
+        host.environment = ["OFFICE=192.0.2.1"]
+        host.ownLabels = ["traefik.http.middlewares.staff.basicauth.usersfile": "/users"]
+        host.files["/users"] = "# staff\nann:{SHA}W6ph5Mm5Pz8GgiULbPgzG37mj9g=\n"
+        let result = try host.convert()
+        #expect(result.losses.isEmpty)
+        #expect(result.usual.map(\.kind) == [.guard, .guard, .guard, .guard])
+        #expect(result.text.contains(#"frontendPolicies: { web: ["lan@file", "staff@docker"] }"#))
+        #expect(result.text.contains("10.0.0.0/8,192.0.2.1") && result.text.contains("ann:{SHA}"))
+    }
+
+    @Test func aFileBeatsArgumentsAndThoseBeatVariables() throws {
+        var host = TraefikHost()
+        func ports() throws -> [Int] { try host.convert().file["frontends"].elements.map { $0["port"].integer } }
+        host.environment = ["TRAEFIK_PROVIDERS_DOCKER=true", "TRAEFIK_ENTRYPOINTS_A_ADDRESS=:81"]
+        host.files["/etc/traefik/traefik.yml"] = "providers:\n  docker:\nentrypoints: { b: { address: ':82' } }"
+        #expect(try ports() == [82])
+        host.files = [:]
+        #expect(try ports() == [80, 443])
+        host.arguments = []
+        #expect(try ports() == [81])
+    }
+
+    @Test(arguments: [
+        ("/traefik.toml", "[api]"), ("/rules/b.toml", "[http]"), ("/rules/b.yml", "{{ range . }}"),
+        ("/rules/b.yml", "a: ["), ("/rules/b.yml", "a: &a [*a, *a]"),
+    ])
+    func anUnreadFileClosesEverything(path: String, text: String) throws {
+        var host = TraefikHost(dynamic: "")
+        host.files[path] = text
+        let result = try host.convert()
+        #expect(result.losses.filter(\.isDangerous).map(\.subject) == [path])
+        #expect(result.file["frontends"].elements.map { PrintedValue.closed.matches($0["rules"]) } == [true, true])
+    }
+
+    @Test(arguments: [
+        (
+            "--entrypoints.web.http.middlewares=a@file",
+            "http: { middlewares: { a: { plugin: { b: { key: s3cret } } } } }"
+        ),
+        ("--entrypoints.web.http.middlewares=missing@file", ""), ("--entrypoints.web.http.novelty=s3cret", ""),
+        ("--log", "tls: { options: { default: { clientAuth: { clientAuthType: RequireAnyClientCert } } } }"),
+        ("--log", "http: { routers: { a: { rule: Host(`shop.example.com`) && Path(`/a`), middlewares: [b] } } }"),
+        ("--providers.docker.constraints=Label(`public`, `yes`)", ""), ("--providers.redis", ""),
+    ])
+    func aGuardThatIsNotConvertedCloses(argument: String, dynamic: String) throws {
+        let result = try TraefikHost(argument, dynamic: dynamic).convert()
+        #expect(result.losses.first?.isDangerous == true)
+        #expect(result.text.contains("answer: 503") && !result.text.contains("s3cret"))
+    }
+
+    @Test func otherOptionsAndRoutersAreNamed() throws {
+        let dynamic = "{ http: { routers: { nas: { rule: Host(`nas.test`) } } }, tls: { novelty: 1 } }"
+        let result = try TraefikHost("--ocsp", dynamic: dynamic).convert()
+        #expect(result.losses.map(\.subject) == ["router nas@file", "ocsp", "tls.novelty in /rules/a.yml"])
+    }
+
+    @Test func theDNSChallengeIsConvertedWithoutCredentials() throws {
+        let tls = "--entrypoints.websecure.http.tls"
+        var host = TraefikHost(
+            "--certificatesresolvers.cf.acme.dnschallenge.provider=cloudflare", "\(tls).certresolver=cf",
+            "\(tls).domains[0].main=example.com", "\(tls).domains[0].sans=*.example.com",
+            "--entrypoints.web.http.redirections.entrypoint.to=websecure")
+        host.environment = ["CF_DNS_API_TOKEN=s3cret"]
+        let result = try host.convert()
+        #expect(result.losses.isEmpty && !result.text.contains("s3cret"))
+        #expect(result.usual.map(\.kind) == [.redirect, .certificate, .certificate, .note])
+    }
+
+    @Test func aRedirectOfAllRequestsSparesStrongerRouters() throws {
+        var host = TraefikHost()
+        host.ownLabels = [
+            "traefik.http.routers.all.rule": "HostRegexp(`.+`)", "traefik.http.routers.all.middlewares": "up",
+            "traefik.http.middlewares.up.redirectscheme.scheme": "https",
+        ]
+        let result = try host.convert()
+        #expect(result.losses.isEmpty && result.usual.first?.kind == .redirect)
+        #expect(result.text.contains(#"unless: { host: ["shop.example.com"] }"#))
+    }
+
+    @Test func aPrivatePortStaysPrivate() throws {
+        var host = TraefikHost()
+        host.settings = "{ PortBindings: { '80/tcp': [{ HostIp: '10.0.0.5', HostPort: '8000' }] } }"
+        let result = try host.convert()
+        let places = result.file["frontends"].elements.map { "\($0["address"].text ?? ""):\($0["port"].integer)" }
+        #expect(places == ["10.0.0.5:8000", "127.0.0.1:443"] && result.usual.first?.kind == .guard)
+    }
+
+    @Test func theDefaultRuleGivesNames() throws {
+        var host = TraefikHost("--providers.docker.defaultRule=Host(`{{ normalize .ContainerName }}.lab.test`)")
+        host.labels = ["traefik.enable": "true"]
+        let result = try host.convert()
+        #expect(
+            result.file["docker"]["defaultHost"].text == "{container}.lab.test" && result.text.contains("*.lab.test"))
+    }
+
+    @Test func aTruncatedArchiveIsRefused() {
+        var bytes = [UInt8](repeating: 0, count: 1_536)
+        for (offset, text) in [(0, "a.yml"), (124, "00000000002"), (156, "0"), (512, "ab")] {
+            bytes.replaceSubrange(offset..<offset + text.count, with: text.utf8)
+        }
+        #expect(TarArchive.entries(bytes)?.map(\.content) == [.file([97, 98])])
+        #expect(TarArchive.entries(Array(bytes.prefix(1_024))) == nil)
+    }
+}
