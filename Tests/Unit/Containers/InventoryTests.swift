@@ -7,6 +7,16 @@ import Testing
 @testable import NodeContainers
 
 @Suite struct InventoryTests {
+    @Test func presumedLabelsDoNotReplaceVerifiedOnes() throws {
+        var bench = try InventoryBench()
+        try bench.report([Container("a")])
+        var presumed = Container("a", "shop", "routers.inherited.rule=Host(`other.test`)")
+        presumed.hasPresumedLabels = true
+        try bench.report([presumed])
+        let hosts = bench.served.frontends[0].routes.compactMap(\.host)
+        #expect(hosts.contains("shop.test") && !hosts.contains("other.test"))
+    }
+
     private static let auth = "middlewares.auth.ipallowlist.sourcerange"
     private let rival = Container("z", "rival", "routers.web.rule=Host(`shop.test`) && Path(`/z`)", created: 0)
 

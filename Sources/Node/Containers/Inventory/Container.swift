@@ -79,6 +79,8 @@ package struct Container: Sendable, Equatable {
     package var service = ""
     package var createdMs = 0
     package var labels = Labels([:])
+    /// Its image was rebuilt, so the agent only presumes that no label is inherited.
+    package var hasPresumedLabels = false
     package var state = State.running
     package var finding = Finding.usable
     package var remark = ""
@@ -123,6 +125,7 @@ package struct Container: Sendable, Equatable {
             ownsNames: json["owns"].flag, changedMs: json["changed"].integer,
             orders: json["orders"].dictionary.mapValues(\.integer),
             absence: Absence(rawValue: text("absence")) ?? .unknown)
+        hasPresumedLabels = json["presumed"].flag
         labels = Labels(json["labels"].dictionary.compactMapValues(\.text))
         guard Limits.isName(id), !name.isEmpty, endpoints.count <= Labels.countMax, !labels.isTooLarge else {
             return nil
@@ -138,6 +141,7 @@ package struct Container: Sendable, Equatable {
         writer.field("created", createdMs)
         writer.field("exposed", exposedPort)
         if usesHostNetwork { writer.field("hostNetwork", true) }
+        if hasPresumedLabels { writer.field("presumed", true) }
         writer.object("labels", labels.write)
         writer.objects("endpoints", endpoints) {
             $1.field("port", $0.port)

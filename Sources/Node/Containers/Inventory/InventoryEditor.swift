@@ -98,7 +98,12 @@ package struct InventoryEditor {
         (container.host, container.page, container.standing) = (stored.host, stored.page, stored.standing)
         if reported == nil, stored.isListed { container.state = .gone }
         // A container's labels never change, but its image may be deleted.
-        if container.finding == .unverified {
+        let wasVerified = stored.finding != .unverified && !stored.hasPresumedLabels && !stored.isErased
+        let contradictsVerified =
+            container.hasPresumedLabels && wasVerified && container.labels.all != stored.labels.all
+        if wasVerified { container.hasPresumedLabels = false }
+        if container.finding == .unverified || contradictsVerified {
+            container.hasPresumedLabels = stored.hasPresumedLabels
             (container.labels, container.finding, container.remark) = (stored.labels, stored.finding, stored.remark)
         }
         // Its page may have no room for more labels.

@@ -16,6 +16,10 @@ struct RouterGuards {
     private var middlewares: [String: Meaning] = [:]
 
     init(of router: Labels.Router, in container: Container, _ catalog: Catalog) {
+        // Options that the file doesn't list may require a client certificate.
+        if let name = router.tlsOptions, !catalog.tlsOptions.contains(name) {
+            middlewares["tls.options=\(name)"] = .undefined
+        }
         var open = router.middlewares
         while let reference = open.popLast() {
             guard middlewares[reference] == nil else { continue }

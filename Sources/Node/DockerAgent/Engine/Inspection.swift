@@ -119,6 +119,7 @@ struct Inspection: Sendable, Equatable {
     }
 
     private mutating func read(_ all: [String: String], image: Image, _ defaults: LabelDefaults) {
+        container.hasPresumedLabels = image == .rebuilt
         let imageLabels: [String: String] = if case .labels(let labels) = image { labels } else { [:] }
         var labels = Labels(all.filter { Labels.isTraefik($0.key) && imageLabels[$0.key] != $0.value })
         let inherited = all.keys.filter { Labels.isTraefik($0) && labels.all[$0] == nil }.sorted()
