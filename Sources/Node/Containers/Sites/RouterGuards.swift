@@ -16,12 +16,16 @@ struct RouterGuards {
     private var middlewares: [String: Meaning] = [:]
 
     init(of router: Labels.Router, in container: Container, _ catalog: Catalog) {
+        // Options that the file doesn't list may require a client certificate.
+        if let name = router.tlsOptions, !catalog.tlsOptions.contains(name) {
+            middlewares["tls.options=\(name)"] = .undefined
+        }
         var open = router.middlewares
         while let reference = open.popLast() {
             guard middlewares[reference] == nil else { continue }
             let meaning = Self.meaning(of: reference, in: container, catalog)
             middlewares[reference] = meaning
-            if case .known(.labels(var options)) = meaning { open += options.list("chain.middlewares") }
+            if case .known(let middleware) = meaning { open += middleware.members }
         }
     }
 
@@ -45,12 +49,10 @@ struct RouterGuards {
 }
 
 extension Catalog.Middleware {
-    /// It lists the harmless types, so that a new or misspelt one counts as a guard.
     fileprivate var mayGuard: Bool {
         switch self {
         case .policy(let rules): rules.contains(where: \.settings.isGuard)
-        case .labels(let options):
-            !options.kinds.isSubset(of: ["chain", "compress", "headers", "redirectscheme", "stripprefix"])
+        case .labels(let options): options.mayGuard
         }
     }
 }
