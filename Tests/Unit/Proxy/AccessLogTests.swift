@@ -295,11 +295,17 @@ import Testing
         guard mount("tmpfs", rig.directory, "tmpfs", 0, "size=64k") == 0 else { return }
         defer { umount2(rig.directory, Int32(MNT_DETACH)) }
         try rig.start()
-        for index in 0..<2_000 { rig.add("GET /\(index)") }
+        for index in 0..<2_000 {
+            // The short lines that report losses may still fit, so the last requests come one by one and use up that room.
+            if index >= 1_990 { _ = rig.wait { $0.written + $0.dropped == index } }
+            rig.add("GET /\(index)")
+        }
         var metrics = rig.wait { $0.written + $0.dropped == 2_000 }
         #expect(metrics.written + metrics.dropped == 2_000 && metrics.dropped > 1_000)
         #expect(metrics.problem?.hasSuffix("can't be written: No space left on device") == true)
-        let kept = rig.lines(rig.path)
+        let kept = rig.lines(rig.path).filter { !$0.contains("\"dropped\"") }
+        let counts = rig.lines(rig.path).compactMap { UInt64($0.split(separator: ":").last?.dropLast() ?? "") }
+        let reported = counts.reduce(0, +)
         #expect(kept.count == Int(metrics.written) && kept.allSatisfy { $0.hasSuffix("\"referer\":null}") })
         #expect(rename(rig.path, rig.path + ".1") == 0 && unlink(rig.path + ".1") == 0)
         rig.log.reopen()
@@ -308,7 +314,7 @@ import Testing
         metrics = rig.wait { $0.problem == nil && $0.written == metrics.written + 1 }
         #expect(metrics.problem == nil)
         let lines = rig.lines(rig.path)
-        #expect(lines.first?.hasSuffix("\"dropped\":\(metrics.dropped)}") == true)
+        #expect(lines.first?.hasSuffix("\"dropped\":\(metrics.dropped - reported)}") == true)
         #expect(lines.last?.contains("/after") == true)
     }
 }

@@ -89,6 +89,7 @@ enum Rules {
         "Sources/Proxy/HTTP2/HTTP2Session.swift",  // a session's state, which its streams change, too
         "Sources/Proxy/HTTP2/HTTP2Stream.swift",  // a stream's state, and bytes to its reader's memory
         "Sources/Proxy/HTTP2/HTTP2Stream+Sending.swift",  // bytes from its writer's memory
+        "Sources/Proxy/History/RequestHistory.swift",  // owns the shared cells
         "Sources/Proxy/History/SharedCells.swift",  // cells that other threads read without a lock
         "Sources/Proxy/Log/LogOutput.swift",  // writes of an array's bytes
         "Sources/Proxy/Log/LogRing.swift",  // a ring that two threads share
