@@ -105,6 +105,7 @@ struct TraefikConversionTests {
         ("--entrypoints.web.http.middlewares=missing@file", ""), ("--entrypoints.web.http.novelty=s3cret", ""),
         ("--log", "tls: { options: { default: { clientAuth: { clientAuthType: RequireAnyClientCert } } } }"),
         ("--log", "http: { routers: { a: { rule: Host(`shop.example.com`) && Path(`/a`), middlewares: [b] } } }"),
+        ("--log", "http: { routers: { a: { rule: Host(`shop.example.com`) && Path(`/a`), service: noop@internal } } }"),
         ("--providers.docker.constraints=Label(`public`, `yes`)", ""), ("--providers.redis", ""),
     ])
     func aGuardThatIsNotConvertedCloses(argument: String, dynamic: String) throws {
@@ -114,8 +115,9 @@ struct TraefikConversionTests {
     }
 
     @Test func otherOptionsAndRoutersAreNamed() throws {
-        let dynamic = "{ http: { routers: { nas: { rule: Host(`nas.test`) } } }, tls: { novelty: 1 } }"
+        let dynamic = "{ http: { routers: { nas: { rule: 'Header(`Key`, `s3cret`)' } } }, tls: { novelty: 1 } }"
         let result = try TraefikHost("--ocsp", dynamic: dynamic).convert()
+        #expect(!result.text.contains("s3cret"))
         #expect(result.losses.map(\.subject) == ["router nas@file", "ocsp", "tls.novelty in /rules/a.yml"])
     }
 
@@ -123,11 +125,12 @@ struct TraefikConversionTests {
         let tls = "--entrypoints.websecure.http.tls"
         var host = TraefikHost(
             "--certificatesresolvers.cf.acme.dnschallenge.provider=cloudflare", "\(tls).certresolver=cf",
-            "\(tls).domains[0].main=example.com", "\(tls).domains[0].sans=*.example.com",
+            "\(tls).domains[0].main=example.com", "\(tls).domains[0].sans=*.example.com,www.example.com",
             "--entrypoints.web.http.redirections.entrypoint.to=websecure")
         host.environment = ["CF_DNS_API_TOKEN=s3cret"]
         let result = try host.convert()
         #expect(result.losses.isEmpty && !result.text.contains("s3cret"))
+        #expect(!result.text.contains("www.example.com"))
         #expect(result.usual.map(\.kind) == [.redirect, .certificate, .certificate, .note])
     }
 
@@ -140,6 +143,57 @@ struct TraefikConversionTests {
         let result = try host.convert()
         #expect(result.losses.isEmpty && result.usual.first?.kind == .redirect)
         #expect(result.text.contains(#"unless: { host: ["shop.example.com"] }"#))
+    }
+
+    @Test func aGuardThatHasItsTLSFromTheEntryPointIsNotLost() throws {
+        var host = TraefikHost("--entrypoints.websecure.http.tls")
+        host.labels["traefik.http.routers.admin.rule"] = "Host(`shop.example.com`) && PathPrefix(`/admin`)"
+        host.labels["traefik.http.routers.admin.middlewares"] = "lan"
+        host.labels["traefik.http.middlewares.lan.ipallowlist.sourcerange"] = "10.0.0.0/8"
+        #expect(try host.convert().losses.isEmpty)
+        host.labels["traefik.http.routers.shop.tls"] = "true"
+        let result = try host.convert()
+        #expect(result.losses.map(\.kind) == [.guard] && result.text.contains("answer: 503"))
+    }
+
+    @Test(arguments: [("novelty: 1", ["outage"]), (#"contentSecurityPolicy: "a;\nb\n""#, [])])
+    func onlyHeadersThatAreNotConvertedAreAnOutage(option: String, kinds: [String]) throws {
+        var host = TraefikHost(dynamic: "http: { middlewares: { a: { headers: { \(option) } } } }")
+        host.labels["traefik.http.routers.shop.middlewares"] = "a@file"
+        #expect(try host.convert().losses.map(\.kind.rawValue) == kinds)
+    }
+
+    @Test(arguments: ["Host(`www.example.com`)", "HostRegexp(`.+`)"])
+    func aRedirectOnTraefiksContainerIsNamed(rule: String) throws {
+        var host = TraefikHost()
+        host.ownLabels = [
+            "traefik.http.routers.www.rule": rule, "traefik.http.routers.www.middlewares": "bare,up",
+            "traefik.http.routers.www.service": "api@internal",
+            "traefik.http.middlewares.bare.redirectregex.regex": "^http://www.(.*)",
+            "traefik.http.middlewares.bare.redirectregex.replacement": "https://${1}",
+            "traefik.http.middlewares.up.redirectscheme.scheme": "https",
+        ]
+        #expect(try host.convert().losses.map(\.kind) == [.redirect])
+    }
+
+    @Test func aRedirectNamesPort443WhereverDockerPublishesIt() throws {
+        var host = TraefikHost("--entrypoints.web.http.redirections.entrypoint.to=websecure")
+        host.settings = "{ PortBindings: { '80/tcp': [{ HostPort: '8000' }], '443/tcp': [{ HostPort: '8443' }] } }"
+        #expect(try host.convert().text.contains(#"redirect: "https://{host}""#))
+    }
+
+    @Test func anEntryPointOfPlainSitesStaysPlain() throws {
+        var host = TraefikHost("--entrypoints.lan.address=:81")
+        host.labels["traefik.http.routers.shop.tls"] = "true"
+        host.labels["traefik.http.routers.inner.rule"] = "Host(`shop.lan`)"
+        host.labels["traefik.http.routers.inner.entrypoints"] = "lan"
+        #expect(try host.convert().text.contains(#"{ name: "lan", port: 81 }"#))
+        host.labels["traefik.http.routers.shop.entrypoints"] = "lan"
+        #expect(try host.convert().losses.map(\.subject) == ["router inner@docker"])
+    }
+
+    @Test func aDirectoryThatWasNeverMountedClosesNothing() throws {
+        #expect(try TraefikHost("--providers.file.directory=/absent").convert().losses.isEmpty)
     }
 
     @Test func aPrivatePortStaysPrivate() throws {

@@ -26,6 +26,7 @@ struct SwitchCheck {
     func check(_ cluster: ClusterLink, _ arguments: Arguments) throws -> Bool {
         let (containers, losses) = try judge(cluster, arguments)
         let isSafe = !losses.contains(where: \.isDangerous)
+        let closesSites = losses.contains { $0.kind == .outage } || containers.contains { $0.state == .refused }
         if arguments.has("json") {
             Console.out(Self.json(containers, losses))
         } else {
@@ -34,11 +35,13 @@ struct SwitchCheck {
             for loss in losses { Console.out("  \(loss.line)") }
             if traefik == nil {
                 Console.error("no container runs Traefik, so its own configuration wasn't checked")
+            } else if isSafe {
+                Console.out("\nNo guard would be lost\(closesSites ? ", but not every site would be served" : "").")
             } else {
-                Console.out(isSafe ? "\nNo guard would be lost." : "\nDon't switch yet: a guard may be lost.")
+                Console.out("\nDon't switch yet: a guard may be lost.")
             }
         }
-        return isSafe && !containers.contains { $0.state == .refused }
+        return isSafe && !closesSites
     }
 
     /// - Returns: whether the printed file is complete and valid.

@@ -7,7 +7,10 @@ struct SwitchLoss {
     enum Kind: String, CaseIterable {
         /// Configuration that can't be read may have any guard.
         case unread
-        case `guard`, route, redirect, certificate, option
+        case `guard`
+        /// Sites answer 503 for a middleware that isn't converted, although it is no guard.
+        case outage
+        case route, redirect, certificate, option
         /// Nothing is lost, but the operator must do or know something.
         case note
     }

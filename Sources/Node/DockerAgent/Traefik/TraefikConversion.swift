@@ -52,6 +52,7 @@ struct TraefikConversion {
         if order == nil, tls.certificates.isEmpty { order = replaceSelfSigned() }
         if order != nil { warnOfOrders() }
         for router in setup.routers { review(router) }
+        for site in setup.sites where !site.usesTLS { reviewImpliedTLS(of: site) }
         let securePorts = entrypoints.filter(\.usesTLS).map(\.port)
         let docker = docker(order: order, tlsOptions: tls.openOptions)
         let frontends = entrypoints.map { entrypoint in
@@ -98,6 +99,23 @@ struct TraefikConversion {
         }
     }
 
+    /// In a container whose other routers have `tls`, Triad keeps this one off HTTPS, where they may get its requests.
+    private func reviewImpliedTLS(of site: TraefikSetup.Router) {
+        let used = entrypoints.filter { $0.serves(site) }
+        let servesBoth = used.contains(where: \.addsTLS) && used.contains { !$0.usesTLS }
+        guard servesBoth, !site.secureRules.isEmpty else { return }
+        let kind = policies.kind(of: site.middlewares)
+        let hasSecureTwin = site.secureRules.contains(site.rule) && site.options["priority"] == nil
+        if hasSecureTwin, kind != .guard { return }
+        let reason = "it would serve only HTTP, because another router of its container has tls"
+        let remedy = "give it tls=true, or only the entry point for HTTP"
+        guard kind == .guard else {
+            return setup.lose(kind == .redirect ? .redirect : .route, site.title, "\(reason); \(remedy)")
+        }
+        setup.closedHosts.formUnion(site.hosts ?? [])
+        setup.lose(.guard, site.title, "\(reason), so the printed file closes its names; \(remedy)")
+    }
+
     /// Converts a redirect of all requests, and names any other router that Triad won't have.
     private func review(_ router: TraefikSetup.Router) {
         let used = entrypoints.filter { $0.serves(router) }
@@ -110,22 +128,30 @@ struct TraefikConversion {
                     port: UInt16(options.text("port") ?? "") ?? 443, isPermanent: options.flag("permanent") == true,
                     priority: router.priority)
             }
+            for name in policies.otherRedirects(among: router.middlewares) {
+                setup.lose(.redirect, router.title, "\(name) isn't converted; add it to a router with a Host rule")
+            }
             return
         }
         // An application's router without a host is refused, which closes what it guards. Its redirect may reach further.
         if router.survives, router.hosts != nil || kind != .redirect { return }
         let shared = router.hosts.map(setup.names.intersection) ?? setup.names
-        let accompaniesDashboard =
-            shared.isEmpty && setup.routers.contains { $0.isInternal && $0.hosts == router.hosts }
+        // A router that only redirects often names Traefik's API, because it needs some service.
+        let dashboards = setup.routers.filter { $0.isInternal && policies.kind(of: $0.middlewares) != .redirect }
+        let isDashboard = router.isInternal && kind != .redirect
+        let accompaniesDashboard = shared.isEmpty && dashboards.contains { $0.rule == router.rule }
         let isOnlyForTraefik = router.provider == "docker" && shared.isEmpty && pointsAtDashboard(router)
-        if router.isInternal || accompaniesDashboard || isOnlyForTraefik {
+        if isDashboard || accompaniesDashboard || isOnlyForTraefik {
             return setup.lose(.note, router.title, "Traefik's own pages end with it; Triad has a status page")
         }
         let remedy = "write it as labels with a Host rule, or as a route or rule (routing.md)"
         let outranksSite = setup.sites.contains { $0.hosts != nil && $0.priority <= router.priority }
-        guard kind == .guard, !shared.isEmpty, outranksSite else {
+        let blocks = kind != .redirect && router.options.text("service") == "noop@internal"
+        guard kind == .guard || blocks, !shared.isEmpty, outranksSite else {
             let middlewares = router.middlewares.isEmpty ? "" : ", with \(router.middlewares.listed)"
-            let reason = "\(router.rule) isn't converted\(middlewares); \(remedy)"
+            // The rule itself may compare a header or query with a secret.
+            let hosts = router.hosts.flatMap { $0.isEmpty ? nil : " for \($0.listed(atMost: 3))" } ?? ""
+            let reason = "its rule\(hosts) isn't converted\(middlewares); \(remedy)"
             return setup.lose(kind == .redirect ? .redirect : .route, router.title, reason)
         }
         if router.hosts == nil {
@@ -133,7 +159,7 @@ struct TraefikConversion {
         } else {
             setup.closedHosts.formUnion(shared)
         }
-        let effect = "\(router.middlewares.listed) may guard \(shared.sorted().listed(atMost: 3))"
+        let effect = "\(blocks ? "it" : router.middlewares.listed) may guard \(shared.sorted().listed(atMost: 3))"
         setup.lose(.guard, router.title, "\(effect), which the printed file closes; \(remedy)")
     }
 

@@ -20,6 +20,8 @@ final class TraefikEntrypoint {
     let options: OptionTree
     let name: String
     let port: UInt16
+    /// The port in redirects to it. Traefik names 443 even if Docker publishes another, to which a router forwards.
+    private let publicPort: UInt16
     /// nil for all addresses.
     private let address: String?
     private let isPublished: Bool
@@ -58,6 +60,7 @@ final class TraefikEntrypoint {
         self.options = options
         name = options.key.lowercased()
         port = chosen.port
+        publicPort = inner == 443 ? inner : chosen.port
         address = Self.anyAddress.contains(chosen.address) ? nil : chosen.address
         isPublished = !bindings.isEmpty
         isDefault = hasDefaults ? options.flag("asDefault") == true : name != "traefik"
@@ -69,8 +72,13 @@ final class TraefikEntrypoint {
     var title: String { "entry point \(options.key)" }
     var middlewares: [String] { options.list("http.middlewares").map { TraefikSetup.qualified($0, by: "docker") } }
 
+    /// Traefik gives TLS to all its routers.
+    var addsTLS: Bool { options.isEnabled("http.tls") }
+
+    /// Traefik serves HTTP and HTTPS on one port, but a frontend doesn't. Routers that name the entry point decide first.
     var usesTLS: Bool {
-        if options.isEnabled("http.tls") || port == 443 { return true }
+        if addsTLS || port == 443 { return true }
+        if !ownSites.isEmpty, !ownSites.contains(where: \.usesTLS), publicPort != 443 { return false }
         let mayBeSecure = port != 80 && !["web", "http"].contains(name) && options["http.redirections"] == nil
         return mayBeSecure && setup.routers.contains { $0.usesTLS && serves($0) }
     }
@@ -79,10 +87,10 @@ final class TraefikEntrypoint {
         router.entrypoints.isEmpty ? isDefault : router.entrypoints.contains(name)
     }
 
+    private var ownSites: [TraefikSetup.Router] { setup.sites.filter { $0.entrypoints.contains(name) } }
+
     private var servesHTTP: Bool {
-        if options.flag("asDefault") == true || setup.sites.contains(where: { $0.entrypoints.contains(name) }) {
-            return true
-        }
+        if options.flag("asDefault") == true || !ownSites.isEmpty { return true }
         if port == 80 || port == 443 || options["http"] != nil { return true }
         let isForStreams = setup.streamEntrypoints.contains(name)
         return isPublished && !isForStreams && setup.routers.contains { !$0.isInternal && serves($0) }
@@ -93,7 +101,8 @@ final class TraefikEntrypoint {
         defer { options.ignore("scheme", "permanent", "priority") }
         let subject = "the redirection of \(title)"
         let target = options.text("to")?.lowercased() ?? ""
-        guard let port = all.first(where: { $0.name == target })?.port ?? UInt16(target.trimmingPrefix(":")) else {
+        let named = all.first { $0.name == target }
+        guard let port = named?.publicPort ?? UInt16(target.trimmingPrefix(":")) else {
             return setup.lose(.redirect, subject, "its target is no entry point; correct `to`")
         }
         redirect = Redirect(
@@ -125,6 +134,11 @@ final class TraefikEntrypoint {
         }
         if !isPublished, setup.sites.contains(where: serves) {
             setup.lose(.route, title, "it isn't published, so its frontend listens on 127.0.0.1; choose an address")
+        }
+        if tls != nil, !addsTLS, publicPort != 443 {
+            for site in ownSites where !site.usesTLS {
+                setup.lose(.route, site.title, "port \(port) serves only HTTPS; for HTTP, use another entry point")
+            }
         }
         let proxies = networks("forwardedHeaders", as: "trustedProxies", "allow lists see the client, not the proxy")
         let senders = networks("proxyProtocol", as: "acceptProxy", "these networks must always send the header")

@@ -30,12 +30,19 @@ struct TraefikPolicies {
         return name.flatMap { setup.middlewares[$0]?.options.children.first }
     }
 
+    /// The middlewares that redirect elsewhere than to HTTPS.
+    func otherRedirects(among names: [String]) -> [String] {
+        reached(from: names).filter { isRedirect($0) && reviewed[$0]?.review.redirectsToHTTPS != true }
+    }
+
+    private func isRedirect(_ name: String) -> Bool {
+        setup.middlewares[name]?.options.children.first?.key.lowercased().hasPrefix("redirect") == true
+    }
+
     /// What is lost without these middlewares.
     func kind(of names: [String]) -> SwitchLoss.Kind {
         let all = reached(from: names).filter { members(of: $0).isEmpty }
-        let others = all.filter { name in
-            setup.middlewares[name]?.options.children.first?.key.lowercased().hasPrefix("redirect") != true
-        }
+        let others = all.filter { !isRedirect($0) }
         return mayGuard(others) ? .guard : others.count < all.count ? .redirect : .option
     }
 
@@ -51,7 +58,8 @@ struct TraefikPolicies {
                 policies[name] = .closed
                 let cause = reviewed[name]?.review.refusal ?? "its definition wasn't found"
                 let effect = used.contains(name) ? "Its sites answer 503 until you write its policy" : "No site uses it"
-                setup.lose(used.contains(name) ? kind(of: [name]) : .note, subject, "\(cause). \(effect)") {
+                let lost: SwitchLoss.Kind = kind(of: [name]) == .guard ? .guard : .outage
+                setup.lose(used.contains(name) ? lost : .note, subject, "\(cause). \(effect)") {
                     let policy = Self.policy(name, in: $0)
                     return !policy.isMissing && !PrintedValue.closed.matches(policy)
                 }
@@ -102,6 +110,10 @@ struct TraefikPolicies {
         let tree = middleware.options
         var options = Dictionary(tree.flattened.map { ($0.key, $0.value) }) { first, _ in first }
         for kind in tree.children where kind.flattened.isEmpty { options[kind.key] = kind.text("") ?? "true" }
+        // Traefik sends a header's line breaks as spaces.
+        for (key, value) in options where key.lowercased().hasPrefix("headers.") {
+            options[key] = value.split(whereSeparator: \.isNewline).joined(separator: " ")
+        }
         // An application's labels must not get at Traefik's files.
         guard !middleware.survives, let path = tree.text("basicAuth.usersFile"),
             case .file(let text) = try? setup.container.entry(at: path)

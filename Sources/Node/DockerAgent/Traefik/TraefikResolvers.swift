@@ -124,14 +124,18 @@ struct TraefikResolvers {
         let followsCNAME = setup.container.environment["LEGO_DISABLE_CNAME_SUPPORT"] != "true"
         return .keys([
             "provider": .text(provider.rawValue), "credentialsFile": .text("dns.env"), "resolvers": .texts(addresses),
-            "wait": wait.map { .text(Quantity.text($0)) }, "followCNAME": followsCNAME ? .flag(true) : nil,
+            "wait": wait.flatMap { $0 > .zero ? .text(Quantity.text($0)) : nil },
+            "followCNAME": followsCNAME ? .flag(true) : nil,
         ])
     }
 
     /// The names of one of `tls.domains` that Triad can order.
     private func names(of domain: OptionTree, hasDNS: Bool) -> [String] {
-        Set((domain.list("main") + domain.list("sans")).map { $0.lowercased() }).sorted().filter { name in
-            guard name.hasPrefix("*") else { return name.contains(".") }
+        let all = Set((domain.list("main") + domain.list("sans")).map { $0.lowercased() })
+        return all.sorted().filter { name in
+            // Let's Encrypt rejects an order that has a name beside its wildcard.
+            let isCovered = hasDNS && all.contains("*\(name.drop { $0 != "." })")
+            guard name.hasPrefix("*") else { return name.contains(".") && !isCovered }
             let reason = hasDNS ? SwitchLoss.converted : "a wildcard needs acme.dns; each site gets its own certificate"
             setup.lose(.certificate, name, reason) {
                 $0["certificates"].elements.flatMap { $0["names"].elements }.contains { $0.text == name }

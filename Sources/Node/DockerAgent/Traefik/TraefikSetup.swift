@@ -15,6 +15,8 @@ final class TraefikSetup {
         let rule: String
         /// nil if it might match any host.
         let hosts: [String]?
+        /// The rules of the routers with `tls` in its container or file.
+        let secureRules: [String]
 
         var title: String { "router \(options.key)@\(provider)" }
         var survives: Bool { project != nil }
@@ -205,10 +207,15 @@ final class TraefikSetup {
     }
 
     private func add(_ tree: OptionTree, provider: String, project: String?) {
-        for router in tree.members("http.routers") {
+        let own = tree.members("http.routers")
+        let secureRules = own.filter { $0.isEnabled("tls") }.map { $0.text("rule") ?? "" }
+        for router in own {
             let rule = router.text("rule") ?? ""
             let hosts = rule.isEmpty ? [] : Labels.hosts(ofRule: rule)
-            routers.append(Router(options: router, provider: provider, project: project, rule: rule, hosts: hosts))
+            routers.append(
+                Router(
+                    options: router, provider: provider, project: project, rule: rule, hosts: hosts,
+                    secureRules: secureRules))
         }
         for middleware in tree.members("http.middlewares") {
             // Traefik keeps the first of several files' definitions.

@@ -74,6 +74,9 @@ struct TraefikSources {
                 for name in names.sorted() { readDynamic(container.absolute("\(path)/\(name)"), depth: depth + 1) }
             case .file(let text) where isWanted:
                 files.append((path, try Self.parse(try Self.expanded(text, container.environment), at: path)))
+            // Traefik starts without it. A mounted one may have vanished after Traefik read it.
+            case nil where depth == 0 && container.hostPath(of: path) == nil:
+                losses.append(SwitchLoss(.note, path, "\(container.name) has no such file, so nothing is read from it"))
             case nil where isWanted: throw missing
             default: break
             }
