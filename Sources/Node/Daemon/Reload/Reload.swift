@@ -5,7 +5,7 @@
 //                  └─▶ rejected: nothing changes ◀─────┴ `installFailed`
 //
 // A file that was edited by hand waits before `install` for the checks of `ServerPreview`. A file that the start
-// has deferred (`EditedFile`) is checked until it passes, and is then reloaded.
+// has deferred (`EditedFile`) is reloaded if it passes, and refused if it fails while the servers in use work.
 
 import Gossip
 import NodeAdminAPI
@@ -136,7 +136,7 @@ final class Reload: Component {
         let noThread = "no thread can be started"
         switch job {
         case .file:
-            if deferred.take() != nil { announce(.check([], MachineChecks(), for: .reload)) }
+            endDeferral()
             // Without a quorum, the servers' health is unknown and a manual edit is the only way.
             let servers =
                 view.hasQuorum
@@ -196,7 +196,11 @@ final class Reload: Component {
         if !preview.candidates.isEmpty { announce(.check([], MachineChecks(), for: .reload)) }
         if waiting.contains(.file) { return startNext(view) }
         guard let objection = preview.objection else { return installFile(outcome) }
-        if case .file(let file, _, _) = outcome { state.refusedText = file.source.hash }
+        if case .file(let file, _, _) = outcome { refuse(file, objection) }
+    }
+
+    private func refuse(_ file: Configuration, _ objection: String) {
+        state.refusedText = file.source.hash
         finish(problem: "\(objection). If that is intended, use `triad apply --at-once`")
     }
 
@@ -207,8 +211,16 @@ final class Reload: Component {
         let isOutdated =
             view.hasCaughtUp && (preview.restoresService(in: view.servers.list) || view.peerUsesBackends(of: file))
         guard let objection = preview.objection, !isOutdated else { return announce(.reloadFile) }
-        guard assign(objection, to: &state.problem) else { return }
-        record(.reload, "this node keeps its last good configuration for now: \(objection)", level: .error)
+        if view.hasCaughtUp, preview.removesWorkingServer {
+            endDeferral()
+            refuse(file, objection)
+        } else if assign(objection, to: &state.problem) {
+            record(.reload, "this node keeps its last good configuration for now: \(objection)", level: .error)
+        }
+    }
+
+    private func endDeferral() {
+        if deferred.take() != nil { announce(.check([], MachineChecks(), for: .reload)) }
     }
 
     private func installFile(_ outcome: ConfigurationLoader.Outcome) {

@@ -175,12 +175,25 @@ package struct ServerPreview: Sendable {
         }
     }
 
+    /// A server that the change removes from a judged backend passes this node's own check.
+    package var removesWorkingServer: Bool {
+        changes.filter { judged.contains($0.backend) }.flatMap(\.lost).contains {
+            $0.isUp && views[$0.name]?.verdict == .up
+        }
+    }
+
     /// In each judged backend, the servers that the change removes have stopped working since, and one of the others works.
     package func restoresService(in current: ServerList) -> Bool {
         let working = Set(current.backends.joined().filter(\.isUp).map(\.id))
         return changes.filter { judged.contains($0.backend) }.allSatisfy { change in
             working.isDisjoint(with: change.lost.map(\.id)) && change.after.contains(where: mayWork)
+                && rejectedServers(of: change).isEmpty
         }
+    }
+
+    private func rejectedServers(of change: ServerChange) -> [ActiveServer] {
+        let addresses = Set(change.lost.filter(\.isUp).flatMap { rejected[$0.id.backend] ?? [] })
+        return change.gained.filter { addresses.contains($0.address.description) }
     }
 
     /// The servers that work today and would fail, or that the backend would have no working server.
@@ -205,8 +218,7 @@ package struct ServerPreview: Sendable {
         let lost = change.lost.filter(\.isUp)
         if lost.isEmpty { return nil }
         let replaces = "backend \(change.backend) would replace \(lost.map(\.label).listed(atMost: 3))"
-        let refused = Set(lost.flatMap { rejected[$0.id.backend] ?? [] })
-        let bad = change.gained.filter { refused.contains($0.address.description) }
+        let bad = rejectedServers(of: change)
         if !bad.isEmpty {
             return "\(replaces) with \(bad.map(\.label).listed(atMost: 3)), which the last deploy rejected; "
                 + "use `triad deploy` for a corrected version"

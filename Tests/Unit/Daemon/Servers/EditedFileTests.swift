@@ -13,14 +13,19 @@ import Testing
     private static let deployed = ["10.0.0.21:8082", "10.0.0.22:8082"]
     private static let renamed = SimulatedCluster.site.replacing("api", with: "shop")
 
-    @Test(arguments: [1, 3]) func aRenamedBackendWaitsForItsServers(nodes: Int) throws {
+    @Test(arguments: [1, 3]) func aRefusedFileWaitsForAReload(nodes: Int) throws {
         let cluster = try deployedCluster(nodes: nodes)
         cluster.world.failingServers = .init(Self.listed)
         try restart(cluster, with: Self.renamed + "limits: {buffer: '48KiB'},")
         try expectRefusal(cluster, "backend shop would have no server that works")
         #expect(cluster.nodes.allSatisfy { $0.addresses == Self.deployed })
 
+        // The next release starts on the file's port.
         cluster.world.failingServers = []
+        try cluster.run(for: .seconds(5))
+        #expect(cluster.nodes.allSatisfy { $0.addresses == Self.deployed })
+
+        for node in cluster.nodes { try cluster.request(.reload, on: node.id) }
         try cluster.run("the file") { cluster.nodes.allSatisfy { $0.view.servers.list.names == ["shop"] } }
         #expect(
             cluster["n1"].view.reload.problem == nil && cluster["n1"].view.configuration.limits.bufferBytes == 48 << 10)
@@ -47,6 +52,8 @@ import Testing
         try cluster.run(to: .returned)
         try restart(cluster, with: SimulatedCluster.site.replacing(":8080", with: ":8082"))
         try expectRefusal(cluster, "which the last deploy rejected")
+        cluster.world.failingServers = .init(Self.listed)
+        try cluster.run(for: .seconds(10))
         #expect(cluster["n1"].addresses == Self.listed)
     }
 
