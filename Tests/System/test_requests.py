@@ -68,7 +68,7 @@ def listed(node, *options):
 def check_the_three_questions(node, former):
     table = node.triad("requests", "--failed", "--since", "10m")
     table.expect(former.name, CLIENT, "POST shop.example/checkout", "502", "api_1 closed the connection", "server-closed: ")
-    assert "/report" not in table.out
+    assert "/report" not in table.out and f"note: {former} started" in table.err
     node.triad("requests", "--slow", "250ms").expect("GET shop.example/report", "api_1 responded in")
     assert [(one["value"], one["requests"], one["failures"]) for one in listed(node, "--top", "client")] == [(CLIENT, 7, 2)]
     assert listed(node, "--top", "path")[0]["value"] == "shop.example/cart"
@@ -78,7 +78,7 @@ def check_filters(node, request_id):
     (found,) = listed(node, "--id", request_id)
     assert (found["cause"], found["userAgent"], found["attempts"][-1]["server"]) == ("server-closed", AGENT, "api_1")
     assert len(listed(node, "--host", "SHOP.example", "--backend", "api", "--client", "10.80.0.0/24", "--path", "/ca")) == 4
-    for option in ("--host=example", "--backend=blog", "--client=10.80.0.5", "--slow=1h", "--since=1ms"):
+    for option in ("--host=example", "--backend=blog", "--client=10.80.0.5", "--slow=1h", "--since=1ms", f"--id={request_id[:12]}"):
         assert listed(node, option) == [], option
     node.triad("requests", "--top", "client", "--failed").expect("remove the filters", code=2)
 

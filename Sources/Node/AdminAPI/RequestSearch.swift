@@ -24,7 +24,6 @@ package struct RequestSearch: Sendable, Equatable {
         /// An address or a network.
         package var client: String?
         package var backend: String?
-        /// A prefix.
         package var id: String?
     }
 

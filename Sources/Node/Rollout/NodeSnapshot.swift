@@ -38,6 +38,7 @@ package struct NodeSnapshot: Sendable {
     package var agreed = BackendTable()
     /// Milliseconds since 1970.
     package var wallMs: Int64 = 0
+    package var uptime = Duration.zero
 
     package init(_ configuration: Configuration, me: MemberID, _ inspectors: Inspectors) {
         (self.configuration, self.me, self.inspectors) = (configuration, me, inspectors)

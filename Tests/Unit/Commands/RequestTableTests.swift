@@ -22,6 +22,10 @@ import Testing
         #expect(text.hasSuffix("2.4s  a responded in 9ms; queue 400ms; transfer 2s"))
     }
 
+    @Test func theDecidingRuleIsNamed() {
+        #expect(line("frontend: 'web', rule: 2, causeText: 'denied'").hasSuffix("denied; rule 2 of frontend web"))
+    }
+
     @Test func clientsCannotSteerTheTerminal() {
         #expect(line(#"method: 'GET', host: '\u001b[2J', target: '/\n\u0000\u009b\u202e'"#).contains("GET ?[2J/????"))
     }

@@ -115,6 +115,7 @@ enum PageRequests {
           const missing = new Map(results.flatMap(result => result.missing).map(({ node, text }) => [node, text]));
           const count = omitted ? `the latest ${requests.length} of ${requests.length + omitted}` : requests.length || "none";
           byId("requests-note").replaceChildren(`Matching requests at ${localTime(new Date(), "seconds")}: ${count}.`,
+            ...results.flatMap(result => result.notes ?? []).map(note => ` ${note}.`),
             ...[...missing].map(([node, text]) => element("span", { className: "failed" }, ` ${node} is missing: ${text}.`)));
         }
 

@@ -63,7 +63,9 @@ struct RequestTable {
         guard let method = request["method"].text, !method.isEmpty else {
             return "connection to \(request["frontend"].text ?? "")"
         }
-        return "\(method) \(request["host"].text ?? "")\(request["target"].text ?? "")"
+        let target = request["target"].text ?? ""
+        let host = target.hasPrefix("/") ? request["host"].text ?? "" : ""
+        return "\(method) \(host)\(target)"
     }
 
     /// The failed attempts, the outcome, and the phases that took long.
@@ -80,6 +82,9 @@ struct RequestTable {
             // The request's own phase may include earlier attempts.
             let responseMs = min(ms["response"].integer, last?["ms"].integer ?? .max)
             steps.append("\(server) responded in \(StatusText.age(responseMs))")
+        }
+        for (key, owner) in [("rule", "frontend"), ("backendRule", "backend")] where !request[key].isMissing {
+            steps.append("rule \(request[key].integer) of \(owner) \(request[owner].text ?? "")")
         }
         var transferMs = ms["total"].integer -| ms["response"].integer
         for (key, name) in [("head", "request headers"), ("auth", "login"), ("queue", "queue"), ("connect", "connect")]

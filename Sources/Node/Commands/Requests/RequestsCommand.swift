@@ -18,7 +18,7 @@ package enum RequestsCommand {
             .value("path", "PATH", "list only requests whose path begins with this"),
             .value("client", "ADDRESS", "list only requests from this address or network"),
             .value("backend", "BACKEND", "list only requests to this backend"),
-            .value("id", "ID", "find a request by the ID on its error page, or by the beginning of that ID"),
+            .value("id", "ID", "find a request by the ID on its error page or in its X-Request-Id header"),
             .flag("follow", "print requests as they end, until Ctrl-C"),
             .value(
                 "top", "WHAT",

@@ -42,6 +42,7 @@ struct RequestsOutput {
         if omitted > 0 {
             Console.error("omitted \(StatusText.count(omitted, "older request")); add a filter to see them")
         }
+        for note in response["notes"].elements.compactMap(\.text) where !asJSON { Console.error("note: \(note)") }
         reportNodes(response)
     }
 

@@ -36,6 +36,7 @@ extension NodeView {
         var node = NodeSnapshot(configuration, me: me, inspectors)
         (node.peers, node.log, node.hasQuorum) = (peerEndpoints, revisions.log, hasQuorum)
         (node.ports, node.documentKeys, node.wallMs) = (addresses.ports, documentKeys, wallMs)
+        node.uptime = uptime
         node.nodesWithoutSelections = support(for: WireVersion.selections).lacking.map(name)
         node.nodesWithoutOverrides = support(for: WireVersion.overrides).lacking.map(name)
         node.agreed = core.table

@@ -6,6 +6,9 @@ import NodeSupport
 import Proxy
 
 package struct ClusterSearch: Sendable {
+    /// A search without `since` mentions the nodes that have started within this time.
+    private static let recentStartMs = 3_600_000
+
     /// Has the latest cursor of each node, also of a missing one.
     private var search: RequestSearch
     private let nodes: [String]
@@ -60,6 +63,14 @@ package struct ClusterSearch: Sendable {
         let lost: Int = found.reduce(0) { $0 +| $1.lost }
         writer.field("omitted", omitted)
         writer.field("lost", lost)
+        writer.array("notes") { writer in
+            for node in nodes {
+                guard let ms = results[node]?.uptimeMs, ms < search.filter.sinceMs ?? Self.recentStartMs else {
+                    continue
+                }
+                writer.element("\(node) started \(StatusText.age(ms)) ago, and has no earlier requests")
+            }
+        }
         search.writeCursors(to: &writer)
     }
 

@@ -34,7 +34,7 @@ extension NodeSnapshot {
         let requests = kept.compactMap(\.self)
         return SearchResult(
             requests: requests, omitted: matches.count - requests.count, lost: cursor == nil ? 0 : recent.lost,
-            cursor: recent.cursor.description)
+            cursor: recent.cursor.description, uptimeMs: uptime.wholeMilliseconds)
     }
 
     /// The record's own object, with two more fields.
@@ -59,7 +59,7 @@ extension RequestSearch.Filter {
             if let backend, request.backend != backend { return false }
             if let name, request.host.hostName != name { return false }
             if let path, !request.path.hasPrefix(path) { return false }
-            if let id, !request.id.hasPrefix(id) { return false }
+            if let id, request.id.lowercased() != id.lowercased() { return false }
             return true
         }
     }

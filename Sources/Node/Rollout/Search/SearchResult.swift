@@ -29,6 +29,8 @@ package struct SearchResult: Sendable, Equatable {
     var top: [TopEntry] = []
     /// All requests in the period of `top`.
     var total = 0
+    /// The node has no requests from before its start.
+    var uptimeMs = Int.max
 }
 
 extension SearchResult {
@@ -48,6 +50,7 @@ extension SearchResult {
             for number in [entry.requests, entry.failed, entry.totalMs, entry.maxMs] { writer.varint(number) }
         }
         writer.varint(total)
+        writer.varint(uptimeMs)
     }
 
     init(from reader: inout ByteReader) {
@@ -70,5 +73,6 @@ extension SearchResult {
             return entry
         }
         total = Int(clamping: reader.varint())
+        uptimeMs = Int(clamping: reader.varint())
     }
 }
