@@ -196,6 +196,13 @@ struct TraefikConversionTests {
         #expect(try TraefikHost("--providers.file.directory=/absent").convert().losses.isEmpty)
     }
 
+    @Test func aTraefikWithoutSitesKeepsItsPort() throws {
+        var host = TraefikHost()
+        host.arguments = ["--providers.docker", "--entrypoints.web.address=:8000"]
+        host.labels = [:]
+        #expect(try host.convert().file["frontends"].elements.map { $0["port"].integer } == [8_000])
+    }
+
     @Test func aPrivatePortStaysPrivate() throws {
         var host = TraefikHost()
         host.settings = "{ PortBindings: { '80/tcp': [{ HostIp: '10.0.0.5', HostPort: '8000' }] } }"

@@ -93,7 +93,9 @@ final class TraefikEntrypoint {
         if options.flag("asDefault") == true || !ownSites.isEmpty { return true }
         if port == 80 || port == 443 || options["http"] != nil { return true }
         let isForStreams = setup.streamEntrypoints.contains(name)
-        return isPublished && !isForStreams && setup.routers.contains { !$0.isInternal && serves($0) }
+        let awaitsSites = setup.sites.isEmpty && isDefault
+        let isUsed = setup.routers.contains { !$0.isInternal && serves($0) }
+        return isPublished && !isForStreams && (isUsed || awaitsSites)
     }
 
     private func readRedirect(among all: [TraefikEntrypoint]) {
