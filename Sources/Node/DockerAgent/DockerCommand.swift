@@ -19,7 +19,7 @@ package enum DockerCommand {
             "Reads Traefik's labels from the engine at DOCKER_HOST (\(Engine.standard)). On a node it needs no options.",
             "Elsewhere it needs a token with may: [\"docker\"], and --url, which may list several nodes with commas.",
             "After SIGTERM the relay keeps serving until another agent takes over. Ctrl-C ends both.",
-            "--check changes nothing, and also works without a cluster. It exits with 1 if a container would be refused, a guard",
+            "--check changes nothing, and also works without a cluster. It exits with 1 if a site would be refused or closed, a guard",
             "would be lost, or Traefik's configuration can't be read. --print exits with 1 if its file is incomplete or invalid.",
         ]
     ) { (arguments) throws(UsageError) in

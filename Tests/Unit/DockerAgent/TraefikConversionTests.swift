@@ -56,6 +56,14 @@ struct TraefikConversionTests {
         #expect(result.text.contains(#"names: ["*.example.com"]"#))
     }
 
+    @Test(arguments: ["nas.local", "nas", "192.0.2.1"]) func aNameThatGetsNoCertificateIsALoss(name: String) throws {
+        var host = TraefikHost()
+        host.labels["traefik.http.routers.shop.rule"] = "Host(`\(name)`)"
+        #expect(try host.convert().losses.map(\.kind) == [.certificate])
+        host.arguments.append("--certificatesresolvers.le.acme.caserver=https://ca.example.com/directory")
+        #expect(try host.convert().losses.isEmpty)
+    }
+
     @Test func onlyThePrintedFileKeepsTheGuardsOfAnEntryPoint() throws {
         let dynamic = """
             x-lan: &lan { sourceRange: [10.0.0.0/8, {{ env "OFFICE" }}] }

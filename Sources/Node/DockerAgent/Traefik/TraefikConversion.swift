@@ -8,6 +8,10 @@ import NodeSupport
 import Proxy
 
 struct TraefikConversion {
+    private static let privateSuffixes = [
+        ".local", ".localhost", ".localdomain", ".internal", ".lan", ".home", ".home.arpa", ".corp", ".test", ".docker",
+    ]
+
     private let setup: TraefikSetup
     private let policies: TraefikPolicies
     private var entrypoints: [TraefikEntrypoint]
@@ -51,6 +55,7 @@ struct TraefikConversion {
         var order = resolvers.order
         if order == nil, tls.certificates.isEmpty { order = replaceSelfSigned() }
         if order != nil { warnOfOrders() }
+        if resolvers.order != nil { warnOfPrivateNames() }
         for router in setup.routers { review(router) }
         for site in setup.sites where !site.usesTLS { reviewImpliedTLS(of: site) }
         let securePorts = entrypoints.filter(\.usesTLS).map(\.port)
@@ -87,9 +92,28 @@ struct TraefikConversion {
         return nil
     }
 
-    private func warnOfOrders() {
+    private var secureNames: Set<String> {
         let secure = setup.sites.filter { site in entrypoints.contains { $0.usesTLS && $0.serves(site) } }
-        let names = Set(secure.flatMap { $0.hosts ?? [] })
+        return Set(secure.flatMap { $0.hosts ?? [] })
+    }
+
+    /// When an order fails, Traefik falls back to its self-signed certificate, whereas Triad refuses the handshake.
+    private func warnOfPrivateNames() {
+        let names = secureNames.filter { name in
+            let isAddress = SocketAddress(address: name, port: 0) != nil
+            return isAddress || !name.contains(".") || Self.privateSuffixes.contains(where: name.hasSuffix)
+        }
+        if names.isEmpty { return }
+        let reason =
+            "Let's Encrypt won't issue this order, and Triad has no self-signed certificate; add one to certificates (https.md)"
+        setup.lose(.certificate, "HTTPS for \(names.sorted().listed(atMost: 3))", reason) { file in
+            let hasOwnCA = file["acme"]["directory"].text?.contains("letsencrypt.org") == false
+            return hasOwnCA || file["certificates"].elements.contains { !$0["file"].isMissing }
+        }
+    }
+
+    private func warnOfOrders() {
+        let names = secureNames
         let reason = "those beyond docker.ordersPerHour wait for their certificates; add a wildcard (wildcards.md)"
         setup.lose(.certificate, "\(names.count) names with HTTPS", reason) { file in
             let listed = Set(file["certificates"].elements.flatMap { $0["names"].elements }.compactMap(\.text))
