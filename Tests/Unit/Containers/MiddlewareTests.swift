@@ -72,6 +72,8 @@ import Testing
         ("\(admin);routers.admin.middlewares=m;routers.admin.priorty=9", "/", "503"),
         ("\(admin) && Method(`PUT`)", "/admin", "/admin"),
         ("\(admin) && Method(`PUT`);routers.admin.middlewares=m", "/admin", "503"),
+        ("\(admin) && !ClientIP(`10.0.0.0/8`);routers.admin.service=noop@internal", "/admin", "503"),
+        ("\(admin) && !ClientIP(`10.0.0.0/8`);routers.admin.service=deny@file", "/admin", "503"),
     ]
 
     @Test(arguments: requests) func labelsDecideTheOutcome(labels: String, path: String, outcome: String) throws {
@@ -103,6 +105,13 @@ import Testing
             Container("a", "shop", "middlewares.all.compress=true;middlewares.lan.compress=true"),
             keys: "policies: { \(Self.lan), all: { 'chain.middlewares': 'lan' } }, frontendPolicies: { http: ['all'] }")
         #expect(try [0, 1].map { try send("/", to: served, frontend: $0) } == ["403", "/"])
+    }
+
+    @Test func labelsCannotSupplyAMemberOfAFrontendsChain() throws {
+        let served = try serve(
+            Container("a", "shop", "middlewares.lan.compress=true"),
+            keys: "policies: { all: { 'chain.middlewares': 'lan@docker' } }, frontendPolicies: { http: ['all'] }")
+        #expect(try send("/", to: served) == "503")
     }
 
     @Test(arguments: [("lan@file", "403"), ("lan", "503")])

@@ -117,14 +117,54 @@ import Testing
         try bench.report([service("front", of: project, created: created)])
         try bench.pass(minutes: 3_000)
         #expect(routes() == "/a closed, / n1.front")
-        #expect(routes(in: withoutAbsences).hasPrefix("/a closed"))
         #expect(bench.served.discovery.sites.containers[0].reason.contains("`triad containers forget admin`"))
         _ = bench.forget("admin", hasConsent: true)
         #expect(routes() == "/ n1.front")
     }
 
-    @Test mutating func aPathThatMayNeedAClientCertificateStaysClosed() throws {
-        try bench.report([service("front"), service("admin", at: "/a", "routers.web.tls.options=clients@file")])
+    @Test mutating func noNameChangesHandsBesideAnOlderMember() throws {
+        let admin = service("admin", of: "store", at: "/a", Self.guarded, created: 2)
+        bench.hasOlderMember = true
+        for containers in [[service("front")], [admin], [service("back", created: 3)], [admin]] {
+            try bench.report(containers)
+            try bench.pass(minutes: 5)
+            #expect(routes() == routes(in: withoutAbsences) && !bench.states.contains("admin served"))
+        }
+        bench.hasOlderMember = false
+        try bench.report([admin])
+        #expect(bench.states == "admin served")
+    }
+
+    @Test mutating func aGuardOnAnUnknownEntryPointClosesHTTPSToo() throws {
+        let admin = "routers.x.rule=Host(`shop.test`) && PathPrefix(`/a`);routers.x.middlewares=lan@file"
+        try bench.report([service("front", "routers.web.tls=true;\(admin);routers.x.entrypoints=vpn")])
+        #expect(routes() == "/a closed, / n1.front")
+    }
+
+    @Test mutating func aRedirectOfAllHostsLeadsAroundNoGuard() throws {
+        let redirect = "routers.all.rule=HostRegexp(`{any:.+}`);routers.all.middlewares=m"
+        try bench.report([
+            Container("a", "shop", "\(Self.guarded);\(redirect);middlewares.m.redirectscheme.scheme=https")
+        ])
+        let served = bench.served
+        let routes = served.frontends.flatMap(\.routes).filter { $0.host == "shop.test" }
+        #expect(routes.map { served.backends[$0.backend].requestRules.last?.answer } == [404, 403])
+    }
+
+    @Test(arguments: [("web", "db refused"), ("pages", "db served")])
+    mutating func anOlderAgentsDefaultRuleExposesNoTCPService(router: String, states: String) throws {
+        bench = try InventoryBench("defaultHost: '{service}.test'")
+        var container = Container("db")
+        container.labels = Labels([
+            "traefik.tcp.routers.db.rule": "HostSNI(`*`)", "traefik.http.routers.\(router).rule": "Host(`web.test`)",
+        ])
+        try bench.report([container])
+        #expect(bench.states == states)
+    }
+
+    @Test(arguments: ["tls.options=clients@file", "service=noop@internal"])
+    mutating func aPathThatAnOptionGuardsStaysClosed(option: String) throws {
+        try bench.report([service("front"), service("admin", at: "/a", "routers.web.\(option)")])
         try bench.report([service("front")])
         try bench.pass(minutes: 3_000)
         #expect(routes() == "/a closed, / n1.front")

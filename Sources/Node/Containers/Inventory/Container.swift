@@ -18,7 +18,7 @@ package struct Container: Sendable, Equatable {
 
     /// Why a container is `gone`. It is a field of its own, so earlier versions read each case as `unknown`.
     enum Absence: String, Sendable {
-        /// Its agent doesn't report stopped containers. It counts as stopped for 24 hours.
+        /// Its agent or a member can't tell stopped from removed. It counts as stopped for 24 hours.
         case unknown
         /// It keeps its names and routes.
         case stopped

@@ -37,6 +37,8 @@ package struct InventoryEditor {
         + "run `triad containers forget` for them"
 
     package private(set) var inventory: Inventory
+    /// false while a member may not know `Absence`. If a name changed hands, it would drop one project's guarded paths.
+    var recordsRemovals = true
     private let file: Configuration
     private let nowMs: Int
 
@@ -122,8 +124,10 @@ package struct InventoryEditor {
         // A removal is final, because another project may have taken the names since.
         if container.isRemoved { return }
         let wasStopped = container.isStopped
-        if let stopped {
-            container.standing.absence = stopped.includes(container) ? .stopped : .removed
+        if stopped?.includes(container) == true {
+            container.standing.absence = .stopped
+        } else if stopped != nil, recordsRemovals {
+            container.standing.absence = .removed
         } else {
             container.standing.absence = .unknown
         }
@@ -140,7 +144,7 @@ package struct InventoryEditor {
         let wildcards = Set(file.agreedCertificates.flatMap(\.names))
         for member in members where member.hasClaim {
             var standing = member.container.standing
-            if !catalog.claims.isProvisional(member.container) { standing.ownsNames = true }
+            standing.ownsNames = true
             for name in member.container.labels.names {
                 if docker.acme != nil, orders[name] == nil, allowance > 0, entrypoints.lacksCertificate(for: name),
                     !wildcards.contains(name.wildcard)

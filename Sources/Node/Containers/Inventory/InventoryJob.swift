@@ -8,6 +8,11 @@ package import NodeConfiguration
 import NodeSupport
 package import Proxy
 
+extension WireVersion {
+    /// The first version that tells a removed container from a stopped one.
+    package static let removals = 9
+}
+
 package struct InventoryJob: Sendable {
     private typealias Refusal = InventoryEditor.Refusal
     package typealias Stamp = (boot: String, sequence: Int, lines: AgentReport.Lines)
@@ -44,6 +49,8 @@ package struct InventoryJob: Sendable {
     package var stamps: [SocketAddress: Stamp] = [:]
     /// The nodes whose version can't serve containers.
     package var outdated: [String] = []
+    /// All members have `WireVersion.removals`.
+    package var recordsRemovals = false
 
     /// - Parameter known: may be older than the documents.
     package init(_ configuration: Configuration, _ documents: [Document], keys: [[UInt8]], known: Inventory) {
@@ -53,6 +60,7 @@ package struct InventoryJob: Sendable {
     package func run(_ work: Work) -> Outcome {
         let vault = Vault(gossipKeys: keys)
         var editor = InventoryEditor(Inventory(documents, vault, former: known), configuration, nowMs: wallMs)
+        editor.recordsRemovals = recordsRemovals
         var text = ""
         do {
             switch work {

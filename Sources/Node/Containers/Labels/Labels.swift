@@ -5,6 +5,8 @@ package import NodeSupport
 
 package struct Labels: Sendable, Equatable {
     struct Router: Sendable, Equatable {
+        static let noService = "noop@internal"
+
         let name: String
         var alternatives: [RouterRule.Alternative] = []
         var priority = 0
@@ -19,12 +21,16 @@ package struct Labels: Sendable, Equatable {
         /// Why this router answers 503. The container's other routers aren't affected.
         var refusal: LabelError?
         var hasUnknownOption = false
+        /// It may exist to keep requests from the container, by sending them to another service.
+        var divertsRequests = false
         var isCatchAll = false
+        /// It is a catch-all that only redirects the container's own names to HTTPS.
+        var isConfined = false
 
         /// Any of these may be a guard, so the router's requests must never go to another router instead.
-        var isGuarded: Bool { !middlewares.isEmpty || tlsOptions != nil || hasUnknownOption }
+        var isGuarded: Bool { !middlewares.isEmpty || tlsOptions != nil || hasUnknownOption || divertsRequests }
         /// Only its middlewares respond.
-        var hasNoService: Bool { service == "noop@internal" }
+        var hasNoService: Bool { service == Self.noService }
 
         func error(_ key: String, _ text: String) -> LabelError {
             LabelError("traefik.http.routers.\(name).\(key): \(text)")
@@ -141,6 +147,18 @@ package struct Labels: Sendable, Equatable {
         return Labels(all.merging(keys.filter { value($0) == nil }.map { ($0, "Host(`\(host)`)") }) { own, _ in own })
     }
 
+    /// Agents of earlier versions also complete the labels of a container that has only TCP or UDP routers. Serving the
+    /// result would expose its port without the guards of those routers.
+    /// - Parameter router: the name that an agent gives the router that it adds.
+    func checkCompletion(router: String) throws(LabelError) {
+        guard services.isEmpty, all.keys.contains(where: Self.isStream) else { return }
+        let key = "traefik.http.routers.\(router).rule"
+        guard all.keys.filter({ $0.lowercased().hasPrefix("traefik.http.routers.") }) == [key] else { return }
+        throw LabelError(
+            "\(key): may come from docker.defaultHost, and expose a TCP or UDP service; "
+                + "upgrade the agent, or add traefik.http.services.\(router).\(Self.portKey)")
+    }
+
     /// The container's ports that get requests.
     /// - Parameter exposed: the port of a service that names none; 0 if there is none.
     package func ports(exposed: UInt16) -> [UInt16] {
@@ -178,6 +196,9 @@ package struct Labels: Sendable, Equatable {
             return router
         }
         var confined = router
+        confined.isConfined = true
+        // It has none of the other routers' guards, so a request that it doesn't redirect must not reach the container.
+        confined.service = Router.noService
         confined.hosts = names
         confined.alternatives = names.map { RouterRule.Alternative(host: $0) }
         return confined
@@ -223,12 +244,14 @@ package struct Labels: Sendable, Equatable {
         var unknown = options
         unknown.ignore(["rule", "priority", "tls"])
         router.hasUnknownOption = !unknown.kinds.isEmpty
+        router.divertsRequests = router.hasNoService && router.middlewares.isEmpty
         let unsupported = try readRule(&options, into: &router)
         if let priority = try options.number("priority", in: Int.min...Int.max), priority != 0 {
             router.priority = priority
         }
         if try options.flag("tls") == false { router.usesTLS = false }
         if let unsupported {
+            if let service = router.service, services[Catalog.key(service)] == nil { router.divertsRequests = true }
             let effect = router.isGuarded ? ", so all requests that it might match get 503" : ""
             router.refusal = options.error(
                 "rule", "Triad doesn't support \(unsupported)\(effect); use Host, Path and PathPrefix")
@@ -236,7 +259,7 @@ package struct Labels: Sendable, Equatable {
         }
         do { try options.finish() } catch {
             // It may be a misspelt priority, without which another router would take the guarded requests.
-            if !router.middlewares.isEmpty { throw error }
+            if !router.middlewares.isEmpty || router.divertsRequests || router.tlsOptions != nil { throw error }
             router.refusal = error
         }
     }

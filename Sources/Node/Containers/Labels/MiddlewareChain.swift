@@ -59,7 +59,10 @@ struct MiddlewareChain {
         }
         for name in frontends.first?.policies ?? [] { try add(name, isOfFrontend: true) }
         for name in router.middlewares { try add(name, isOfFrontend: false) }
-        if router.hasNoService { requestRules += Configuration.Backend.answering(404).requestRules }
+        guard router.hasNoService else { return }
+        let notFound = Configuration.Backend.answering(404).requestRules
+        requestRules += notFound
+        if router.divertsRequests { guards.append(Guard(name: Labels.Router.noService, rules: notFound)) }
     }
 
     /// - Parameter isOfFrontend: the container's own middleware of that name can't replace a policy.
@@ -69,7 +72,11 @@ struct MiddlewareChain {
             throw router.error("middlewares", "has more than \(Self.lengthMax) entries, or a chain contains itself")
         }
         let middleware: Catalog.Middleware
-        if isOfFrontend, let policy = catalog.policy(name) {
+        if isOfFrontend {
+            guard let policy = catalog.policy(name) else {
+                throw LabelError(
+                    "docker.frontendPolicies: a chain uses \(name), which isn't in docker.policies; add it there")
+            }
             middleware = policy
         } else {
             do { middleware = try catalog.middleware(name, for: container) } catch {

@@ -62,14 +62,6 @@ final class Claims {
         for name in container.labels.names { owners[name] = owners[name] ?? container }
     }
 
-    /// Whether the container's claim must not be stored yet. Earlier versions give a name to the oldest stored owner, and
-    /// would drop the guarded paths of a newer one that is removed.
-    func isProvisional(_ container: Container) -> Bool {
-        container.labels.names.filter { !shared.covers($0) }.flatMap { formerOwners[$0, default: []] }.contains {
-            $0.project != container.project && $0.labels.isGuarded && $0.createdMs >= container.createdMs
-        }
-    }
-
     /// The container's routers with middlewares, limited to the names that its project may use and that have an owner.
     /// They count even without a claim, or other containers would get their requests without the middlewares.
     func guardedRouters(of container: Container) -> [Labels.Router] {

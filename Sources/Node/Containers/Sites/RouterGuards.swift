@@ -20,6 +20,7 @@ struct RouterGuards {
         if let name = router.tlsOptions, !catalog.tlsOptions.contains(name) {
             middlewares["tls.options=\(name)"] = .undefined
         }
+        if router.divertsRequests, let service = router.service { middlewares["service=\(service)"] = .undefined }
         var open = router.middlewares
         while let reference = open.popLast() {
             guard middlewares[reference] == nil else { continue }

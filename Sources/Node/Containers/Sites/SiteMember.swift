@@ -91,12 +91,12 @@ final class SiteMember {
         )
         let claims = Claims(containers, inventory, file, docker)
         let members = containers.enumerated().map {
-            SiteMember($1, on: hosts[$1.host, default: ""], recency: $0, claims)
+            SiteMember($1, on: hosts[$1.host, default: ""], recency: $0, claims, docker.defaults)
         }
         return (members, Catalog(members, claims, file))
     }
 
-    private init(_ container: Container, on host: String, recency: Int, _ claims: Claims) {
+    private init(_ container: Container, on host: String, recency: Int, _ claims: Claims, _ defaults: LabelDefaults) {
         self.container = container
         self.host = host
         self.recency = recency
@@ -105,6 +105,9 @@ final class SiteMember {
             try claims.grant(to: container)
             hasClaim = !container.labels.names.isEmpty
             error = container.finding == .closed ? LabelError(container.remark) : container.labels.error
+            if defaults.host != nil {
+                try container.labels.checkCompletion(router: LabelDefaults.normalized(container.service))
+            }
         } catch { self.error = error }
     }
 
@@ -159,8 +162,10 @@ final class SiteMember {
         let areKnown = wanted.allSatisfy(entrypoints.names.contains)
         let named = (areKnown ? wanted : entrypoints.names).compactMap { entrypoints.frontends[$0] }
         if router.usesTLS { return named.preferring(\.isSecure) }
+        if !areKnown, router.isGuarded { return named }
         // Traefik's entry point may add TLS to a router. If the labels do that themselves, this router is for HTTP.
-        return container.labels.usesTLS ? named.preferring { !$0.isSecure } : named
+        let isForHTTP = container.labels.usesTLS || router.isConfined
+        return isForHTTP ? named.preferring { !$0.isSecure } : named
     }
 
     private func checkRouter(of definition: Definition, _ entrypoints: Entrypoints) throws(LabelError) {

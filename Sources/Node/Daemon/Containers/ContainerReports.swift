@@ -75,6 +75,7 @@ final class ContainerReports: Component {
         (job.me, job.leader, job.leads, job.wallMs) = (view.me, view.leader, view.maintainsDocuments, view.wallMs)
         job.stamps = heard.mapValues(\.stamp)
         job.outdated = view.support(for: WireVersion.containers).older.filter(view.isAlive).map(view.name)
+        job.recordsRemovals = view.support(for: WireVersion.removals).lacking.isEmpty
         self.ticket = ticket
         if !task.start({ [job] in job.run(work) }), let ticket { emit(.respond(ticket, .busy)) }
     }
