@@ -76,9 +76,10 @@ def check_the_three_questions(node, former):
 
 def check_filters(node, request_id):
     (found,) = listed(node, "--id", request_id)
+    assert listed(node, "--id", request_id[:12]) == []
     assert (found["cause"], found["userAgent"], found["attempts"][-1]["server"]) == ("server-closed", AGENT, "api_1")
     assert len(listed(node, "--host", "SHOP.example", "--backend", "api", "--client", "10.80.0.0/24", "--path", "/ca")) == 4
-    for option in ("--host=example", "--backend=blog", "--client=10.80.0.5", "--slow=1h", "--since=1ms", f"--id={request_id[:12]}"):
+    for option in ("--host=example", "--backend=blog", "--client=10.80.0.5", "--slow=1h", "--since=1ms"):
         assert listed(node, option) == [], option
     node.triad("requests", "--top", "client", "--failed").expect("remove the filters", code=2)
 

@@ -18,6 +18,8 @@ private struct TraefikHost {
     var ownLabels: [String: String] = [:]
     var labels = ["traefik.enable": "true", "traefik.http.routers.shop.rule": "Host(`shop.example.com`)"]
     var settings = "{}"
+    /// The operator's change of the printed file.
+    var edit: (String) -> String = { $0 }
 
     init(_ more: String..., dynamic: String? = nil) {
         arguments += more
@@ -39,7 +41,7 @@ private struct TraefikHost {
         }
         let shop = json("{ Names: ['/shop'], Labels: \(object(labels)) }")
         let conversion = TraefikConversion(container, others: [shop], file: try SwitchCheck.usualFile())
-        let text = conversion.text()
+        let text = edit(conversion.text())
         var reader = SwitchCheck.reader(of: "/nowhere/triad.json5")
         _ = try reader.read(Array(text.utf8)).get()
         var first = FirstFile(nodes: [], vip: nil, interface: "")
@@ -62,6 +64,22 @@ struct TraefikConversionTests {
         #expect(try host.convert().losses.map(\.kind) == [.certificate])
         host.arguments.append("--certificatesresolvers.le.acme.caserver=https://ca.example.com/directory")
         #expect(try host.convert().losses.isEmpty)
+    }
+
+    @Test(arguments: ["", "rules: [{ notFrom: ['10.0.0.0/8'], answer: 403 }]"])
+    func aRouteInPlaceOfARouterNeedsTheGuardsOfItsEntryPoint(rules: String) throws {
+        let dynamic = """
+            http:
+              middlewares: { lan: { ipAllowList: { sourceRange: [10.0.0.0/8] } } }
+              routers: { nas: { rule: "Host(`nas.example.com`)", service: nas } }
+            """
+        var host = TraefikHost("--entrypoints.web.http.middlewares=lan@file", dynamic: dynamic)
+        let backends = "backends: [{ name: 'nas', servers: ['10.0.0.5:5000'], \(rules) }],"
+        host.edit = {
+            $0.replacing("port: 80", with: "port: 80, routes: [{ host: 'nas.example.com', backend: 'nas' }]")
+                .replacing("adaptive: true,", with: backends)
+        }
+        #expect(try host.convert().losses.contains { $0.kind == .guard } == rules.isEmpty)
     }
 
     @Test func onlyThePrintedFileKeepsTheGuardsOfAnEntryPoint() throws {

@@ -168,11 +168,13 @@ struct TraefikConversion {
         if isDashboard || accompaniesDashboard || isOnlyForTraefik {
             return setup.lose(.note, router.title, "Traefik's own pages end with it; Triad has a status page")
         }
+        for entrypoint in used { requireGuards(of: router, on: entrypoint) }
         let remedy = "write it as labels with a Host rule, or as a route or rule (routing.md)"
         let outranksSite = setup.sites.contains { $0.hosts != nil && $0.priority <= router.priority }
         let blocks = kind != .redirect && router.options.text("service") == "noop@internal"
         guard kind == .guard || blocks, !shared.isEmpty, outranksSite else {
-            let middlewares = router.middlewares.isEmpty ? "" : ", with \(router.middlewares.listed)"
+            let chain = Set(used.flatMap(\.middlewares)).sorted() + router.middlewares
+            let middlewares = chain.isEmpty ? "" : ", with \(chain.listed)"
             // The rule itself may compare a header or query with a secret.
             let hosts = router.hosts.flatMap { $0.isEmpty ? nil : " for \($0.listed(atMost: 3))" } ?? ""
             let reason = "its rule\(hosts) isn't converted\(middlewares); \(remedy)"
@@ -185,6 +187,18 @@ struct TraefikConversion {
         }
         let effect = "\(blocks ? "it" : router.middlewares.listed) may guard \(shared.sorted().listed(atMost: 3))"
         setup.lose(.guard, router.title, "\(effect), which the printed file closes; \(remedy)")
+    }
+
+    /// A route that replaces an unconverted router must not lack its guards, or those of its entry point.
+    private func requireGuards(of router: TraefikSetup.Router, on entrypoint: TraefikEntrypoint) {
+        let guards = (entrypoint.middlewares + router.middlewares).filter { policies.kind(of: [$0]) == .guard }
+        if guards.isEmpty { return }
+        let hosts: [String?] = router.hosts ?? [nil]
+        let reason = "Triad's file routes it without \(guards.listed); write that as rules of its backend (routing.md)"
+        setup.lose(.guard, router.title, reason) { [name = entrypoint.name, port = entrypoint.port] file in
+            let routes = FileRoutes(file: file, frontend: TraefikEntrypoint.frontend(for: name, at: port, in: file))
+            return !hosts.contains(where: routes.isOpen)
+        }
     }
 
     /// A router on Traefik's own container leads to that container, unless it only redirects or names a service.
