@@ -154,7 +154,8 @@ def request(node, source, port, method, path, headers, tls=None, name=None, time
         fields = [(key, "" if key in ("Date", "Retry-After", "X-Request-Id") else value) for key, value in response.getheaders()]
         # A sticky cookie has a random part.
         fields = [(key, re.sub(r"=[\w-]{22};", "=;", value)) for key, value in fields]
-        return response.status, secured, fields, response.read().decode(errors="replace")
+        body = re.sub(r'(?<="requestId":")[0-9a-f]{32}', "", response.read().decode(errors="replace"))
+        return response.status, secured, fields, body
     except (OSError, http.client.HTTPException):
         return ["failed"]
     finally:

@@ -1,5 +1,6 @@
 // TraefikConversionTests: Traefik's own configuration is converted or named, and no guard vanishes.
 
+import Glibc
 import NodeConfiguration
 import NodeRollout
 import NodeSupport
@@ -51,6 +52,7 @@ private struct TraefikHost {
     }
 }
 
+@Suite(.enabled(if: dlopen("libyaml-0.so.2", RTLD_NOW) != nil, "needs libyaml"))
 struct TraefikConversionTests {
     @Test func aPlainTraefikLosesNothing() throws {
         let result = try TraefikHost("--log.level=DEBUG").convert()
@@ -211,7 +213,7 @@ struct TraefikConversionTests {
     @Test func anEntryPointOfPlainSitesStaysPlain() throws {
         var host = TraefikHost("--entrypoints.lan.address=:81")
         host.labels["traefik.http.routers.shop.tls"] = "true"
-        host.labels["traefik.http.routers.inner.rule"] = "Host(`shop.lan`)"
+        host.labels["traefik.http.routers.inner.rule"] = "Host(`inner.example.com`)"
         host.labels["traefik.http.routers.inner.entrypoints"] = "lan"
         #expect(try host.convert().text.contains(#"{ name: "lan", port: 81 }"#))
         host.labels["traefik.http.routers.shop.entrypoints"] = "lan"
