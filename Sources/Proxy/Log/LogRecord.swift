@@ -42,13 +42,6 @@ enum LogPhase: UInt8, CaseIterable {
     case data = 0x44  // D
 }
 
-/// An attempt on a server that gave the client no response.
-struct FailedAttempt: BitwiseCopyable {
-    var server: Int32 = -1
-    var ms: Int32 = 0
-    var cause = ErrorCause.noServer
-}
-
 struct LogRecord: BitwiseCopyable {
     /// The time of the request's first byte or of the connection's start, in milliseconds of the boot clock.
     var startMs: UInt64

@@ -109,7 +109,7 @@ struct Exchange: BitwiseCopyable {
     var linkIsReusable = false
     /// The slot of the server whose connection limit this exchange counts against; -1 for none.
     var permitServer: Int32 = -1
-    var tried = TriedServers()
+    var attempts = Attempts()
     /// The key for `Balance.hash`; 0 for none.
     var key: UInt64 = 0
     /// The slot of the server that the sticky cookie selects; -1 if that server is unusable. Valid only if the backend
@@ -119,23 +119,8 @@ struct Exchange: BitwiseCopyable {
     var isStickFresh = false
     /// When the server was chosen, in microseconds: the turn's time.
     var chosenUs: UInt64 = 0
-    /// The end of the latest wait in the queue; 0 if the exchange hasn't been queued.
-    var queueEndMs: UInt64 = 0
-    /// When a waiting exchange may try the same servers again; 0 if it has servers left to try.
-    var nextRoundMs: UInt64 = 0
-    /// Attempts after the first.
-    var retries: UInt8 = 0
-    /// The retries after a stale link that remain exempt from the budget. With HTTP/2, the next link can be stale too.
-    var freeRetries: UInt8 = 8
-    /// The last failure was a timeout (504) rather than a broken connection (502).
-    var timedOut = false
-    /// An earlier attempt may have delivered the request.
-    var hasReachedServer = false
-    /// The request has been taken away from a server: see Worker+Redispatch.
-    var isRedispatched = false
     var wait = ResponseWait()
 
-    var lastFailure = FailedAttempt()
     /// Why the request has failed: see Worker+Causes.
     var cause: ErrorCause?
     /// A route, a rule or the frontend's default has chosen `backend`.

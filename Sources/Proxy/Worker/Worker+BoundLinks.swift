@@ -22,7 +22,7 @@ extension Worker {
         let server = Int(links[link].server)
         let isFit =
             servers[server].backend == exchanges[slot].backend && servers[server].isUsable
-            && servers[server].epoch == links[link].epoch && !exchanges[slot].tried.contains(Int32(server))
+            && servers[server].epoch == links[link].epoch && !exchanges[slot].attempts.tried.contains(Int32(server))
         return isFit ? server : nil
     }
 

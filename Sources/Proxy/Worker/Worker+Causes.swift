@@ -16,7 +16,8 @@ extension Worker {
         }
         guard cause.noticeKind != nil else { return }
         let link = exchanges[slot].link
-        notice(slot, .error(cause), server: Int(link.isThere ? links[link].server : exchanges[slot].lastFailure.server))
+        let server = link.isThere ? links[link].server : exchanges[slot].attempts.lastFailure.server
+        notice(slot, .error(cause), server: Int(server))
     }
 
     private mutating func currentPhase(_ slot: ExchangeSlot) -> LogPhase {
@@ -32,7 +33,7 @@ extension Worker {
     /// Records an attempt after which the request may go to another server.
     mutating func recordFailedAttempt(_ slot: ExchangeSlot, on server: Int, _ cause: ErrorCause) {
         let attempt = FailedAttempt(server: Int32(server), cause: cause)
-        exchanges[slot].lastFailure = attempt
+        exchanges[slot].attempts.lastFailure = attempt
         log.update(exchanges[slot].logEntry) { $0.endAttempt(attempt, nowMs: nowMs) }
     }
 

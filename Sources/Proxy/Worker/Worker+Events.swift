@@ -177,7 +177,6 @@ extension Worker {
         case .queued:
             queueTimedOut(slot)
         case .connecting:
-            exchanges[slot].timedOut = true
             retireParent(of: exchanges[slot].link)
             connectFailed(exchanges[slot].link, .connectTimeout)
         case .exchanging:
@@ -200,9 +199,7 @@ extension Worker {
         let server = Int(links[link].server)
         notice(slot, .timeout(.server), server: server)
         retireParent(of: link)
-        counters.add(.errors, slot: server)
-        recordError(server)
-        suspect(server)
+        blame(server, for: .interrupted)
         guard !exchanges[slot].responseStarted else {
             counters.add(.errors)
             return cut(slot, .serverTimeout)

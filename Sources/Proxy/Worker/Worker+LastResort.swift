@@ -23,7 +23,7 @@ extension Worker {
     /// Whether a request to a backend that fails open should try a server.
     @inline(never) mutating func triesLastResort(_ slot: ExchangeSlot) -> Bool {
         if exchanges[slot].isTCP || isStarting { return false }
-        let closed = Balancer.Closed(tried: exchanges[slot].tried, avoids: true)
+        let closed = Balancer.Closed(tried: exchanges[slot].attempts.tried, avoids: true)
         return backends[Int(exchanges[slot].backend)].balancer.hasServers(1, outside: closed, nowMs: nowMs)
     }
 }

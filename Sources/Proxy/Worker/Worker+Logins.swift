@@ -193,10 +193,9 @@ extension Exchange {
     fileprivate mutating func restart() {
         state = .head
         (login.headBytes, login.isPending, login.withholdsBody) = (0, false, false)
-        (requestSent, interims, retries, timedOut, tried) = (0, 0, 0, false, TriedServers())
-        hasReachedServer = false
-        isRedispatched = false
+        requestSent = 0
+        interims = 0
+        attempts = Attempts()
         hasBackend = false
-        lastFailure = FailedAttempt()
     }
 }

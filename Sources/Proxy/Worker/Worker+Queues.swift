@@ -73,7 +73,8 @@ extension Worker {
         counters.add(.everQueued, backend: backend)
         if backends[backend].queue.count == 1 { announceFirst(backend) }
         announceNewest(backend)
-        timers.set(slot.timer, deadlineMs: queueDeadline(slot))
+        let policy = retryPolicy(backend)
+        timers.set(slot.timer, deadlineMs: exchanges[slot].attempts.queueDeadline(policy, nowMs: nowMs))
         // A permit may have been released before other workers could see that this request is waiting.
         if isFirst { serveSoon(backend) }
         awaitClient(connection)
@@ -179,10 +180,10 @@ extension Worker {
                 return true
             case .server(let server):
                 leaveQueue(slot)
-                if !send(slot, to: server) { dispatchRequest(slot) }
+                send(slot, to: server)
                 return true
             case .full:
-                if exchanges[slot].tried.isEmpty { return false }
+                if exchanges[slot].attempts.tried.isEmpty { return false }
                 slot = ExchangeSlot(newestFirst ? waits.previous(before: slot.index) : waits.next(after: slot.index))
             }
         }

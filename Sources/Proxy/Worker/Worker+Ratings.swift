@@ -30,14 +30,14 @@ extension Worker {
     /// Chooses a server of a backend in which some may be avoided.
     @inline(never) mutating func chooseByRating(_ slot: ExchangeSlot, limits: ConcurrencyLimits?) -> Int? {
         let backend = Int(exchanges[slot].backend)
-        let isRepeatable = exchanges[slot].isSafe && retriesMax(of: backend) > 0
+        let isRepeatable = exchanges[slot].isSafe && retryPolicy(backend).retriesMax > 0
         if isRepeatable { ratings.noteRepeatable(backend, nowMs: nowMs) }
         let isBestProbe = isRepeatable || !ratings.getsRepeatable(backend, nowMs: nowMs)
-        let demand = Restriction.Demand(mayProbe: isBestProbe && exchanges[slot].tried.isEmpty)
+        let demand = Restriction.Demand(mayProbe: isBestProbe && exchanges[slot].attempts.tried.isEmpty)
         let filter = Balancer.RatingFilter(
             ratings: ratings, nowMs: nowMs, demand: demand, writeRatings: exchanges[slot].isSafe ? nil : writeRatings)
         let chosen = backends[backend].balancer.choose(
-            by: filter, tried: exchanges[slot].tried,
+            by: filter, tried: exchanges[slot].attempts.tried,
             key: exchanges[slot].key, preferred: backends[backend].stickName.hasBuffer ? exchanges[slot].stuck : -1,
             concurrency: limits, shunned: backends[backend].newPercent == 0 ? nil : shunnedCohort(slot))
         guard let chosen else { return nil }

@@ -12,7 +12,7 @@ extension Worker {
     /// Response phase: replaces an error response with an attempt on another server. Returns true if the response goes
     /// on to the client.
     @inline(__always) mutating func acceptResponse(_ slot: ExchangeSlot, _ response: IncomingResponse) -> Bool {
-        guard exchanges[slot].isRedispatched else { return !(response.head.isServerFault && retry(slot, response)) }
+        guard exchanges[slot].attempts.hasMoved else { return !(response.head.isServerFault && retry(slot, response)) }
         backends[Int(exchanges[slot].backend)].retryYield.end(hasHelped: !response.head.isServerFault)
         return true
     }
@@ -110,8 +110,7 @@ extension Worker {
         guard canResend(slot), hasAlternative(slot, hasResponse: false) else { return false }
         let link = exchanges[slot].link
         let server = Int(links[link].server)
-        counters.add(.errors, slot: server)
-        suspect(server)
+        blame(server, for: .unanswered)
         retireParent(of: link)
         // A reset discards what the kernel hasn't delivered, which could otherwise reach the server much later.
         if !links[link].parent.isThere { links[link].channel.resetOnClose() }
@@ -121,10 +120,10 @@ extension Worker {
         return true
     }
 
-    /// Whether the request is still in its buffer, hasn't moved yet, and the client has got nothing from its server.
+    /// Whether the request is still in its buffer, and the client has got nothing from its server.
     private mutating func canResend(_ slot: ExchangeSlot) -> Bool {
         let isUnanswered = !exchanges[slot].hasResponseHead && exchanges[slot].interims == 0
-        return isUnanswered && exchanges[slot].request.hasBuffer && !exchanges[slot].isRedispatched
+        return isUnanswered && exchanges[slot].request.hasBuffer
     }
 
     /// Whether the client may have a session on its server that no other server knows.
@@ -140,12 +139,12 @@ extension Worker {
     /// - Parameter hasResponse: the client can get an error response now, which is better than a wait in the queue.
     private mutating func hasAlternative(_ slot: ExchangeSlot, hasResponse: Bool) -> Bool {
         let backend = Int(exchanges[slot].backend)
-        var tried = exchanges[slot].tried
-        let hasRetryLeft =
-            Int(exchanges[slot].retries) < retriesMax(of: backend) && tried.count + 1 < ProxyLimits.attemptsMax
-        guard hasRetryLeft, !backends[backend].isSingle,
-            backends[backend].budget.allowsRetry(nowMs: nowMs, keepingReserve: hasResponse)
-        else { return false }
+        let policy = retryPolicy(backend)
+        let attempts = exchanges[slot].attempts
+        guard attempts.mayMove(hasResponse: hasResponse, policy, &backends[backend].budget, nowMs: nowMs) else {
+            return false
+        }
+        var tried = attempts.tried
         tried.insert(links[exchanges[slot].link].server)
         let closed = Balancer.Closed(
             tried: tried, avoids: hasResponse, concurrency: hasResponse ? concurrency : nil,
@@ -155,11 +154,6 @@ extension Worker {
 
     private mutating func redispatch(_ slot: ExchangeSlot, from server: Int, _ cause: ErrorCause) {
         recordFailedAttempt(slot, on: server, cause)
-        exchanges[slot].isRedispatched = true
-        exchanges[slot].hasReachedServer = true
-        exchanges[slot].timedOut = false
-        exchanges[slot].requestSent = 0
-        exchanges[slot].tried.insert(Int32(server))
-        if spendRetry(slot, server) { findServer(slot) } else { giveUp(slot) }
+        proceed(slot, after: .moved, on: server)
     }
 }

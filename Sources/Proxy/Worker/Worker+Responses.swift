@@ -243,9 +243,7 @@ extension Worker {
             return badResponse(slot, .headEnd)
         }
         counters.add(.errors)
-        counters.add(.errors, slot: server)
-        recordError(server)
-        suspect(server)
+        blame(server, for: .interrupted)
         cut(slot, .serverAborted)
     }
 
@@ -253,8 +251,7 @@ extension Worker {
     mutating func badResponse(_ slot: ExchangeSlot, _ refusal: Refusal) {
         let server = Int(links[exchanges[slot].link].server)
         notice(slot, .response(refusal), server: server)
-        counters.add(.errors, slot: server)
-        recordError(server)
+        blame(server, for: .invalidResponse)
         // The head may have been accepted already, but the client has got none of it.
         recordCause(slot, .invalidResponse, phase: .head)
         dropLink(slot)
@@ -324,8 +321,7 @@ extension Worker {
         let server = Int(links[exchanges[slot].link].server)
         notice(slot, .response(refusal), server: server)
         counters.add(.errors)
-        counters.add(.errors, slot: server)
-        recordError(server)
+        blame(server, for: .invalidResponse)
         cut(slot, .invalidResponse)
     }
 }

@@ -17,9 +17,6 @@ public struct SessionLease: Sendable, Equatable {
 }
 
 extension Worker {
-    /// The pause after the last usable server has refused a connection, in milliseconds.
-    static var reconnectMs: UInt64 { 200 }
-
     private var hasSessionLease: Bool { sessionLeaseEndMs != .max }
 
     /// The entry as it applies now: without a lease, the selected server is excluded too.
@@ -91,25 +88,5 @@ extension Worker {
             resetExchanges(of: server)
             closeIdleLinks(server)
         }
-    }
-
-    /// Queues an exchange whose connection attempt failed, until the server recovers or is replaced.
-    /// - Returns: false if the backend has other servers to try, or the client has waited for `timeouts.queue`.
-    mutating func awaitSelectedServer(_ slot: ExchangeSlot) -> Bool {
-        let backend = Int(exchanges[slot].backend)
-        guard backends[backend].isSingle, nowMs < queueDeadline(slot) else { return false }
-        backends[backend].reconnectAtMs = nowMs + Self.reconnectMs
-        exchanges[slot].timedOut = false
-        enqueue(slot)
-        return true
-    }
-
-    /// The end of the exchange's wait in the queue. Repeated waits for an unavailable server share one timeout.
-    mutating func queueDeadline(_ slot: ExchangeSlot) -> UInt64 {
-        let backend = Int(exchanges[slot].backend)
-        if exchanges[slot].queueEndMs == 0 || !(backends[backend].isSingle || backends[backend].rules.waitsForServers) {
-            exchanges[slot].queueEndMs = nowMs + UInt64(backends[backend].timeouts.queueMs)
-        }
-        return exchanges[slot].queueEndMs
     }
 }

@@ -1,8 +1,5 @@
-// Worker+Servers: chooses a server for a request, connects or takes a pooled connection, and retries on other servers.
-//
-// A request can be retried (RFC 9110, 9.2.2; RFC 9112, 9.3.1) if the server received none of it, whatever its method.
-// Otherwise it must be idempotent and still complete in `request`, and its response must not have started. A closed
-// pooled connection does not count as a server failure, so the first retry uses a new connection to the same server.
+// Worker+Servers: chooses a server for a request, and connects or takes a pooled connection. Worker+Failures continues
+// if the attempt fails.
 
 import CLinux
 import Glibc
@@ -14,21 +11,16 @@ extension Worker {
     mutating func findServer(_ slot: ExchangeSlot) {
         let backend = Int(exchanges[slot].backend)
         // New requests don't overtake queued ones. Retries do, and so do clients with a bound link.
-        if backends[backend].isLimited, exchanges[slot].tried.isEmpty, concurrency.isAwaited(.backend(backend)),
+        if backends[backend].isLimited, exchanges[slot].attempts.tried.isEmpty,
+            concurrency.isAwaited(.backend(backend)),
             ownServer(slot) == nil
         {
             return enqueue(slot)
         }
-        dispatchRequest(slot)
-    }
-
-    mutating func dispatchRequest(_ slot: ExchangeSlot) {
-        while true {
-            switch choose(slot) {
-            case .server(let server): if send(slot, to: server) { return }
-            case .full: return enqueue(slot)
-            case .none: return giveUp(slot)
-            }
+        switch choose(slot) {
+        case .server(let server): send(slot, to: server)
+        case .full: enqueue(slot)
+        case .none: giveUp(slot)
         }
     }
 
@@ -59,14 +51,13 @@ extension Worker {
                 return .full
             } else if backends[backend].isSingle, backends[backend].balancer.candidates.isEmpty {
                 return .full
-            } else if exchanges[slot].timedOut, !exchanges[slot].tried.isEmpty {
-                // A lost SYN is retransmitted only after a second (RFC 6298, 2), when `timeouts.connect` has expired.
-                // So if no other server is left, try the same servers again with a new connection.
-                exchanges[slot].tried = TriedServers()
-            } else if backends[backend].rules.waitsForServers {
-                guard beginNextRound(slot) else { return .full }
             } else {
-                return isStarting && exchanges[slot].tried.isEmpty ? .full : .none
+                let policy = retryPolicy(backend)
+                switch exchanges[slot].attempts.nextRound(policy, nowMs: nowMs) {
+                case .again: continue
+                case .later: return .full
+                case .over: return isStarting && exchanges[slot].attempts.tried.isEmpty ? .full : .none
+                }
             }
         }
     }
@@ -79,81 +70,28 @@ extension Worker {
             return chooseByRating(slot, limits: limits)
         }
         return backends[backend].balancer.choose(
-            nowMs: nowMs, tried: exchanges[slot].tried, key: exchanges[slot].key,
+            nowMs: nowMs, tried: exchanges[slot].attempts.tried, key: exchanges[slot].key,
             preferred: backends[backend].stickName.hasBuffer ? exchanges[slot].stuck : -1, concurrency: limits,
             shunned: backends[backend].newPercent == 0 ? nil : shunnedCohort(slot))
     }
 
-    /// Sends the exchange's request to a server. False when that failed at once and another one may be tried.
-    mutating func send(_ slot: ExchangeSlot, to server: Int) -> Bool {
+    /// Sends the exchange's request to a server.
+    mutating func send(_ slot: ExchangeSlot, to server: Int) {
         // For a request that cannot be retried, `acquireIdleLink` first checks that the pooled connection is still open.
         if !exchanges[slot].isTCP, !exchanges[slot].sendsHeader,
             let link = acquireBoundLink(slot, server) ?? acquireIdleLink(server, for: slot)
         {
             attach(slot, link, server)
             exchanges[slot].state = .exchanging
-            pump(slot)
-            return true
+            return pump(slot)
         }
-        if connect(slot, server) || awaitSelectedServer(slot) { return true }
-        exchanges[slot].tried.insert(Int32(server))
-        if mayReconnect(slot) || spendRetry(slot, server) { return false }
-        giveUp(slot)
-        return true
-    }
-
-    mutating func giveUp(_ slot: ExchangeSlot) {
-        let foundNone = exchanges[slot].tried.isEmpty
-        if foundNone { counters.add(.unserved, backend: Int(exchanges[slot].backend)) }
-        let cause = foundNone && !exchanges[slot].timedOut ? .noServer : exchanges[slot].lastFailure.cause
-        if exchanges[slot].isTCP { return refuseStream(slot, cause) }
-        let areAllDown = backends[Int(exchanges[slot].backend)].failsOpen && !exchanges[slot].hasReachedServer
-        if areAllDown { return self.answer(slot, .error(.noServer, .noServer), keepingAlive: true) }
-        let answer: LocalAnswer = exchanges[slot].timedOut ? .gatewayTimeout : foundNone ? .noServer : .badGateway
-        self.answer(slot, .error(answer, cause), keepingAlive: true)
-    }
-
-    /// In a backend that waits for servers, failed connections cost no retry until the queue timeout.
-    private mutating func mayReconnect(_ slot: ExchangeSlot) -> Bool {
-        backends[Int(exchanges[slot].backend)].rules.waitsForServers && nowMs < queueDeadline(slot)
-            && exchanges[slot].tried.count < ProxyLimits.attemptsMax
-    }
-
-    /// Lets an exchange that has tried all servers try them again after a pause. Returns false while it has to wait.
-    private mutating func beginNextRound(_ slot: ExchangeSlot) -> Bool {
-        if exchanges[slot].tried.isEmpty { return false }
-        if exchanges[slot].nextRoundMs == 0 { exchanges[slot].nextRoundMs = nowMs + Self.reconnectMs }
-        guard nowMs >= exchanges[slot].nextRoundMs else { return false }
-        exchanges[slot].tried = TriedServers()
-        exchanges[slot].nextRoundMs = 0
-        return true
-    }
-
-    mutating func retriesMax(of backend: Int) -> Int {
-        min(backends[backend].rules.retries.max ?? limits.retriesMax, ProxyLimits.attemptsMax - 1)
-    }
-
-    /// Whether a retry is allowed after an attempt on `server` failed. If so, the retry is counted.
-    mutating func spendRetry(_ slot: ExchangeSlot, _ server: Int) -> Bool {
-        let made = Int(exchanges[slot].retries)
-        let backend = Int(exchanges[slot].backend)
-        guard made < retriesMax(of: backend), exchanges[slot].tried.count < ProxyLimits.attemptsMax else {
-            return false
-        }
-        guard backends[backend].budget.spend(nowMs: nowMs) else {
-            counters.add(.retriesDenied)
-            return false
-        }
-        exchanges[slot].retries += 1
-        counters.add(.retries)
-        counters.add(.retries, slot: server)
-        return true
+        if !connect(slot, server) { proceed(slot, after: .notConnected(hasTimedOut: false), on: server) }
     }
 
     // MARK: connecting
 
     /// Starts a connection for the exchange; false when that failed at once.
-    private mutating func connect(_ slot: ExchangeSlot, _ server: Int) -> Bool {
+    mutating func connect(_ slot: ExchangeSlot, _ server: Int) -> Bool {
         if !exchanges[slot].isTCP, backends[Int(exchanges[slot].backend)].rules.speaksHTTP2 {
             return connectStream(slot, server)
         }
@@ -191,7 +129,7 @@ extension Worker {
         if isLocal { notice(slot, .shortage(error.code), server: server) }
         dropLink(slot)
         releasePermit(slot)
-        recordFailure(server, isLocal: isLocal)
+        blame(server, for: isLocal ? .localShortage : .notConnected)
     }
 
     /// Returns a socket on which a connect has started. If descriptors or ports have run out, evicts an idle link and
@@ -258,69 +196,6 @@ extension Worker {
         }
         exchanges[slot].state = .exchanging
         pump(slot)
-    }
-
-    /// Handles a failed connect (refused, unreachable, timed out). Nothing was sent, so any request can be retried.
-    mutating func connectFailed(_ link: LinkSlot, _ cause: ErrorCause) {
-        let slot = links[link].exchange
-        let server = Int(links[link].server)
-        recordFailedAttempt(slot, on: server, cause)
-        dropLink(slot)
-        recordFailure(server, isLocal: cause == .outOfResources)
-        if awaitSelectedServer(slot) { return }
-        exchanges[slot].tried.insert(Int32(server))
-        if mayReconnect(slot) || spendRetry(slot, server) { findServer(slot) } else { giveUp(slot) }
-    }
-
-    private mutating func recordFailure(_ server: Int, isLocal: Bool) {
-        counters.add(.errors, slot: server)
-        guard !isLocal else { return }
-        let backend = Int(servers[server].backend)
-        if backend >= 0 { backends[backend].balancer.failed(server, nowMs: nowMs) }
-        recordError(server)
-        suspect(server)
-    }
-
-    /// Requests an immediate health check of this server, at most ten times a second.
-    mutating func suspect(_ server: Int) {
-        guard nowMs >= servers[server].suspectedMs + 100 else { return }
-        servers[server].suspectedMs = nowMs
-        suspicions.post(server)
-    }
-
-    /// The server closed or reset the connection before a byte of its response.
-    mutating func linkBroke(_ slot: ExchangeSlot, _ cause: ErrorCause) {
-        let link = exchanges[slot].link
-        let server = Int(links[link].server)
-        let isUntouched = links[link].channel.isUntouched
-        // An HTTP/2 server that keeps its connection has failed this one request.
-        let isClosed = !links[link].parent.isThere || links[links[link].parent].isRetired
-        let isStale = links[link].isReused && (isClosed || isUntouched)
-        recordFailedAttempt(slot, on: server, cause)
-        // The server was reached, so an earlier connect timeout no longer justifies trying the same servers again.
-        exchanges[slot].timedOut = false
-        exchanges[slot].hasReachedServer = true
-        // Keep the exchange counted against the server's limit, in case it reconnects to the same server.
-        let permitServer = exchanges[slot].permitServer
-        exchanges[slot].permitServer = -1
-        dropLink(slot)
-        exchanges[slot].permitServer = permitServer
-        let mayRepeat =
-            exchanges[slot].request.hasBuffer
-            && (exchanges[slot].requestSent == 0 || exchanges[slot].isIdempotent || isUntouched)
-        if isStale, mayRepeat, exchanges[slot].freeRetries > 0 {
-            // Not a server failure: the link was closed while idle, or had no room for the stream.
-            exchanges[slot].freeRetries -= 1
-            counters.add(.retries, slot: server)
-            exchanges[slot].requestSent = 0
-            if servers[server].isUsable, connect(slot, server) { return }
-        } else {
-            recordFailure(server, isLocal: false)
-        }
-        releasePermit(slot)
-        exchanges[slot].tried.insert(Int32(server))
-        exchanges[slot].requestSent = 0
-        if mayRepeat, spendRetry(slot, server) { findServer(slot) } else { giveUp(slot) }
     }
 
     // MARK: links and pools

@@ -137,9 +137,7 @@ extension Worker {
         let connection = exchanges[slot].connection
         if let server {
             counters.add(.errors)
-            counters.add(.errors, slot: server)
-            recordError(server)
-            suspect(server)
+            blame(server, for: .interrupted)
             notice(slot, .error(.serverTimeout), server: server)
         }
         closeConnection(connection, server == nil ? .tunnelTimeout : .serverTimeout)
@@ -245,9 +243,7 @@ extension Worker {
             if serverBroke {
                 let server = Int(links[link].server)
                 counters.add(.errors)
-                counters.add(.errors, slot: server)
-                recordError(server)
-                suspect(server)
+                blame(server, for: .interrupted)
                 recordCause(slot, .serverAborted)
             } else {
                 counters.add(.aborted)

@@ -10,7 +10,8 @@
 //   Worker+ResponsePhases  the steps from a response's head to its client
 //   Worker+Clients      accepting and closing client connections
 //   Worker+Heads        reading request heads, sending local responses
-//   Worker+Servers      server selection, connecting, retries, pooling
+//   Worker+Servers      server selection, connecting, pooling
+//   Worker+Failures     failed attempts: blame and retries
 //   Worker+Descriptors  evicting idle connections when file descriptors run out
 //   Worker+ServerTable  installing server lists
 //   Worker+Keys         keys for hash balancing

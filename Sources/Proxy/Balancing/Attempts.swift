@@ -1,0 +1,155 @@
+// Attempts: decides what follows a failed attempt of one request. Pure.
+//
+//   failure           the request                                      next step
+//   notConnected      any                                              another server
+//                     any, to a backend that waits for its servers     another server, free until the queue timeout
+//                     any, to a backend with one server at a time      the queue, until the queue timeout
+//   staleConnection   repeatable                                       the same server, free eight times
+//   closed            repeatable                                       another server
+//   moved             idempotent, and its server is found down         another server, once
+//                     GET or HEAD, after a 5xx or silence (Adaptive)   another server, once
+//
+// Every other case gives up. A step that isn't free counts against `retries.max` and the retry budget. A request is
+// repeatable (RFC 9110, 9.2.2) if it is still complete in its buffer, and is idempotent or hasn't reached the server.
+// A server timeout is never retried, because the server may be working on the request.
+
+/// An attempt on a server that gave the client no response.
+struct FailedAttempt: BitwiseCopyable {
+    var server: Int32 = -1
+    var ms: Int32 = 0
+    var cause = ErrorCause.noServer
+}
+
+struct Attempts: BitwiseCopyable {
+    enum Failure: Equatable {
+        /// Nothing was sent.
+        case notConnected(hasTimedOut: Bool)
+        /// A pooled connection turned out to be closed, or had no room for the stream.
+        case staleConnection(isRepeatable: Bool)
+        /// The server closed or reset the connection before a byte of its response.
+        case closed(isRepeatable: Bool)
+        /// The request was taken away from a working connection, as `mayMove` allowed.
+        case moved
+    }
+
+    enum Step: Equatable {
+        case sameServer
+        case otherServer(isFree: Bool)
+        case wait
+        case giveUp(isOverBudget: Bool)
+    }
+
+    /// What follows when the balancer has no untried server.
+    enum Round: Equatable {
+        case again, later, over
+    }
+
+    /// A backend's settings for retries and waits.
+    struct Policy {
+        /// Below `ProxyLimits.attemptsMax`.
+        var retriesMax: Int
+        var queueMs: UInt64
+        /// Requests wait until any server accepts connections.
+        var waitsForServers = false
+        /// The backend uses one server at a time, and requests wait for that one.
+        var isSingle = false
+    }
+
+    /// The pause after the last usable server has refused a connection.
+    static var reconnectMs: UInt64 { 200 }
+
+    private(set) var tried = TriedServers()
+    /// The end of the latest wait in the queue; 0 if the request hasn't been queued.
+    private var queueEndMs: UInt64 = 0
+    /// When a waiting request may try the same servers again; 0 if it has servers left to try.
+    private var nextRoundMs: UInt64 = 0
+    var lastFailure = FailedAttempt()
+    /// The attempts that have counted against the budget.
+    private(set) var retries: UInt8 = 0
+    /// More than one, because with HTTP/2 the next connection can be stale too.
+    private var freeRetries: UInt8 = 8
+    /// A connection attempt has timed out and no server was reached since: the client gets 504 rather than 502.
+    private(set) var hasTimedOut = false
+    /// One of the servers in `tried` may only have lost the SYN.
+    private var mayHaveLostSYN = false
+    /// An earlier attempt may have delivered the request.
+    private(set) var hasReachedServer = false
+    private(set) var hasMoved = false
+
+    mutating func next(
+        after failure: Failure, on server: Int32, _ policy: Policy, _ budget: inout RetryBudget, nowMs: UInt64
+    ) -> Step {
+        switch failure {
+        case .notConnected(let isTimeout):
+            if policy.isSingle, nowMs < queueDeadline(policy, nowMs: nowMs) {
+                forgetTimeout()
+                return .wait
+            }
+            hasTimedOut = hasTimedOut || isTimeout
+            mayHaveLostSYN = mayHaveLostSYN || isTimeout
+            tried.insert(server)
+            let isWaiting = policy.waitsForServers && nowMs < queueDeadline(policy, nowMs: nowMs)
+            if isWaiting, tried.count < ProxyLimits.attemptsMax { return .otherServer(isFree: true) }
+        case .staleConnection(isRepeatable: true) where freeRetries > 0:
+            noteReachedServer()
+            freeRetries -= 1
+            return .sameServer
+        case .staleConnection(let isRepeatable), .closed(let isRepeatable):
+            noteReachedServer()
+            tried.insert(server)
+            guard isRepeatable else { return .giveUp(isOverBudget: false) }
+        case .moved:
+            noteReachedServer()
+            hasMoved = true
+            tried.insert(server)
+        }
+        guard hasRetry(policy, servers: tried.count) else { return .giveUp(isOverBudget: false) }
+        guard budget.spend(nowMs: nowMs) else { return .giveUp(isOverBudget: true) }
+        retries += 1
+        return .otherServer(isFree: false)
+    }
+
+    /// Whether `next(after: .moved)` would lead to another server. A request moves only once, because it may be the
+    /// cause of the fault.
+    /// - Parameter hasResponse: the client can get an error response instead, so the budget's reserve isn't used.
+    func mayMove(hasResponse: Bool, _ policy: Policy, _ budget: inout RetryBudget, nowMs: UInt64) -> Bool {
+        !hasMoved && !policy.isSingle && hasRetry(policy, servers: tried.count + 1)
+            && budget.allowsRetry(nowMs: nowMs, keepingReserve: hasResponse)
+    }
+
+    /// Decides whether the servers in `tried` get another attempt, and forgets them if so.
+    mutating func nextRound(_ policy: Policy, nowMs: UInt64) -> Round {
+        // Linux retransmits a lost SYN after a second (RFC 6298, 2), when `timeouts.connect` has just expired.
+        if !mayHaveLostSYN {
+            guard policy.waitsForServers else { return .over }
+            if tried.isEmpty { return .later }
+            if nextRoundMs == 0 { nextRoundMs = nowMs + Self.reconnectMs }
+            guard nowMs >= nextRoundMs else { return .later }
+        }
+        tried = TriedServers()
+        mayHaveLostSYN = false
+        nextRoundMs = 0
+        return .again
+    }
+
+    /// The end of the request's wait in the queue. Repeated waits for an unavailable server share one timeout.
+    mutating func queueDeadline(_ policy: Policy, nowMs: UInt64) -> UInt64 {
+        let sharesTimeout = policy.isSingle || policy.waitsForServers
+        if queueEndMs == 0 || !sharesTimeout { queueEndMs = nowMs + policy.queueMs }
+        return queueEndMs
+    }
+
+    private func hasRetry(_ policy: Policy, servers: Int) -> Bool {
+        Int(retries) < policy.retriesMax && servers < ProxyLimits.attemptsMax
+    }
+
+    private mutating func noteReachedServer() {
+        hasReachedServer = true
+        forgetTimeout()
+    }
+
+    private mutating func forgetTimeout() {
+        hasTimedOut = false
+        mayHaveLostSYN = false
+    }
+}

@@ -1,0 +1,143 @@
+// Worker+Failures: ends a failed attempt. `blame` says what the failure costs the server, and `proceed` carries out
+// the request's next step, which `Attempts` decides.
+
+/// How a server has failed an attempt.
+enum ServerFault {
+    /// The connection attempt was refused or has timed out.
+    case notConnected
+    /// The server closed the connection before its response.
+    case closed
+    /// A response timed out or was cut off, or a tunnel broke.
+    case interrupted
+    case invalidResponse
+    /// The server is silent or down, and the request has moved to another.
+    case unanswered
+    /// This node lacks descriptors, ports or memory, which says nothing about the server.
+    case localShortage
+}
+
+extension Worker {
+    // MARK: the server
+
+    /// Counts a server's fault, and draws the consequences: an error for its rating and for `outlier`, a backoff in the
+    /// balancer, an immediate health check.
+    mutating func blame(_ server: Int, for fault: ServerFault) {
+        counters.add(.errors, slot: server)
+        switch fault {
+        case .notConnected, .closed:
+            let backend = Int(servers[server].backend)
+            if backend >= 0 { backends[backend].balancer.failed(server, nowMs: nowMs) }
+            recordError(server)
+            suspect(server)
+        case .interrupted:
+            recordError(server)
+            suspect(server)
+        case .invalidResponse: recordError(server)
+        case .unanswered: suspect(server)
+        case .localShortage: break
+        }
+    }
+
+    /// Requests an immediate health check of this server, at most ten times a second.
+    mutating func suspect(_ server: Int) {
+        guard nowMs >= servers[server].suspectedMs + 100 else { return }
+        servers[server].suspectedMs = nowMs
+        suspicions.post(server)
+    }
+
+    // MARK: the request
+
+    /// Handles a failed connect (refused, unreachable, timed out). Nothing was sent, so any request can be retried.
+    mutating func connectFailed(_ link: LinkSlot, _ cause: ErrorCause) {
+        let slot = links[link].exchange
+        let server = Int(links[link].server)
+        recordFailedAttempt(slot, on: server, cause)
+        dropLink(slot)
+        blame(server, for: cause == .outOfResources ? .localShortage : .notConnected)
+        proceed(slot, after: .notConnected(hasTimedOut: cause == .connectTimeout), on: server)
+    }
+
+    /// The server closed or reset the connection before a byte of its response.
+    mutating func linkBroke(_ slot: ExchangeSlot, _ cause: ErrorCause) {
+        let link = exchanges[slot].link
+        let server = Int(links[link].server)
+        let isUntouched = links[link].channel.isUntouched
+        // An HTTP/2 server that keeps its connection has failed this one request.
+        let isClosed = !links[link].parent.isThere || links[links[link].parent].isRetired
+        let isStale = links[link].isReused && (isClosed || isUntouched)
+        recordFailedAttempt(slot, on: server, cause)
+        // Keep the exchange counted against the server's limit, in case it reconnects to the same server.
+        let permitServer = exchanges[slot].permitServer
+        exchanges[slot].permitServer = -1
+        dropLink(slot)
+        exchanges[slot].permitServer = permitServer
+        let isRepeatable =
+            exchanges[slot].request.hasBuffer
+            && (exchanges[slot].requestSent == 0 || exchanges[slot].isIdempotent || isUntouched)
+        let failure: Attempts.Failure =
+            isStale ? .staleConnection(isRepeatable: isRepeatable) : .closed(isRepeatable: isRepeatable)
+        let step = nextStep(slot, after: failure, on: server)
+        if step != .sameServer { blame(server, for: .closed) }
+        take(step, slot, from: server)
+    }
+
+    /// Continues a request whose attempt has failed, and whose link is gone.
+    mutating func proceed(_ slot: ExchangeSlot, after failure: Attempts.Failure, on server: Int) {
+        let step = nextStep(slot, after: failure, on: server)
+        take(step, slot, from: server)
+    }
+
+    private mutating func nextStep(_ slot: ExchangeSlot, after failure: Attempts.Failure, on server: Int)
+        -> Attempts.Step
+    {
+        let backend = Int(exchanges[slot].backend)
+        let policy = retryPolicy(backend)
+        var attempts = exchanges[slot].attempts
+        let step = attempts.next(after: failure, on: Int32(server), policy, &backends[backend].budget, nowMs: nowMs)
+        exchanges[slot].attempts = attempts
+        return step
+    }
+
+    private mutating func take(_ step: Attempts.Step, _ slot: ExchangeSlot, from server: Int) {
+        exchanges[slot].requestSent = 0
+        if step != .sameServer { releasePermit(slot) }
+        switch step {
+        case .sameServer:
+            counters.add(.retries, slot: server)
+            if servers[server].isUsable, connect(slot, server) { return }
+            proceed(slot, after: .closed(isRepeatable: true), on: server)
+        case .otherServer(let isFree):
+            if !isFree {
+                counters.add(.retries)
+                counters.add(.retries, slot: server)
+            }
+            findServer(slot)
+        case .wait:
+            backends[Int(exchanges[slot].backend)].reconnectAtMs = nowMs + Attempts.reconnectMs
+            enqueue(slot)
+        case .giveUp(let isOverBudget):
+            if isOverBudget { counters.add(.retriesDenied) }
+            giveUp(slot)
+        }
+    }
+
+    /// Responds to a request for which no server is left.
+    mutating func giveUp(_ slot: ExchangeSlot) {
+        let attempts = exchanges[slot].attempts
+        let foundNone = attempts.tried.isEmpty
+        if foundNone { counters.add(.unserved, backend: Int(exchanges[slot].backend)) }
+        let cause = foundNone && !attempts.hasTimedOut ? .noServer : attempts.lastFailure.cause
+        if exchanges[slot].isTCP { return refuseStream(slot, cause) }
+        let areAllDown = backends[Int(exchanges[slot].backend)].failsOpen && !attempts.hasReachedServer
+        if areAllDown { return self.answer(slot, .error(.noServer, .noServer), keepingAlive: true) }
+        let answer: LocalAnswer = attempts.hasTimedOut ? .gatewayTimeout : foundNone ? .noServer : .badGateway
+        self.answer(slot, .error(answer, cause), keepingAlive: true)
+    }
+
+    mutating func retryPolicy(_ backend: Int) -> Attempts.Policy {
+        Attempts.Policy(
+            retriesMax: min(backends[backend].rules.retries.max ?? limits.retriesMax, ProxyLimits.attemptsMax - 1),
+            queueMs: UInt64(backends[backend].timeouts.queueMs),
+            waitsForServers: backends[backend].rules.waitsForServers, isSingle: backends[backend].isSingle)
+    }
+}
