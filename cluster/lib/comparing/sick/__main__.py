@@ -3,6 +3,8 @@
 Servers take 10 to 30ms for a request. An open-loop client sends requests at random times, a tenth of them POST, and waits 5s
 for each. A fault lasts 20s. A cell has the failed requests and the p99 of that time, as medians of the rounds. Under overload
 clients wait 1s, and the cell has the timely responses as a share of the capacity. `triad-off` is Triad without `adaptive`.
+
+The second table has two servers with uneven traffic, on which a balancer can do harm. Each row says what its cells count.
 """
 
 import argparse
@@ -18,6 +20,7 @@ from statistics import median
 
 from proxies import SYSTEMS
 from servers import FAULTS, HERE, KINDS, Fault
+from situations import SITUATIONS
 from trial import SECONDS, Result, Trial
 
 
@@ -40,11 +43,12 @@ def arguments() -> argparse.Namespace:
     parser = argparse.ArgumentParser("cluster/compare", description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("--sick", action="store_true", help="selects this comparison")
     parser.add_argument("--binary", type=os.path.abspath, metavar="FILE", help="default: built from this repository")
-    parser.add_argument("--only", type=names(FAULTS), default=list(FAULTS), metavar="NAMES", help=", ".join(FAULTS))
+    rows = [*FAULTS, *SITUATIONS]
+    parser.add_argument("--only", type=names(rows), default=rows, metavar="NAMES", help=", ".join(rows))
     parser.add_argument("--systems", type=names(SYSTEMS), default=SYSTEMS, metavar="NAMES", help=", ".join(SYSTEMS))
-    parser.add_argument("--kind", choices=KINDS, default=KINDS[0], help="the servers; gunicorn has four sync workers")
-    parser.add_argument("--servers", type=positive, default=3, help="how many (3)")
-    parser.add_argument("--rate", type=positive, default=100, help="requests a second (100)")
+    parser.add_argument("--kind", choices=KINDS, default=KINDS[0], help="the servers; for faults, gunicorn has four sync workers")
+    parser.add_argument("--servers", type=positive, default=3, help="how many, for faults (3)")
+    parser.add_argument("--rate", type=positive, default=100, help="requests a second, for faults (100)")
     parser.add_argument("--rounds", type=positive, default=3, help="how often each cell is measured (3)")
     parser.add_argument("--jobs", type=positive, default=3, help="how many cells run at once (3)")
     given = parser.parse_args()
@@ -53,6 +57,9 @@ def arguments() -> argparse.Namespace:
     if "overload" in given.only and not can_overload:
         print("skipped overload: it needs servers with threads, and four requests a second for each", file=sys.stderr)
         given.only.remove("overload")
+    if given.kind == "node" and SITUATIONS.keys() & given.only:
+        print("skipped the situations: they need servers with threads", file=sys.stderr)
+        given.only = [name for name in given.only if name in FAULTS]
     if os.geteuid() != 0:
         parser.error("needs root: it creates network namespaces")
     return given
@@ -78,6 +85,11 @@ def cell(fault: Fault, rate: int, results: list[Result]) -> str:
     return text + ("; a POST twice" if any(one.repeated_posts for one in results) else "")
 
 
+def table(heading: str, systems: list[str], rows: dict[str, list[str]]) -> str:
+    lines = [f"| {heading} | {' | '.join(systems)} |", f"|---|{'---|' * len(systems)}"]
+    return "\n".join(lines + [f"| {title} | {' | '.join(cells)} |" for title, cells in rows.items()])
+
+
 def main() -> None:
     given = arguments()
     trials = [
@@ -90,10 +102,20 @@ def main() -> None:
     with ThreadPoolExecutor(given.jobs) as pool:
         for trial, result in zip(trials, pool.map(measure, trials), strict=True):
             results.setdefault((trial.fault, trial.system), []).append(result)
-    print(f"| fault | {' | '.join(given.systems)} |\n|---|{'---|' * len(given.systems)}")
-    for name in given.only:
-        cells = [cell(FAULTS[name], given.rate, results[name, system]) for system in given.systems]
-        print(f"| {FAULTS[name].title} | {' | '.join(cells)} |")
+    faults = {
+        fault.title: [cell(fault, given.rate, results[name, system]) for system in given.systems]
+        for name, fault in FAULTS.items()
+        if name in given.only
+    }
+    situations = {
+        situation.title: [
+            f"{median(one.figure for one in results[name, system]):.0f}{situation.unit}" for system in given.systems
+        ]
+        for name, situation in SITUATIONS.items()
+        if name in given.only
+    }
+    tables = [table(heading, given.systems, rows) for heading, rows in (("fault", faults), ("situation", situations)) if rows]
+    print("\n\n".join(tables))
 
 
 main()

@@ -1,10 +1,10 @@
-// application.py for Node, which has no limit on concurrent requests.
+// application.py for Node, which has no limit on concurrent requests. It knows only the faults, not the situations.
 const fs = require("fs");
 
 function decide(path, number) {
   const condition = JSON.parse(fs.readFileSync(process.env.CONDITION));
   if (path === "/health") return [condition.health, 0];
-  fs.appendFileSync(process.env.ARRIVALS, `${number}\n`);
+  fs.appendFileSync(process.env.ARRIVALS, `${number} ${process.argv[2]}\n`);
   if (path === "/bad") return [500, 0];
   if (path === "/long") return [200, 3];
   if (Math.random() < condition.error_share) return [condition.error, 0];

@@ -1,6 +1,7 @@
 """The server of the comparison: a WSGI application for gunicorn, and as a program a server with a pool of simulated threads.
 
 The file that CONDITION names says how it behaves now. Each request is appended to the file that ARRIVALS names.
+The folder ROOT holds the one static file, and the cache.
 """
 
 import asyncio
@@ -15,6 +16,9 @@ from pathlib import Path
 
 CONDITION = Path(os.environ["CONDITION"])
 ARRIVALS = os.open(os.environ["ARRIVALS"], os.O_WRONLY | os.O_APPEND | os.O_CREAT)
+ROOT = Path(os.environ["ROOT"])
+# The paths that behave alike on all servers.
+FIXED = {"/bad": (500, 0), "/long": (200, 3), "/report": (200, 7), "/cron": (200, 40)}
 
 
 def decide(path: str, number: str) -> tuple[int, float]:
@@ -22,14 +26,20 @@ def decide(path: str, number: str) -> tuple[int, float]:
     condition = json.loads(CONDITION.read_bytes())
     if path == "/health":
         return condition["health"], 0
-    os.write(ARRIVALS, f"{number}\n".encode())
-    if path == "/bad":
-        return 500, 0
-    if path == "/long":
-        return 200, 3
+    os.write(ARRIVALS, f"{number} {ROOT.name}\n".encode())
+    if path in FIXED:
+        return FIXED[path]
+    entry = ROOT / path.lstrip("/")
+    if path == "/file":
+        return 200 if entry.exists() else 404, 0
     if random.random() < condition["error_share"]:
-        return condition["error"], 0
+        return condition["error"], condition["error_seconds"]
+    if condition["fixed_seconds"]:
+        return 200, condition["fixed_seconds"]
     slowdown = 1 + 4.9 * max(0, condition["cold_until"] - time.time())
+    if path.startswith("/cached/") and not entry.exists():
+        entry.touch()
+        slowdown *= 12
     return 200, condition["seconds"] * slowdown * random.uniform(0.5, 1.5)
 
 

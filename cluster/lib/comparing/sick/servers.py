@@ -11,21 +11,55 @@ from dataclasses import dataclass
 from pathlib import Path
 
 HERE = Path(__file__).resolve().parent
-KINDS = ["threads", "gunicorn", "node"]
+KINDS = ["threads", "gunicorn", "php-fpm", "node"]
 
 
 class Server:
     def __init__(self, kind: str, port: int, threads: int, seconds: float) -> None:
         self.port = port
         self.file = Path(f"{port}.json").resolve()
-        self.condition = {"health": 200, "error": 500, "error_share": 0, "cold_until": 0, "seconds": seconds}
+        self.root = Path(str(port)).resolve()
+        (self.root / "cached").mkdir(parents=True)
+        (self.root / "file").touch()
+        self.variables = {"CONDITION": str(self.file), "ARRIVALS": os.path.abspath("arrivals"), "ROOT": str(self.root)}
+        self.condition = {"health": 200, "seconds": seconds, "fixed_seconds": 0, "cold_until": 0}
+        self.condition |= {"error": 500, "error_share": 0, "error_seconds": 0}
+        gunicorn = f"gunicorn --bind 127.0.0.1:{port} --workers {threads} --timeout 60 --preload --log-level error application"
         self.command = {
             "threads": [sys.executable, "application.py", str(port), str(threads)],
-            "gunicorn": ["gunicorn", "--bind", f"127.0.0.1:{port}", "--workers", "4", "--log-level", "error", "application"],
+            "gunicorn": gunicorn.split(),
+            "php-fpm": self.php(threads),
             "node": ["node", "application.js", str(port)],
         }[kind]
         self.change()
         self.start()
+
+    def php(self, threads: int) -> list[str]:
+        """Writes the configurations of php-fpm and of the nginx before it, and returns the command for both."""
+        variables = self.variables | {"SCRIPT_FILENAME": str(HERE / "application.php")}
+        parameters = "".join(f"fastcgi_param {name} {value};" for name, value in variables.items())
+        (self.root / "fpm").write_text(
+            f"[global]\nerror_log = {self.root}/log\n[www]\nuser = root\nlisten = {self.root}/socket\n"
+            f"pm = static\npm.max_children = {threads}\n"
+        )
+        (self.root / "nginx").write_text(
+            f"""daemon off; master_process off; pid pid; error_log stderr crit; events {{ worker_connections 4000; }}
+            http {{ access_log off; server {{ listen 127.0.0.1:{self.port}; root {self.root}; location = /file {{ }}
+            location / {{ include /etc/nginx/fastcgi_params; {parameters} fastcgi_pass unix:{self.root}/socket; }} }} }}"""
+        )
+        return ["sh", "-c", f"cd {self.root}; /usr/sbin/php-fpm[0-9]* -n -F -R -y fpm & exec nginx -e stderr -p . -c nginx"]
+
+    def fill_cache(self, pages: int) -> None:
+        for number in range(pages):
+            (self.root / "cached" / str(number)).touch()
+
+    def empty_cache(self) -> None:
+        for entry in (self.root / "cached").iterdir():
+            entry.unlink()
+
+    def remove_files(self) -> None:
+        (self.root / "file").unlink()
+        self.change(error=404, error_share=1)
 
     def change(self, **condition: float) -> None:
         self.condition |= condition
@@ -33,8 +67,7 @@ class Server:
         Path("new.json").rename(self.file)
 
     def start(self) -> None:
-        environment = os.environ | {"CONDITION": str(self.file), "ARRIVALS": os.path.abspath("arrivals")}
-        self.process = subprocess.Popen(self.command, cwd=HERE, env=environment, process_group=0)
+        self.process = subprocess.Popen(self.command, cwd=HERE, env=os.environ | self.variables, process_group=0)
 
     def start_cold(self) -> None:
         self.change(cold_until=time.time() + 10)

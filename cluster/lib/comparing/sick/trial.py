@@ -1,4 +1,4 @@
-"""One fault behind one proxy. As a program it takes a `Trial` as JSON and prints its `Result`, in namespaces of its own."""
+"""One fault or situation behind one proxy. As a program, it turns a `Trial` into its `Result`, in JSON and in new namespaces."""
 
 import asyncio
 import json
@@ -7,12 +7,14 @@ import random
 import resource
 import subprocess
 import sys
-from collections import Counter
+from collections import defaultdict
 from dataclasses import asdict, dataclass
 from pathlib import Path
 from time import monotonic
 
 import proxies
+import situations
+from client import Client, Outcome, Request, wait_for
 from servers import FAULTS, Server
 
 WARM_UP, SECONDS = 3, 20
@@ -31,57 +33,23 @@ class Trial:
 
 @dataclass(frozen=True)
 class Result:
-    requests: int
-    failed: int
-    p99_ms: float
-    attempts: int
-    repeated_posts: int
+    requests: int = 0
+    failed: int = 0
+    p99_ms: float = 0
+    attempts: int = 0
+    repeated_posts: int = 0
+    # The only result of a situation.
+    figure: float = 0
 
 
-@dataclass(frozen=True)
-class Request:
-    number: int
-    due: float
-    method: str
-    path: str
+async def start_site(trial: Trial, servers: list[Server], options: proxies.Options) -> None:
+    await asyncio.gather(*(wait_for(server.port) for server in servers))
+    addresses = [f"127.0.0.1:{server.port}" for server in servers]
+    subprocess.Popen(proxies.prepare(trial.system, trial.binary, addresses, options), stdout=sys.stderr)
+    await wait_for(proxies.PORT)
 
 
-class Client:
-    """Keeps its connections, and never retries."""
-
-    def __init__(self, port: int, timeout: float) -> None:
-        self.port = port
-        self.timeout = timeout
-        self.idle: list[tuple[asyncio.StreamReader, asyncio.StreamWriter]] = []
-
-    async def send(self, request: Request) -> tuple[bool, float]:
-        """Whether the status was 200, and the seconds since the request was due."""
-        head = b""
-        writer = None
-        try:
-            async with asyncio.timeout_at(request.due + self.timeout):
-                while self.idle and (self.idle[-1][0].at_eof() or self.idle[-1][0].exception()):
-                    self.idle.pop()[1].close()
-                reader, writer = self.idle.pop() if self.idle else await asyncio.open_connection("127.0.0.1", self.port)
-                length = "Content-Length: 0\r\n" if request.method == "POST" else ""
-                writer.write(f"{request.method} {request.path}?{request.number} HTTP/1.1\r\nHost: a\r\n{length}\r\n".encode())
-                head = (await reader.readuntil(b"\r\n\r\n")).lower()
-        except (OSError, EOFError):
-            pass
-        if writer and b"content-length: 0" in head and b": close" not in head:
-            self.idle.append((reader, writer))
-        elif writer:
-            writer.close()
-        return head[9:12] == b"200", monotonic() - request.due
-
-
-async def wait_for(port: int) -> None:
-    async with asyncio.timeout(60):
-        while not (await Client(port, 1).send(Request(-1, monotonic(), "GET", "/")))[0]:
-            await asyncio.sleep(0.2)
-
-
-async def run(trial: Trial) -> Result:
+async def run_fault(trial: Trial) -> Result:
     fault = FAULTS[trial.fault]
     threads = max(16, math.ceil(0.48 * trial.rate / trial.servers))
     if fault.is_overload:
@@ -90,10 +58,7 @@ async def run(trial: Trial) -> Result:
         threads = 4
     seconds = 2 * trial.servers * threads / trial.rate if fault.is_overload else 0.02
     servers = [Server(trial.kind, 9000 + number, threads, seconds) for number in range(trial.servers)]
-    await asyncio.gather(*(wait_for(server.port) for server in servers))
-    addresses = [f"127.0.0.1:{server.port}" for server in servers]
-    subprocess.Popen(proxies.prepare(trial.system, trial.binary, addresses, threads, fault), stdout=sys.stderr)
-    await wait_for(proxies.PORT)
+    await start_site(trial, servers, proxies.Options(threads, has_http_check=fault.is_of_checks, is_limited=fault.is_overload))
 
     chance = random.Random(trial.seed)
     due = monotonic()
@@ -101,32 +66,55 @@ async def run(trial: Trial) -> Result:
     for second, step in fault.steps.items():
         for server in servers if fault.is_of_checks else servers[:1]:
             asyncio.get_running_loop().call_at(start + second, step, server)
-    client = Client(proxies.PORT, timeout=1 if fault.is_overload else 5)
-    tasks: dict[Request, asyncio.Task[tuple[bool, float]]] = {}
+    requests: list[Request] = []
     while due < start + SECONDS:
-        if due > monotonic():
-            await asyncio.sleep(due - monotonic())
         path = fault.odd_path if due >= start and chance.random() < fault.odd_share else "/"
-        request = Request(len(tasks), due, "POST" if chance.random() < 0.1 else "GET", path)
-        tasks[request] = asyncio.create_task(client.send(request))
+        method = "POST" if chance.random() < 0.1 else "GET"
+        requests.append(Request(len(requests), due, method, path, timeout=1 if fault.is_overload else 5))
         due += chance.expovariate(trial.rate / 4 if fault.is_overload and due < start else trial.rate)
-    return summarize({request: await task for request, task in tasks.items() if request.due >= start})
-
-
-def summarize(outcomes: dict[Request, tuple[bool, float]]) -> Result:
-    arrivals = Counter(map(int, Path("arrivals").read_text().split()))
-    times = sorted(seconds for request, (_, seconds) in outcomes.items() if request.path == "/")
+    outcomes = await send(requests, counted_from=start)
+    arrivals = read_arrivals()
+    times = sorted(outcome.seconds for request, outcome in outcomes.items() if request.path == "/")
     return Result(
         requests=len(outcomes),
-        failed=sum(not is_served for request, (is_served, _) in outcomes.items() if request.path != "/bad"),
+        failed=sum(not outcome.is_served for request, outcome in outcomes.items() if request.path != "/bad"),
         p99_ms=1000 * times[len(times) * 99 // 100],
-        attempts=sum(arrivals[request.number] for request in outcomes),
-        repeated_posts=sum(request.method == "POST" and arrivals[request.number] > 1 for request in outcomes),
+        attempts=sum(len(arrivals[request.number]) for request in outcomes),
+        repeated_posts=sum(request.method == "POST" and len(arrivals[request.number]) > 1 for request in outcomes),
     )
+
+
+async def run_situation(trial: Trial) -> Result:
+    situation = situations.SITUATIONS[trial.fault]
+    servers = [Server(trial.kind, 9000 + number, situation.threads, situation.page) for number in range(2)]
+    for server in servers:
+        server.fill_cache(situation.cached_pages)
+    options = proxies.Options(situation.threads, is_limited=situation.is_limited, is_sticky=situation.users > 0)
+    await start_site(trial, servers, options)
+    start = monotonic() + situations.WARM_UP
+    for second, step in situation.steps.items():
+        asyncio.get_running_loop().call_at(start + second, step, servers)
+    outcomes = await send(situation.requests(start, random.Random(trial.seed)), counted_from=start)
+    return Result(figure=situation.measure(situations.Record(outcomes, read_arrivals(), servers[0].port)))
+
+
+async def send(requests: list[Request], counted_from: float) -> dict[Request, Outcome]:
+    outcomes = await Client(proxies.PORT).send_all(requests)
+    return {request: outcome for request, outcome in outcomes.items() if request.due >= counted_from}
+
+
+def read_arrivals() -> dict[int, list[int]]:
+    """By a request's number: the ports of the servers that it has reached."""
+    arrivals = defaultdict(list)
+    for line in Path("arrivals").read_text().splitlines():
+        number, port = map(int, line.split())
+        arrivals[number].append(port)
+    return arrivals
 
 
 if __name__ == "__main__":
     subprocess.run(["ip", "link", "set", "lo", "up"], check=True)
     files = resource.getrlimit(resource.RLIMIT_NOFILE)[1]
     resource.setrlimit(resource.RLIMIT_NOFILE, (files, files))
-    print(json.dumps(asdict(asyncio.run(run(Trial(**json.loads(sys.argv[1])))))))
+    given = Trial(**json.loads(sys.argv[1]))
+    print(json.dumps(asdict(asyncio.run(run_fault(given) if given.fault in FAULTS else run_situation(given)))))
