@@ -23,8 +23,7 @@ public final class DataPlane: Sendable {
     private let budget: DescriptorBudget
     private let log: AccessLog
     private let concurrency: ConcurrencyTable
-    private let ratingTable = RatingTable()
-    private let writeRatingTable = RatingTable()
+    private let adaptive = AdaptiveTables()
     private let sample = SampleStore()
     private let histories: [HistoryStore]
     /// Tells the cursors of this data plane from those of an earlier process.
@@ -68,7 +67,7 @@ public final class DataPlane: Sendable {
             for _ in 0..<workers { mailboxes.append(try Mailbox()) }
             let shares = WorkerShares(
                 suspicions: suspicions, notices: notices, sources: SourceTable(), hash: SourceHash(), log: log,
-                concurrency: concurrency, ratings: ratingTable, writeRatings: writeRatingTable, passwords: Passwords(),
+                concurrency: concurrency, adaptive: adaptive, passwords: Passwords(),
                 sample: sample, histories: histories,
                 wakes: mailboxes.map(\.descriptor))
             var counters: [Counters] = []
@@ -165,7 +164,7 @@ public final class DataPlane: Sendable {
         for slot in slots.reassignedBackends {
             shared.reassignments.backends[slot] = System.bootNanoseconds() / 1_000_000
             for block in counters { block.reset(backend: slot) }
-            for table in [ratingTable, writeRatingTable] { table.ratings.reset(backend: slot) }
+            adaptive.handle.reset(backend: slot)
         }
         if !slots.reassignedBackends.isEmpty { sample.table.forget(backends: Set(slots.reassignedBackends)) }
     }
@@ -181,7 +180,7 @@ public final class DataPlane: Sendable {
             shared.reassignments.servers[slot] = System.bootNanoseconds() / 1_000_000
             for block in counters { block.reset(server: slot) }
             concurrency.limits.succeeded(server: slot)
-            ratingTable.ratings.noteLastResort(slot, hasServed: false, nowMs: 0)
+            adaptive.handle.ratings.resetLastResort(slot)
         }
         return backends
     }
@@ -396,9 +395,8 @@ public final class DataPlane: Sendable {
             block.add(to: &metrics.latency, slot: slot)
         }
         metrics.errorsInRow = concurrency.limits.failures(server: slot)
-        metrics.avoidance = [ratingTable, writeRatingTable]
-            .compactMap { $0.ratings.restriction(of: slot).reported(nowMs: nowMs) }.max()
-        metrics.servesAsLastResort = ratingTable.ratings.servesAsLastResort(slot, nowMs: nowMs)
+        metrics.avoidance = adaptive.handle.reportedAvoidance(of: slot, nowMs: nowMs)
+        metrics.servesAsLastResort = adaptive.handle.ratings.servesAsLastResort(slot, nowMs: nowMs)
         return metrics
     }
 

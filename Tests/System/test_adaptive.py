@@ -1,5 +1,6 @@
 """With `adaptive`, clients don't notice a server that passes its check but fails or hangs, and the operator does."""
 
+import re
 import signal
 import socket
 import time
@@ -45,27 +46,34 @@ def test_the_status_names_the_key_and_then_the_avoided_server(site):
     assert site.unsolicited() == []
 
 
-def test_no_get_fails_while_a_server_is_frozen_and_it_returns_by_itself(cluster):
+def test_gets_leave_a_frozen_server_and_it_returns_by_itself(cluster):
     servers = [cluster.start_api(number, 8080 + number) for number in (1, 2, 3)]
     node = cluster.start(adaptive=True, workers=2, frontends=FRONTENDS, backends=pool(8081, 8082, 8083))[0]
     load = cluster.load("--new-connections")
     load.wait_for("API #3")
     servers[2].popen.send_signal(signal.SIGSTOP)
     wait("the silence", lambda: avoided(node).get("s8083") == "silent")
-    wait("its requests to move", lambda: cluster.owner().servers()[2]["sessions"] == 0)
+    wait("its requests to move", lambda: cluster.owner().servers()[2]["retries"] >= 3)
     before = cluster.owner().servers()[2]["responses"]["2xx"]
     servers[2].popen.send_signal(signal.SIGCONT)
     wait("its share", lambda: "s8083" not in avoided(node) and cluster.owner().servers()[2]["responses"]["2xx"] > before + 30)
     assert load.stop(signal.SIGINT) == 0, load.output
 
 
-def test_a_deploy_of_a_frozen_server_fails_no_get(cluster):
+def test_a_deploy_of_a_frozen_server_holds_only_the_get_that_began_its_silence(cluster):
     servers = [cluster.start_api(number, 8080 + number) for number in (1, 2, 3)]
     node = cluster.start(adaptive=True, frontends=FRONTENDS, backends=pool(8081))[0]
     wait("the new server", lambda: cluster.client.get(f"http://{SERVERS}:8083/"))
     servers[2].popen.send_signal(signal.SIGSTOP)
-    with cluster.no_request_fails(rate=5):
-        node.triad("deploy", "web", f"{SERVERS}:8082", f"{SERVERS}:8083").expect("new servers", code=1)
+    loads = [cluster.load(*more, rate=5) for more in ([], ["--new-connections"])]
+    for load in loads:
+        load.wait_for("API #")
+    node.triad("deploy", "web", f"{SERVERS}:8082", f"{SERVERS}:8083").expect("new servers", code=1)
+    servers[2].popen.send_signal(signal.SIGCONT)
+    for load in loads:
+        load.stop(signal.SIGINT)
+    failed = [int(re.findall(r"requests, (\d+) failed", load.output)[-1]) for load in loads]
+    assert sum(failed) <= 1, [load.output[-500:] for load in loads]
 
 
 def test_servers_that_only_fail_their_check_stay_in_use(site):
@@ -81,7 +89,7 @@ def test_servers_that_only_fail_their_check_stay_in_use(site):
     wait("the drains", lambda: site.ask() == "503")
 
 
-def test_a_queue_that_clients_leave_serves_the_newest_first(site):
+def test_clients_that_leave_the_queue_do_not_reverse_it(site):
     site.start(adaptive=True, workers=1, frontends=FRONTENDS, backends=pool(GOOD, maxConnections=1, timeouts={"queue": "5m"}))
     owner, clients = site.cluster.owner(), []
     for path in ("/hold", "/old", "/new"):
@@ -102,11 +110,37 @@ def test_a_queue_that_clients_leave_serves_the_newest_first(site):
         finally:
             site.release.set()
     assert [client.outcome() for client in clients] == [str(GOOD)] * 3
-    assert [path for _, path in site.seen if path != "/gone"] == ["/hold", "/new", "/old"]
+    assert [path for _, path in site.seen if path != "/gone"] == ["/hold", "/old", "/new"]
+
+
+def test_a_wait_for_the_login_service_does_not_shorten_the_wait_for_the_backend(site):
+    def queued(backend):
+        return owner.status()["backends"][backend]["queue"]["length"]
+
+    frontends = [FRONTENDS[0] | {"rules": [{"forwardAuth": {"backend": "sso", "path": "/hold"}}]}]
+    stopped = pool(9, balance="single", timeouts={"queue": "5m"})
+    site.start(frontends=frontends, backends=stopped + pool(GOOD, name="sso", maxConnections=1, timeouts={"queue": "5s"}))
+    owner = site.cluster.owner()
+    wait("the login service", lambda: owner.servers("sso")[0]["health"] == "up")
+    with closing(Client(site)) as first, closing(Client(site)) as second:
+        first.send_request()
+        second.send_request()
+        wait("a queued login", lambda: queued(1) == 1)
+        login_deadline = time.monotonic() + 5
+        site.release.set()
+        wait("the end of the login's timeout", lambda: time.monotonic() > login_deadline + 1.5)
+        assert queued(0) == 2
 
 
 @pytest.mark.needs("nghttp")
-def test_a_grpc_server_that_is_unavailable_is_avoided(cluster):
+@pytest.mark.parametrize("has_head", [False, True])
+def test_a_grpc_server_that_is_unavailable_is_avoided(cluster, has_head):
+    def fail(_, context):
+        if has_head:
+            context.send_initial_metadata([])
+            time.sleep(0.02)
+        context.abort(grpc.StatusCode.UNAVAILABLE, "sick")
+
     def serve(port, respond):
         handlers = [grpc.method_handlers_generic_handler("shop", {"Buy": grpc.unary_unary_rpc_method_handler(respond)})]
         server = grpc.server(ThreadPoolExecutor(2), handlers)
@@ -121,7 +155,7 @@ def test_a_grpc_server_that_is_unavailable_is_avoided(cluster):
 
     message = cluster.folder / "message"
     message.write_bytes(bytes(5))
-    servers = [serve(8081, lambda *_: b""), serve(8082, lambda _, context: context.abort(grpc.StatusCode.UNAVAILABLE, "sick"))]
+    servers = [serve(8081, lambda *_: b""), serve(8082, fail)]
     try:
         frontends = [FRONTENDS[0] | {"http2": True}]
         node = cluster.start(adaptive=True, frontends=frontends, backends=pool(8081, 8082, http2=True))[0]

@@ -54,7 +54,7 @@ extension Balancer {
     }
 
     /// A random number in 0 ..< `bound`, from SplitMix64.
-    private mutating func below(_ bound: Int64) -> Int64 {
+    mutating func below(_ bound: Int64) -> Int64 {
         let drawn = StableHash.mix(generator)
         generator &+= StableHash.step
         return Int64(drawn.multipliedFullWidth(by: UInt64(bound)).high)

@@ -5,16 +5,21 @@ extension Balancer {
     struct RatingFilter {
         let ratings: Ratings
         let nowMs: UInt64
-        var demand: Restriction.Demand
+        var demand = Restriction.Demand()
         /// For a request other than GET and HEAD: the ratings by such requests alone.
         var writeRatings: Ratings?
+        var admitsWriteProbes = true
+        /// All servers fail their health check, so only those that respond admit requests.
+        var failsOpen = false
 
         @inline(never) func admits(_ candidate: Candidate) -> Bool {
+            let server = Int(candidate.slot)
+            if failsOpen, !ratings.lastResort(server).admits(nowMs: nowMs) { return false }
             // A deploy needs enough requests to judge its servers.
             if candidate.cohort == .new { return true }
-            guard ratings.restriction(of: Int(candidate.slot)).admits(demand, nowMs: nowMs) else { return false }
-            let write = Restriction.Demand(isPinned: demand.isPinned, mayProbe: true)
-            return writeRatings?.restriction(of: Int(candidate.slot)).admits(write, nowMs: nowMs) ?? true
+            guard ratings.restriction(of: server).admits(demand, nowMs: nowMs) else { return false }
+            let write = Restriction.Demand(pinnedForMs: demand.pinnedForMs, mayProbeErrors: admitsWriteProbes)
+            return writeRatings?.restriction(of: server).admits(write, nowMs: nowMs) ?? true
         }
     }
 
@@ -22,22 +27,21 @@ extension Balancer {
     func pins(key: UInt64) -> Bool { balance == .first || balance == .hash && key != 0 }
 
     /// Like `choose`, but uses a server that the filter rejects only if no other is left.
+    /// - Parameter pinnedForMs: the length of a silence after which a server loses its pinned requests.
     mutating func choose(
-        by filter: RatingFilter, tried: TriedServers, key: UInt64 = 0, preferred: Int32 = -1,
+        by filter: RatingFilter, tried: TriedServers, key: UInt64 = 0, preferred: Int32 = -1, pinnedForMs: UInt64,
         concurrency: ConcurrencyLimits? = nil, shunned: Cohort? = nil
     ) -> Int? {
         advance(to: filter.nowMs)
         isFull = false
         var closed = Closed(tried: tried, avoids: true, concurrency: concurrency, cohort: shunned, filter: filter)
-        closed.filter?.demand.isPinned = true
+        closed.filter?.demand.pinnedForMs = pinnedForMs
         if preferred >= 0, let index = index(of: Int(preferred)), isInUse(index), isOpen(index, closed) {
             return Int(preferred)
         }
-        closed.filter?.demand.isPinned = pins(key: key)
+        if !pins(key: key) { closed.filter?.demand.pinnedForMs = nil }
         if let found = choose(key, closed) { return Int(candidates[found].slot) }
-        // A slow server is better than the queue, and the queue is better than a failing server.
-        closed.filter?.demand.acceptsSlow = true
-        if let found = choose(key, closed) { return Int(candidates[found].slot) }
+        // The queue is better than a failing server.
         isFull = concurrency != nil && hasFull(closed)
         if isFull { return nil }
         closed.avoids = false

@@ -1,4 +1,4 @@
-// RatingTable: the state of adaptive balancing that all workers of a node share.
+// RatingTable: the verdicts of adaptive balancing on servers and queues, which all workers of a node share.
 //
 // One worker at a time updates the ratings, and publishes the results as atomic words that any thread reads. A worker
 // never blocks: if another one was preempted during an update, outcomes are dropped until it continues. A reader may
@@ -14,6 +14,9 @@ private struct ServerCell: ~Copyable {
     let probeAtMs: Atomic<UInt64>
     let silentSinceMs: Atomic<UInt64>
     let lastResortUntilMs: Atomic<UInt64>
+    /// As in `LastResort`.
+    let firstSentMs: Atomic<UInt64>
+    let lastSentMs: Atomic<UInt64>
     let cause: Atomic<UInt8>
     let ignoresLaterRequests: Atomic<Bool>
     let isReported: Atomic<Bool>
@@ -26,24 +29,40 @@ private struct BackendCell: ~Copyable {
     let medianMs: Atomic<UInt64>
     let restrictedUntilMs: Atomic<UInt64>
     let repeatableUntilMs: Atomic<UInt64>
-    let overloadedUntilMs: Atomic<UInt64>
+    let reversedUntilMs: Atomic<UInt64>
     let keepsAlive: Atomic<Bool>
     var baseline: BackendBaseline
+    var queueOrder: QueueOrder
+}
+
+/// Lets one worker at a time update a table. A worker that finds it taken drops its update.
+struct UpdateLock {
+    private let isTaken: UnsafeMutablePointer<Atomic<Bool>> = RatingTable.zeroed(1)
+
+    /// Tries for about as long as an update takes.
+    func tryLock() -> Bool {
+        for _ in 0..<64 where !isTaken.pointee.exchange(true, ordering: .acquiring) { return true }
+        return false
+    }
+
+    @inline(__always) func unlock() { isTaken.pointee.store(false, ordering: .releasing) }
+
+    func free() { Glibc.free(isTaken) }
 }
 
 final class RatingTable: @unchecked Sendable {
     /// The handle that threads use; valid while the table lives.
     let ratings = Ratings(
-        servers: zeroed(ProxyLimits.serversMax), backends: zeroed(ProxyLimits.backendsMax), isUpdating: zeroed(1))
+        servers: zeroed(ProxyLimits.serversMax), backends: zeroed(ProxyLimits.backendsMax), lock: UpdateLock())
 
     deinit {
         free(ratings.servers)
         free(ratings.backends)
-        free(ratings.isUpdating)
+        ratings.lock.free()
     }
 
     /// The kernel supplies zeroed pages lazily, so unused cells cost no memory.
-    private static func zeroed<Cell: ~Copyable>(_ count: Int) -> UnsafeMutablePointer<Cell> {
+    static func zeroed<Cell: ~Copyable>(_ count: Int) -> UnsafeMutablePointer<Cell> {
         guard let memory = calloc(count, MemoryLayout<Cell>.stride) else {
             preconditionFailure("no memory for the rating table")
         }
@@ -55,7 +74,7 @@ final class RatingTable: @unchecked Sendable {
 struct Ratings {
     fileprivate let servers: UnsafeMutablePointer<ServerCell>
     fileprivate let backends: UnsafeMutablePointer<BackendCell>
-    fileprivate let isUpdating: UnsafeMutablePointer<Atomic<Bool>>
+    fileprivate let lock: UpdateLock
 
     @inline(__always) private func cell(server: Int) -> UnsafeMutablePointer<ServerCell> {
         precondition(0..<ProxyLimits.serversMax ~= server)
@@ -71,7 +90,7 @@ struct Ratings {
 
     @inline(__always)
     func update(server: Int, backend: Int, _ change: (inout ServerRating, inout BackendBaseline) -> Void) {
-        guard beginUpdate() else { return }
+        guard lock.tryLock() else { return }
         let own = cell(server: server)
         let shared = cell(backend: backend)
         let isCurrent = own.pointee.isCurrent.load(ordering: .relaxed)
@@ -84,13 +103,7 @@ struct Ratings {
         let after = own.pointee.rating.restriction
         if after != before || !isCurrent { publish(after, own, shared) }
         shared.pointee.medianMs.store(shared.pointee.baseline.medianMs, ordering: .relaxed)
-        isUpdating.pointee.store(false, ordering: .releasing)
-    }
-
-    /// Tries for about as long as an update takes.
-    private func beginUpdate() -> Bool {
-        for _ in 0..<64 where !isUpdating.pointee.exchange(true, ordering: .acquiring) { return true }
-        return false
+        lock.unlock()
     }
 
     private func publish(
@@ -135,10 +148,35 @@ struct Ratings {
         own.pointee.cause.store(0, ordering: .relaxed)
     }
 
-    /// Records whether a server that fails its health check has served a request.
-    func noteLastResort(_ server: Int, hasServed: Bool, nowMs: UInt64) {
-        let untilMs = hasServed ? nowMs + ServerRating.memoryMs : 0
-        cell(server: server).pointee.lastResortUntilMs.store(untilMs, ordering: .relaxed)
+    // MARK: servers that fail their health check
+
+    func lastResort(_ server: Int) -> LastResort {
+        let own = cell(server: server)
+        return LastResort(
+            firstSentMs: own.pointee.firstSentMs.load(ordering: .relaxed),
+            lastSentMs: own.pointee.lastSentMs.load(ordering: .relaxed))
+    }
+
+    func noteLastResortRequest(_ server: Int, nowMs: UInt64) {
+        let own = cell(server: server)
+        own.pointee.lastSentMs.store(nowMs, ordering: .relaxed)
+        _ = own.pointee.firstSentMs.compareExchange(expected: 0, desired: nowMs, ordering: .relaxed)
+    }
+
+    func noteLastResortResponse(_ server: Int, hasServed: Bool, nowMs: UInt64) {
+        let own = cell(server: server)
+        own.pointee.firstSentMs.store(0, ordering: .relaxed)
+        if hasServed { own.pointee.lastResortUntilMs.store(nowMs + ServerRating.memoryMs, ordering: .relaxed) }
+    }
+
+    func noteLastResortFault(_ server: Int) {
+        cell(server: server).pointee.lastResortUntilMs.store(0, ordering: .relaxed)
+    }
+
+    /// Forgets a server that is no last resort any more.
+    func resetLastResort(_ server: Int) {
+        noteLastResortFault(server)
+        cell(server: server).pointee.firstSentMs.store(0, ordering: .relaxed)
     }
 
     func servesAsLastResort(_ server: Int, nowMs: UInt64) -> Bool {
@@ -151,6 +189,7 @@ struct Ratings {
     func reset(backend: Int) {
         let own = cell(backend: backend)
         own.pointee.baseline = BackendBaseline()
+        own.pointee.queueOrder = QueueOrder()
         own.pointee.medianMs.store(0, ordering: .relaxed)
         own.pointee.keepsAlive.store(false, ordering: .relaxed)
     }
@@ -184,12 +223,20 @@ struct Ratings {
         cell(backend: backend).pointee.keepsAlive.load(ordering: .relaxed)
     }
 
-    /// Records that a request has waited in the backend's queue in vain.
-    func noteOverload(_ backend: Int, nowMs: UInt64) {
-        cell(backend: backend).pointee.overloadedUntilMs.store(nowMs + 2_000, ordering: .relaxed)
+    // MARK: queues
+
+    @inline(__always) func updateQueueOrder(of backend: Int, _ change: (inout QueueOrder) -> Void) {
+        guard lock.tryLock() else { return }
+        let own = cell(backend: backend)
+        change(&own.pointee.queueOrder)
+        own.pointee.reversedUntilMs.store(own.pointee.queueOrder.reversedUntilMs, ordering: .relaxed)
+        lock.unlock()
     }
 
-    func isOverloaded(_ backend: Int, nowMs: UInt64) -> Bool {
-        nowMs < cell(backend: backend).pointee.overloadedUntilMs.load(ordering: .relaxed)
+    /// Whether the backend's queue serves its newest request next.
+    /// - Parameter oldestUs: when its oldest request was queued.
+    func isQueueReversed(_ backend: Int, oldestUs: UInt64, nowUs: UInt64) -> Bool {
+        nowUs >= oldestUs + QueueOrder.backlogUs
+            && nowUs / 1_000 < cell(backend: backend).pointee.reversedUntilMs.load(ordering: .relaxed)
     }
 }

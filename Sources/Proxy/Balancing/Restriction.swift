@@ -1,9 +1,10 @@
 // Restriction: which requests an avoided server still gets, and which are taken away from it. Pure.
 
-/// Why adaptive balancing avoids a server, in order of severity. Nodes exchange the raw values.
+/// Why the status reports a server as avoided, in order of severity. Nodes exchange the raw values.
 public enum Avoidance: UInt8, CaseIterable, Comparable, Sendable, BitwiseCopyable {
     /// The server's last probe has succeeded.
     case recovering = 1
+    /// Only reported (`Slowness`), and never the cause of a restriction.
     case slow
     case errors
     case silent
@@ -15,15 +16,13 @@ public enum Avoidance: UInt8, CaseIterable, Comparable, Sendable, BitwiseCopyabl
 struct Restriction: BitwiseCopyable, Equatable {
     /// What a request accepts from its server.
     struct Demand {
-        /// The request belongs to this server: by a cookie, a hash, the servers' order or an authenticated connection.
-        var isPinned = false
-        /// The request may be used to find out whether the server has recovered.
-        var mayProbe = false
-        var acceptsSlow = false
+        /// For a request that belongs to this server, by a cookie, a hash or the servers' order: the length of a silence
+        /// that it still accepts.
+        var pinnedForMs: UInt64?
+        /// The request may be used to find out whether a failing server, or a silent one, has recovered.
+        var mayProbeErrors = false
+        var mayProbeSilence = false
     }
-
-    /// A silence shorter than this may be one slow request on a server with a single thread.
-    private static var longSilenceMs: UInt64 { 4_000 }
 
     var cause: Avoidance?
     var untilMs: UInt64 = 0
@@ -49,22 +48,14 @@ struct Restriction: BitwiseCopyable, Equatable {
 
     func admits(_ demand: Demand, nowMs: UInt64) -> Bool {
         guard let cause = cause(nowMs: nowMs) else { return true }
-        if demand.isPinned, !releasesPinned(nowMs: nowMs) { return true }
-        if demand.acceptsSlow, cause == .slow { return true }
-        return demand.mayProbe && nowMs >= probeAtMs
+        if let pinnedForMs = demand.pinnedForMs {
+            let isFrozen = cause == .silent && ignoresLaterRequests && nowMs -| silentSinceMs >= pinnedForMs
+            if !isFrozen { return true }
+        }
+        let mayProbe = cause == .silent ? demand.mayProbeSilence : demand.mayProbeErrors
+        return mayProbe && nowMs >= probeAtMs
     }
 
-    /// Whether a stalled request should go to another server.
-    func releases(sentMs: UInt64, isPinned: Bool, nowMs: UInt64) -> Bool {
-        guard cause(nowMs: nowMs) == .silent else { return false }
-        if isPinned { return releasesPinned(nowMs: nowMs) }
-        return !mayBeCausedByRequest(sentMs: sentMs) || nowMs >= silentSinceMs + Self.longSilenceMs
-    }
-
-    /// Whether the request may be what keeps the server silent. It would then block the next server too.
-    func mayBeCausedByRequest(sentMs: UInt64) -> Bool { sentMs <= silentSinceMs }
-
-    private func releasesPinned(nowMs: UInt64) -> Bool {
-        cause == .silent && ignoresLaterRequests && nowMs >= silentSinceMs + Self.longSilenceMs
-    }
+    /// Whether the server is silent, and was so before it got this request. An earlier one may be what keeps it busy.
+    func releases(sentMs: UInt64, nowMs: UInt64) -> Bool { cause(nowMs: nowMs) == .silent && sentMs > silentSinceMs }
 }

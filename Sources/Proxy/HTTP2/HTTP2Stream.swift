@@ -24,6 +24,16 @@ struct HTTP2Stream: BitwiseCopyable, Equatable {
         case done
     }
 
+    /// The result of a gRPC call, as far as its server has reported it. The HTTP status is 200 either way.
+    enum Call: UInt8 {
+        /// The response is no gRPC call's, or the call has ended without a fault of the server.
+        case none
+        /// The status follows in the trailers.
+        case pending
+        /// UNKNOWN, INTERNAL, UNAVAILABLE or DATA_LOSS.
+        case failed
+    }
+
     struct State {
         let session: HTTP2Session
         /// The stream ID. For our own requests it is 0 until they are sent, because IDs must increase in sending order
@@ -42,6 +52,7 @@ struct HTTP2Stream: BitwiseCopyable, Equatable {
         var isChunked = false
         var isTunnel = false
         var hasHead = false
+        var call = Call.none
         /// The body bytes still expected according to Content-Length; -1: unknown.
         var lengthLeft: Int64 = -1
         /// END_STREAM was received.
@@ -99,6 +110,8 @@ struct HTTP2Stream: BitwiseCopyable, Equatable {
                 sendWindow: session.state.pointee.streamWindow))
         session.state.pointee.streams.add(self, number, shared.store)
     }
+
+    var call: Call { state.pointee.call }
 
     private var session: HTTP2Session { state.pointee.session }
     private var store: BlockStore { session.state.pointee.shared.store }
@@ -211,11 +224,12 @@ struct HTTP2Stream: BitwiseCopyable, Equatable {
     /// Handles a decoded header block: the message's headers or its trailers.
     func handleHeader(ends: Bool) throws(HTTP2Fault) {
         let shared = session.state.pointee.shared
+        let isServer = session.state.pointee.isServer
+        if !isServer { state.pointee.call = Self.call(in: shared.state.pointee.list, ends: ends) }
         if state.pointee.hasHead {
             guard ends else { throw .trailers }
             return try handleEnd(withTrailers: true)
         }
-        let isServer = session.state.pointee.isServer
         let body: HeaderText.Body
         if isServer {
             body = try HeaderText.request(
@@ -242,6 +256,20 @@ struct HTTP2Stream: BitwiseCopyable, Equatable {
         state.pointee.isTunnel = body.isTunnel
         state.pointee.lengthLeft = ends || body.isTunnel ? -1 : body.length
         if ends { state.pointee.isReceived = true }
+    }
+
+    private static func call(in list: HeaderList, ends: Bool) -> Call {
+        list.read { bytes in
+            guard ends else { return HeaderText.isGRPC(list, bytes) ? .pending : .none }
+            for index in 0..<list.count where Bytes.equal(bytes, list[index].name, "grpc-status") {
+                let code = list[index].value
+                let isFault =
+                    Bytes.equal(bytes, code, "2") || Bytes.equal(bytes, code, "13") || Bytes.equal(bytes, code, "14")
+                    || Bytes.equal(bytes, code, "15")
+                return isFault ? .failed : .none
+            }
+            return .none
+        }
     }
 
     /// Buffers data until it is read.

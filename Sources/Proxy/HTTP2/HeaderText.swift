@@ -212,9 +212,15 @@ struct HeaderText: BitwiseCopyable {
 
     /// Whether a response announces trailers. gRPC responses always have them.
     private static func mayHaveTrailers(_ list: HeaderList, _ bytes: Span<UInt8>, from first: Int) -> Bool {
-        for index in first..<list.count {
+        for index in first..<list.count where list[index].name.count == 7 {
+            if Bytes.equalExactly(bytes, list[index].name, "trailer") { return true }
+        }
+        return isGRPC(list, bytes)
+    }
+
+    static func isGRPC(_ list: HeaderList, _ bytes: Span<UInt8>) -> Bool {
+        for index in 0..<list.count {
             let (name, value) = (list[index].name, list[index].value)
-            if name.count == 7, Bytes.equalExactly(bytes, name, "trailer") { return true }
             if name.count == 12, value.count >= 16, Bytes.equalExactly(bytes, name, "content-type"),
                 Bytes.equal(bytes, value.lowerBound..<value.lowerBound &+ 16, "application/grpc")
             {

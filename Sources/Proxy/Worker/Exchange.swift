@@ -115,11 +115,15 @@ struct Exchange: BitwiseCopyable {
     /// The slot of the server that the sticky cookie selects; -1 if that server is unusable. Valid only if the backend
     /// has a sticky cookie.
     var stuck: Int32 = -1
+    /// Tells this client's sticky cookie from those of other clients.
+    var stickNonce: UInt64 = 0
     /// The sticky cookie need not be replaced if the `stuck` server responds.
     var isStickFresh = false
     /// When the server was chosen, in microseconds: the turn's time.
     var chosenUs: UInt64 = 0
-    var wait = ResponseWait()
+    var watch = AttemptWatch()
+    /// The request has waited in the queue of an adaptive backend, and has no response yet.
+    var wasQueued = false
 
     /// Why the request has failed: see Worker+Causes.
     var cause: ErrorCause?

@@ -79,10 +79,7 @@ struct ServerState: BitwiseCopyable {
     var firstParent = LinkSlot.missing
     /// The time at which a failure was last reported to the control thread, to rate-limit such reports.
     var suspectedMs: UInt64 = 0
-    /// The time of the last report to its rating, and the successes since then.
-    var ratedMs: UInt64 = 0
-    var unratedSuccesses: UInt32 = 0
-    var writeRatedMs: UInt64 = 0
+    var pending = PendingReports()
     /// For `leaveDownServers`: the exchange that has waited longest for a response.
     var oldestWaiting = ExchangeSlot.missing
 }

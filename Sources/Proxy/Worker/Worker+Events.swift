@@ -180,7 +180,7 @@ extension Worker {
             retireParent(of: exchanges[slot].link)
             connectFailed(exchanges[slot].link, .connectTimeout)
         case .exchanging:
-            if exchanges[slot].wait.isTimed, reviewWait(slot) { return }
+            if exchanges[slot].watch.isDueForReview { return reviewAttempt(slot) }
             if !exchanges[slot].waitsForClient { return serverTimedOut(slot) }
             if hasGoneOn(slot) { return }
             reportClientTimeout(slot)
@@ -199,7 +199,7 @@ extension Worker {
         let server = Int(links[link].server)
         notice(slot, .timeout(.server), server: server)
         retireParent(of: link)
-        blame(server, for: .interrupted)
+        blame(server, for: .interrupted, slot)
         guard !exchanges[slot].responseStarted else {
             counters.add(.errors)
             return cut(slot, .serverTimeout)

@@ -46,6 +46,8 @@ extension Worker {
         settleAtEnd(slot)
         if exchanges[slot].tunnel.isThere { closeTunnel(slot) }
         if exchanges[slot].state == .queued { abandonQueue(slot) }
+        // A request that still has its link hasn't failed: its client has left.
+        if exchanges[slot].wasQueued, exchanges[slot].link.isThere { endQueuedRequest(slot, isInVain: true) }
         dropLink(slot)
         if exchanges[slot].isBusy { endRequest(slot) }
         buffers.release(&exchanges[slot].request)

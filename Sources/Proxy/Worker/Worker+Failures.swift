@@ -21,21 +21,31 @@ extension Worker {
 
     /// Counts a server's fault, and draws the consequences: an error for its rating and for `outlier`, a backoff in the
     /// balancer, an immediate health check.
-    mutating func blame(_ server: Int, for fault: ServerFault) {
+    mutating func blame(_ server: Int, for fault: ServerFault, _ slot: ExchangeSlot) {
         counters.add(.errors, slot: server)
         switch fault {
-        case .notConnected, .closed:
-            let backend = Int(servers[server].backend)
-            if backend >= 0 { backends[backend].balancer.failed(server, nowMs: nowMs) }
-            recordError(server)
+        case .notConnected:
+            // No request can be the cause, and the server may be restarting.
+            if servers[server].isRated { adaptive.paces.noteRestart(server, nowMs: nowMs) }
+            backOff(server)
+            recordError(server, client: 0)
+            suspect(server)
+        case .closed:
+            backOff(server)
+            recordError(server, client: exchanges[slot].watch.client)
             suspect(server)
         case .interrupted:
-            recordError(server)
+            recordError(server, client: exchanges[slot].watch.client)
             suspect(server)
-        case .invalidResponse: recordError(server)
+        case .invalidResponse: recordError(server, client: exchanges[slot].watch.client)
         case .unanswered: suspect(server)
         case .localShortage: break
         }
+    }
+
+    private mutating func backOff(_ server: Int) {
+        let backend = Int(servers[server].backend)
+        if backend >= 0 { backends[backend].balancer.failed(server, nowMs: nowMs) }
     }
 
     /// Requests an immediate health check of this server, at most ten times a second.
@@ -53,7 +63,7 @@ extension Worker {
         let server = Int(links[link].server)
         recordFailedAttempt(slot, on: server, cause)
         dropLink(slot)
-        blame(server, for: cause == .outOfResources ? .localShortage : .notConnected)
+        blame(server, for: cause == .outOfResources ? .localShortage : .notConnected, slot)
         proceed(slot, after: .notConnected(hasTimedOut: cause == .connectTimeout), on: server)
     }
 
@@ -77,7 +87,7 @@ extension Worker {
         let failure: Attempts.Failure =
             isStale ? .staleConnection(isRepeatable: isRepeatable) : .closed(isRepeatable: isRepeatable)
         let step = nextStep(slot, after: failure, on: server)
-        if step != .sameServer { blame(server, for: .closed) }
+        if step != .sameServer { blame(server, for: .closed, slot) }
         take(step, slot, from: server)
     }
 

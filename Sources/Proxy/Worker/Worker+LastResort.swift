@@ -1,7 +1,7 @@
 // Worker+LastResort: fails open. When health checks have taken away all servers of an adaptive backend, HTTP requests
 // still go to those that failed last, because the check may be broken or the servers only busy.
 //
-// If these servers refuse connections, clients get 503 as if there were none.
+// If these servers refuse connections or stop responding (`LastResort`), clients get 503 as if there were none.
 
 extension BackendSlots {
     /// A server that failed this much earlier than the last one has a fault of its own.
@@ -23,7 +23,7 @@ extension Worker {
     /// Whether a request to a backend that fails open should try a server.
     @inline(never) mutating func triesLastResort(_ slot: ExchangeSlot) -> Bool {
         if exchanges[slot].isTCP || isStarting { return false }
-        let closed = Balancer.Closed(tried: exchanges[slot].attempts.tried, avoids: true)
-        return backends[Int(exchanges[slot].backend)].balancer.hasServers(1, outside: closed, nowMs: nowMs)
+        let request = adaptiveRequest(slot, limits: nil)
+        return adaptive.hasLastResort(for: request, &backends[request.backend].balancer, nowMs: nowMs)
     }
 }

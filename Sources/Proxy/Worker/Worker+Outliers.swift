@@ -9,10 +9,13 @@
 
 extension Worker {
     /// Records that a server refused or broke a connection, or timed out.
-    mutating func recordError(_ server: Int) {
-        rate(server, .broke, sentMs: nowMs)
-        if servers[server].isLastResort { ratings.noteLastResort(server, hasServed: false, nowMs: nowMs) }
+    /// - Parameter client: as in `RecentClients`.
+    mutating func recordError(_ server: Int, client: UInt32) {
         let backend = Int(servers[server].backend)
+        if servers[server].isRated {
+            adaptive.noteFault(of: server, backend: backend, client: client, &servers[server].pending, nowMs: nowMs)
+        }
+        if servers[server].isLastResort { adaptive.ratings.noteLastResortFault(server) }
         if backend >= 0, backends[backend].rules.outlierErrors > 0 { countError(server, backend) }
     }
 

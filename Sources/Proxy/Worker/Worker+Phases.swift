@@ -226,6 +226,7 @@ extension Worker {
         finishHead(slot, request)
         findKey(slot, request)
         findStick(slot, request.from)
+        findPath(slot, request)
         guard gatherBody(slot) else { return false }
         // RFC 9110, 7.6.2: with Max-Forwards 0, the proxy responds itself. It lists no options and does not echo TRACE.
         guard request.head.maxForwards == 0 else { return true }

@@ -103,7 +103,7 @@ extension Worker {
         } else {
             exchanges[slot].minimumRate.rest(nowMs: nowMs)
         }
-        let deadlineMs = watchResponse(slot, timeoutAtMs: nowMs + UInt64(span))
+        let deadlineMs = watchedDeadline(slot, timeoutAtMs: nowMs + UInt64(span))
         timers.set(slot.timer, deadlineMs: deadlineMs)
     }
 

@@ -7,13 +7,9 @@
 // (`ConcurrencyLimits`). Queues are served at the end of the loop's turn, never while another request is being handled.
 // Without limits, the cost is one flag test.
 //
-// Under overload, the first in the queue is the next to give up. So while requests wait in vain, an adaptive backend
-// serves the newest first.
+// An adaptive backend may serve the newest request first: see `QueueOrder`.
 
 extension Worker {
-    /// A queue whose waits are shorter than this only absorbs a burst.
-    private static var backlogUs: UInt64 { 100_000 }
-
     // MARK: server permits
 
     /// Acquires one of the server's permits for the exchange. Returns false if the server is full.
@@ -68,6 +64,7 @@ extension Worker {
         // If other requests are waiting, the next release of a permit already triggers a wake-up.
         let isFirst = !concurrency.isAwaited(.backend(backend))
         exchanges[slot].state = .queued
+        exchanges[slot].wasQueued = backends[backend].isAdaptive && !exchanges[slot].isTCP
         waits.append(slot.index, to: &backends[backend].queue, nowUs: nowUs)
         counters.add(.queued, backend: backend)
         counters.add(.everQueued, backend: backend)
@@ -94,12 +91,19 @@ extension Worker {
     /// Removes an unserved exchange from its queue. A permit that was freed for it goes to the next request.
     mutating func abandonQueue(_ slot: ExchangeSlot) {
         let backend = Int(exchanges[slot].backend)
-        let hasWaitedLong = nowUs >= waits.since(slot: slot.index) + Self.backlogUs
-        if backends[backend].isAdaptive, hasWaitedLong, !exchanges[slot].isTCP {
-            ratings.noteOverload(backend, nowMs: nowMs)
+        if exchanges[slot].wasQueued {
+            adaptive.ratings.updateQueueOrder(of: backend) { [nowMs] in $0.noteUnserved(nowMs: nowMs) }
         }
         leaveQueue(slot)
         serveSoon(backend)
+    }
+
+    /// Records whether a server has worked in vain on a request that had waited in the queue.
+    mutating func endQueuedRequest(_ slot: ExchangeSlot, isInVain: Bool) {
+        exchanges[slot].wasQueued = false
+        adaptive.ratings.updateQueueOrder(of: Int(exchanges[slot].backend)) { [nowMs] in
+            $0.noteResponse(isInVain: isInVain, nowMs: nowMs)
+        }
     }
 
     private mutating func announceNewest(_ backend: Int) {
@@ -161,7 +165,7 @@ extension Worker {
 
     private mutating func serve(_ backend: Int, inOrder: Bool) {
         while let first = concurrency.first(.backend(backend)) {
-            let newestFirst = nowUs >= first.sinceUs + Self.backlogUs && ratings.isOverloaded(backend, nowMs: nowMs)
+            let newestFirst = adaptive.ratings.isQueueReversed(backend, oldestUs: first.sinceUs, nowUs: nowUs)
             let next = newestFirst ? concurrency.newest(.backend(backend)) ?? first.worker : first.worker
             if inOrder, next != index { return System.signal(wakes[next]) }
             guard serveNext(backend, newestFirst: newestFirst) else { return }

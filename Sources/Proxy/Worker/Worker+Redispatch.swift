@@ -2,8 +2,8 @@
 //
 //   the server                           the requests that move
 //   is found down                        unanswered idempotent ones, and those that are still connecting
-//   is silent (adaptive)                 GET and HEAD
-//   responds with an error (adaptive)    GET and HEAD, unless they are pinned to it
+//   is silent (adaptive)                 unpinned ones for which `Adaptive.leavesSilentServer` holds
+//   responds with an error (adaptive)    unpinned ones for which `Adaptive.retriesError` holds
 //
 // A request moves once, because it may be the cause of the fault. It moves only within the retry budget and if another
 // server can take it. Otherwise it keeps waiting, or the client gets the server's own response.
@@ -20,12 +20,13 @@ extension Worker {
     @inline(never) private mutating func retry(_ slot: ExchangeSlot, _ response: IncomingResponse) -> Bool {
         let backend = Int(exchanges[slot].backend)
         let server = Int(links[exchanges[slot].link].server)
-        guard backends[backend].isAdaptive, exchanges[slot].isSafe, canResend(slot) else { return false }
+        guard backends[backend].isAdaptive, canResend(slot) else { return false }
         // A canary is judged by the responses that its clients get.
         if isPinned(slot) || servers[server].isCanary { return false }
-        let isKnownToFail = ratings.restriction(of: server).cause(nowMs: nowMs) != nil
-        let mayHelp = backends[backend].retryYield.isWorthTrying(nowMs: nowMs) && !hasRetryAfter(response)
-        guard isKnownToFail || mayHelp, hasAlternative(slot, hasResponse: true) else { return false }
+        let mayHelp = adaptive.retriesError(
+            of: exchanges[slot].watch, asksForPause: hasRetryAfter(response), backends[backend].retryYield, nowMs: nowMs
+        )
+        guard mayHelp, hasAlternative(slot, hasResponse: true) else { return false }
         backends[backend].retryYield.begin(nowMs: nowMs)
         counters.add(.retried5, slot: server)
         discardResponse(slot, response)
@@ -33,7 +34,6 @@ extension Worker {
         return true
     }
 
-    /// A server that sheds load asks for a pause, which an immediate retry would defeat.
     @inline(never) private func hasRetryAfter(_ response: IncomingResponse) -> Bool {
         buffers.bytes(response.from) { bytes in
             for index in 0..<fields.count where Bytes.equal(bytes, fields[index].nameRange, "retry-after") {
@@ -44,13 +44,9 @@ extension Worker {
     }
 
     /// Moves a stalled request if its server is silent. Returns whether it has moved.
-    mutating func leaveSilentServer(_ slot: ExchangeSlot, hasTimedOut: Bool) -> Bool {
-        let restriction = ratings.restriction(of: Int(links[exchanges[slot].link].server))
-        let sentMs = exchanges[slot].wait.sentMs
-        guard exchanges[slot].isSafe, restriction.releases(sentMs: sentMs, isPinned: isPinned(slot), nowMs: nowMs)
-        else { return false }
-        if !hasTimedOut, restriction.mayBeCausedByRequest(sentMs: sentMs), couldBlockLastServer(slot) { return false }
-        return moveUnanswered(slot, .serverTimeout)
+    mutating func leaveSilentServer(_ slot: ExchangeSlot) -> Bool {
+        adaptive.leavesSilentServer(exchanges[slot].watch, nowMs: nowMs) && !isPinned(slot)
+            && moveUnanswered(slot, .serverTimeout)
     }
 
     /// Moves the requests that wait for servers that fail their health check.
@@ -93,24 +89,17 @@ extension Worker {
     /// usually works on one request at a time, as gunicorn does by default.
     private mutating func couldBlockLastServer(_ slot: ExchangeSlot) -> Bool {
         let backend = Int(exchanges[slot].backend)
-        if ratings.isKnownToKeepAlive(backend) { return false }
+        if adaptive.ratings.isKnownToKeepAlive(backend) { return false }
         var own = TriedServers()
         own.insert(links[exchanges[slot].link].server)
-        let closed = Balancer.Closed(tried: own, avoids: false, filter: workingServers)
-        return !backends[backend].balancer.hasServers(2, outside: closed, nowMs: nowMs)
-    }
-
-    private var workingServers: Balancer.RatingFilter {
-        @inline(__always) get {
-            Balancer.RatingFilter(ratings: ratings, nowMs: nowMs, demand: .init(acceptsSlow: true))
-        }
+        return !adaptive.hasWorkingServers(2, besides: own, &backends[backend].balancer, nowMs: nowMs)
     }
 
     private mutating func moveUnanswered(_ slot: ExchangeSlot, _ cause: ErrorCause) -> Bool {
         guard canResend(slot), hasAlternative(slot, hasResponse: false) else { return false }
         let link = exchanges[slot].link
         let server = Int(links[link].server)
-        blame(server, for: .unanswered)
+        blame(server, for: .unanswered, slot)
         retireParent(of: link)
         // A reset discards what the kernel hasn't delivered, which could otherwise reach the server much later.
         if !links[link].parent.isThere { links[link].channel.resetOnClose() }
@@ -146,10 +135,8 @@ extension Worker {
         }
         var tried = attempts.tried
         tried.insert(links[exchanges[slot].link].server)
-        let closed = Balancer.Closed(
-            tried: tried, avoids: hasResponse, concurrency: hasResponse ? concurrency : nil,
-            filter: workingServers)
-        return backends[backend].balancer.hasServers(1, outside: closed, nowMs: nowMs)
+        return adaptive.hasWorkingServers(
+            1, besides: tried, within: hasResponse ? concurrency : nil, &backends[backend].balancer, nowMs: nowMs)
     }
 
     private mutating func redispatch(_ slot: ExchangeSlot, from server: Int, _ cause: ErrorCause) {

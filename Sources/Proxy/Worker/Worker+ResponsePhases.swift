@@ -90,11 +90,16 @@ extension Worker {
         counters.answered(slot: server, status: status, us: nowUs &- exchanges[slot].chosenUs)
         endWait(slot, exchanges[slot].link, hasFailed: status >= 500)
         recordStatus(server, status)
-        rateResponse(slot, server, response)
-        if !links[exchanges[slot].link].isReused {
-            ratings.note(keepsAlive: response.head.keepsAlive, Int(exchanges[slot].backend))
+        rateResponse(slot, server, response.head)
+        if exchanges[slot].wasQueued {
+            endQueuedRequest(slot, isInVain: connections[exchanges[slot].connection].channel.peerClosed)
         }
-        if servers[server].isLastResort, status < 500 { ratings.noteLastResort(server, hasServed: true, nowMs: nowMs) }
+        if !links[exchanges[slot].link].isReused {
+            adaptive.ratings.note(keepsAlive: response.head.keepsAlive, Int(exchanges[slot].backend))
+        }
+        if servers[server].isLastResort {
+            adaptive.ratings.noteLastResortResponse(server, hasServed: status < 500, nowMs: nowMs)
+        }
     }
 
     /// Drops a response that the client won't get. Its connection is kept only if the whole body has arrived, so that
@@ -232,6 +237,8 @@ extension Worker {
     /// Handles 101 Switching Protocols: turns the exchange into a tunnel.
     private mutating func switchProtocols(_ slot: ExchangeSlot, _ response: inout IncomingResponse) -> Bool {
         recordResponse(slot, response)
+        // A tunnel doesn't lag.
+        endWatch(slot, Int(links[exchanges[slot].link].server))
         guard exchanges[slot].upgrades, response.head.opensTunnel else {
             badResponse(slot, .protocolSwitch)
             return false

@@ -243,7 +243,7 @@ extension Worker {
             return badResponse(slot, .headEnd)
         }
         counters.add(.errors)
-        blame(server, for: .interrupted)
+        blame(server, for: .interrupted, slot)
         cut(slot, .serverAborted)
     }
 
@@ -251,7 +251,7 @@ extension Worker {
     mutating func badResponse(_ slot: ExchangeSlot, _ refusal: Refusal) {
         let server = Int(links[exchanges[slot].link].server)
         notice(slot, .response(refusal), server: server)
-        blame(server, for: .invalidResponse)
+        blame(server, for: .invalidResponse, slot)
         // The head may have been accepted already, but the client has got none of it.
         recordCause(slot, .invalidResponse, phase: .head)
         dropLink(slot)
@@ -321,7 +321,7 @@ extension Worker {
         let server = Int(links[exchanges[slot].link].server)
         notice(slot, .response(refusal), server: server)
         counters.add(.errors)
-        blame(server, for: .invalidResponse)
+        blame(server, for: .invalidResponse, slot)
         cut(slot, .invalidResponse)
     }
 }

@@ -87,7 +87,7 @@ extension Worker {
         servers[entry.slot].isCanary = entry.isCanary
         let isOtherServer = hasMoved || servers[entry.slot].key != entry.key
         if isOtherServer {
-            resetRatings(of: entry.slot)
+            forgetRatings(of: entry.slot)
             securedBackends[backend]?.client.forget(server: entry.slot)
         }
         if isOtherServer || serverNames[entry.slot] != entry.names {
@@ -114,7 +114,7 @@ extension Worker {
             if isLastResort {
                 entry.usable = true
             } else if servers[entry.slot].isLastResort {
-                ratings.noteLastResort(entry.slot, hasServed: false, nowMs: nowMs)
+                adaptive.ratings.resetLastResort(entry.slot)
             }
             servers[entry.slot].isLastResort = isLastResort
             servers[entry.slot].isUsable = entry.usable

@@ -64,11 +64,8 @@ extension Worker {
 
     @inline(__always)
     private mutating func askBalancer(_ slot: ExchangeSlot, _ backend: Int, limits: ConcurrencyLimits?) -> Int? {
-        if backends[backend].isAdaptive,
-            ratings.mayRestrict(backend, nowMs: nowMs) || writeRatings.mayRestrict(backend, nowMs: nowMs)
-        {
-            return chooseByRating(slot, limits: limits)
-        }
+        let mayIntervene = backends[backend].isAdaptive && adaptive.mayIntervene(backend, nowMs: nowMs)
+        if mayIntervene || backends[backend].failsOpen { return chooseAdaptively(slot, limits: limits) }
         return backends[backend].balancer.choose(
             nowMs: nowMs, tried: exchanges[slot].attempts.tried, key: exchanges[slot].key,
             preferred: backends[backend].stickName.hasBuffer ? exchanges[slot].stuck : -1, concurrency: limits,
@@ -129,7 +126,7 @@ extension Worker {
         if isLocal { notice(slot, .shortage(error.code), server: server) }
         dropLink(slot)
         releasePermit(slot)
-        blame(server, for: isLocal ? .localShortage : .notConnected)
+        blame(server, for: isLocal ? .localShortage : .notConnected, slot)
     }
 
     /// Returns a socket on which a connect has started. If descriptors or ports have run out, evicts an idle link and
@@ -213,8 +210,8 @@ extension Worker {
         exchanges[slot].piped = PipedBytes()
         exchanges[slot].linkIsReusable = false
         exchanges[slot].filter = .none
-        exchanges[slot].wait.stage = servers[server].isRated ? .sending : .unwatched
-        exchanges[slot].wait.sentMs = nowMs
+        beginWatch(slot, server)
+        if servers[server].isLastResort { adaptive.ratings.noteLastResortRequest(server, nowMs: nowMs) }
         servers[server].inFlight += 1
         logServer(slot, server)
         backends[Int(servers[server].backend)].balancer.count(server, 1)
@@ -229,7 +226,7 @@ extension Worker {
         let server = Int(links[link].server)
         if links[link].isWaiting { counters.add(attempts: .unanswered, slot: server) }
         endWait(slot, link, hasFailed: true)
-        exchanges[slot].wait.stage = .unwatched
+        endWatch(slot, server)
         exchanges[slot].link = .missing
         links[link].exchange = .missing
         servers[server].inFlight -= 1

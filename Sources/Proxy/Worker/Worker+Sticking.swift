@@ -6,6 +6,11 @@
 // then gets the cookie of the server that responded. For a backend without a cookie, the cost is one comparison.
 
 extension Worker {
+    private struct ReceivedCookie {
+        let meaning: StickTable.Meaning
+        let nonce: UInt64
+    }
+
     /// Rebuilds the mapping between cookie fingerprints and servers. Runs between events.
     mutating func updateStick(_ backend: BackendSlots) {
         guard backends[backend.slot].stickName.hasBuffer else { return }
@@ -20,17 +25,18 @@ extension Worker {
     @inline(__always) mutating func findStick(_ slot: ExchangeSlot, _ from: BufferRange) {
         let backend = Int(exchanges[slot].backend)
         guard backends[backend].stickName.hasBuffer else { return }
-        let meaning = stickMeaning(backend, from)
-        exchanges[slot].stuck = meaning?.slot ?? -1
-        exchanges[slot].isStickFresh = meaning?.isFresh ?? false
+        let cookie = stickCookie(backend, from)
+        exchanges[slot].stuck = cookie?.meaning.slot ?? -1
+        exchanges[slot].isStickFresh = cookie?.meaning.isFresh ?? false
+        exchanges[slot].stickNonce = cookie?.nonce ?? 0
     }
 
     /// Decodes the first sticky cookie whose server receives requests. A browser sends two if one was set for a
     /// narrower path.
-    private mutating func stickMeaning(_ backend: Int, _ from: BufferRange) -> StickTable.Meaning? {
+    private mutating func stickCookie(_ backend: Int, _ from: BufferRange) -> ReceivedCookie? {
         for index in 0..<fields.count where fields[index].name == .cookie {
             let field = fields[index]
-            let found = buffers.bytes(from) { bytes -> StickTable.Meaning? in
+            let found = buffers.bytes(from) { bytes -> ReceivedCookie? in
                 var cursor = Int(field.valueStart)
                 while let pair = Cookies.next(bytes, &cursor, Int(field.valueEnd)) {
                     guard buffers.equals(bytes, pair.name, backends[backend].stickName),
@@ -38,7 +44,7 @@ extension Worker {
                         let meaning = backends[backend].stick.meaning(of: value),
                         backends[backend].balancer.serves(meaning.slot)
                     else { continue }
-                    return meaning
+                    return ReceivedCookie(meaning: meaning, nonce: value.nonce)
                 }
                 return nil
             }

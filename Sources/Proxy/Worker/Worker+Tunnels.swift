@@ -137,7 +137,7 @@ extension Worker {
         let connection = exchanges[slot].connection
         if let server {
             counters.add(.errors)
-            blame(server, for: .interrupted)
+            blame(server, for: .interrupted, slot)
             notice(slot, .error(.serverTimeout), server: server)
         }
         closeConnection(connection, server == nil ? .tunnelTimeout : .serverTimeout)
@@ -243,7 +243,7 @@ extension Worker {
             if serverBroke {
                 let server = Int(links[link].server)
                 counters.add(.errors)
-                blame(server, for: .interrupted)
+                blame(server, for: .interrupted, slot)
                 recordCause(slot, .serverAborted)
             } else {
                 counters.add(.aborted)

@@ -40,7 +40,7 @@
 //   Worker+Queues       connection limits, and requests that wait for a server
 //   Worker+Selection    backends that use one server at a time
 //   Worker+Outliers     outlier detection
-//   Worker+Ratings      adaptive balancing: rating servers, and avoiding the bad ones
+//   Worker+Ratings      adaptive balancing
 //   Worker+Redispatch   moving a request away from a failing, silent or down server
 //   Worker+LastResort   using servers that fail their checks when no others are left
 //   Worker+Settings     applying new settings at run time
@@ -100,11 +100,9 @@ struct Worker: ~Copyable {
     /// Owns the memory behind `concurrency`, which all workers share.
     let concurrencyTable: ConcurrencyTable
     let concurrency: ConcurrencyLimits
-    /// Own the memory behind `ratings` and `writeRatings`, which all workers share.
-    let ratingTables: [RatingTable]
-    let ratings: Ratings
-    /// By the errors of requests other than GET and HEAD alone. Good reads would hide a server with a full disk.
-    let writeRatings: Ratings
+    /// Owns the memory behind `adaptive`, which all workers share.
+    let adaptiveTables: AdaptiveTables
+    let adaptive: Adaptive
     /// This worker's index, and the eventfd that wakes each worker.
     let index: Int
     let wakes: [Int32]
@@ -225,9 +223,8 @@ struct Worker: ~Copyable {
         concurrencyTable = shared.concurrency
         passwordThread = shared.passwords
         concurrency = shared.concurrency.limits
-        ratingTables = [shared.ratings, shared.writeRatings]
-        writeRatings = shared.writeRatings.ratings
-        ratings = shared.ratings.ratings
+        adaptiveTables = shared.adaptive
+        adaptive = shared.adaptive.handle
         self.index = index
         var generator = SystemRandomNumberGenerator()
         idStart = generator.next()

@@ -24,8 +24,7 @@ struct WorkerShares: Sendable {
     let hash: SourceHash
     let log: AccessLog
     let concurrency: ConcurrencyTable
-    let ratings: RatingTable
-    let writeRatings: RatingTable
+    let adaptive: AdaptiveTables
     let passwords: Passwords
     let sample: SampleStore
     /// By worker.

@@ -282,7 +282,7 @@ def fail_server(world: World, server: str, verdict: str) -> None:
 
 @operation(3, list(SERVERS), ["fails", "hangs", "lags"], ["alone", "handover", "apply"])
 def sicken(world: World, server: str, sickness: str, meanwhile: str) -> None:
-    """The shop on one server is sick but passes its check. That excuses nothing, and every node must report it."""
+    """The shop on one server is sick but passes its check. Every node must report it."""
     unless("adaptive" not in world.facts or model.usable(world.facts) != set(SERVERS) or world.has("failing"))
     calm(world)
 
@@ -290,12 +290,22 @@ def sicken(world: World, server: str, sickness: str, meanwhile: str) -> None:
         return [any(f"shop/{server} is avoided" in text for text in texts) for texts in world.problems().values()]
 
     world.expect("servers in use", lambda: not any(one["avoided"] for one in world.owner().servers("shop")))
-    world.servers.sickness[server] = sickness
-    world.expect("an avoided server", lambda: all(is_avoided()))
-    if arguments := {"handover": ["standby"], "apply": ["header"]}.get(meanwhile):
-        OPERATIONS[meanwhile].action(world, *arguments)
-    time.sleep(DELAY)
-    del world.servers.sickness[server]
+    stayed: set[int] = set()
+
+    def began_the_silence(exchange: Exchange) -> bool:
+        """Such a request may be what blocks the server, so it stays. Each leader has one or two."""
+        has_hung = sickness == "hangs" and exchange.request.host == "shop.test" and model.is_failure(exchange.outcome)
+        if has_hung and len(stayed) < 4:
+            stayed.add(id(exchange))
+        return id(exchange) in stayed
+
+    with world.history.excusing(began_the_silence, limit=math.inf):
+        world.servers.sickness[server] = sickness
+        world.expect("an avoided server", lambda: all(is_avoided()))
+        if arguments := {"handover": ["standby"], "apply": ["header"]}.get(meanwhile):
+            OPERATIONS[meanwhile].action(world, *arguments)
+        time.sleep(DELAY)
+        del world.servers.sickness[server]
     world.expect("a recovered server", lambda: not any(is_avoided()))
 
 

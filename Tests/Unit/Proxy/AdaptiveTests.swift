@@ -1,5 +1,6 @@
 // AdaptiveTests: what clients get from real workers when a server fails, hangs or is found down.
 
+import Glibc
 import Testing
 
 @testable import Proxy
@@ -74,6 +75,51 @@ import Testing
         #expect(try turn("GET", adaptive([bad.route, backup])) == ["sick", "sick"])
         #expect(try turn("GET", adaptive([bad.route, good.route], balance: .first)) == ["sick", "sick"])
         withExtendedLifetime((bad, shedding, good)) {}
+    }
+
+    @Test func anErrorAfterLongWorkIsNotRetried() throws {
+        let gate = Gate()
+        let servers = try (0..<2).map { _ in
+            try TestServer.answering { _ in
+                gate.pass()
+                return "HTTP/1.1 500 Timeout\r\nContent-Length: 0\r\n\r\n"
+            }
+        }
+        let plane = try adaptive(servers.map(\.route))
+        let client = try send("GET", to: plane)
+        #expect(eventually { servers.flatMap(\.requests).count == 1 })
+        let arrivedMs = System.bootNanoseconds() / 1_000_000
+        #expect(eventually { System.bootNanoseconds() / 1_000_000 > arrivedMs + Adaptive.quickMs })
+        gate.open(2)
+        #expect(try client.readMessage().status == 500 && servers.flatMap(\.requests).count == 1)
+    }
+
+    @Test func aServerLosesItsTurnsOnlyWhileItsBodiesLag() throws {
+        let gate = Gate()
+        let slow = try TestServer { wire, _, log in
+            while true {
+                try log.record(wire.readMessage())
+                try wire.send("HTTP/1.1 200 OK\r\nContent-Length: 4\r\n\r\nsl")
+                gate.pass()
+                try wire.send("ow")
+            }
+        }
+        let fast = try TestServer.saying("fast")
+        let plane = try adaptive([slow.route, fast.route], workers: 2)
+        var clients: [Wire] = []
+        let isPassedOver = try eventually {
+            let before = slow.requests.count
+            for _ in 0..<6 { clients.append(try send("POST", to: plane)) }
+            _ = eventually { slow.requests.count + fast.requests.count == clients.count }
+            usleep(50_000)
+            return slow.requests.count == before
+        }
+        #expect(isPassedOver && plane.plane.metrics.servers[slow.route.id]?.avoidance == nil)
+        // Requests cease to lag whether their clients leave or wait.
+        clients.removeLast(clients.count / 2)
+        gate.open(1_000_000)
+        for client in clients { _ = try client.readMessage() }
+        #expect(try eventually { try turn("POST", plane).contains("slow") })
     }
 
     @Test func theNewServersOfADeployAreNeverAvoided() throws {
@@ -193,5 +239,36 @@ import Testing
         gate.open(4)
         for client in clients { _ = try client.readMessage() }
         #expect(server.requests.map(\.startLine) == (0..<4).map { "GET /\($0) HTTP/1.1" })
+    }
+
+    @Test func aQueueServesTheNewestFirstOnceItsServerWorksInVain() throws {
+        let gate = Gate()
+        let server = try Self.holding(gate)
+        var route = server.route
+        route.connectionsMax = 1
+        let plane = try TestPlane([route]) {
+            $0.backends[0].isAdaptive = true
+            $0.timeouts.queueMs = 60_000
+        }
+        func enqueue(_ path: String, position: Int) throws -> Wire {
+            let client = try send("GET", path, to: plane)
+            #expect(eventually { plane.plane.metrics.backends["api"]?[.queued] == position })
+            return client
+        }
+        var served = try send("GET", to: plane)
+        #expect(eventually { server.requests.count == 1 })
+        for number in 2...24 {
+            let next = try enqueue("/", position: 1)
+            served.shutdownWrite()
+            gate.open()
+            #expect(eventually { server.requests.count == number })
+            served = next
+        }
+        let clients = [try enqueue("/old", position: 1), try enqueue("/new", position: 2)]
+        served.shutdownWrite()
+        #expect(eventually { plane.plane.metrics.backends["api"]?.longestWaitMs ?? 0 > 200 })
+        gate.open(3)
+        for client in clients { _ = try client.readMessage() }
+        #expect(server.requests.suffix(2).map(\.startLine) == ["GET /new HTTP/1.1", "GET /old HTTP/1.1"])
     }
 }

@@ -11,14 +11,11 @@ import Testing
         return backend
     }
 
-    @Test(arguments: [2, 3, 20], [Avoidance.errors, .slow, .silent])
+    @Test(arguments: [2, 3, 20], [Avoidance.errors, .silent])
     func aSickServerGetsOnlyProbesUntilItRecovers(servers: Int, cause: Avoidance) {
-        let responses: [Avoidance: SimulatedBackend.Response] = [
-            .errors: .error, .slow: .after(ms: 300), .silent: .never,
-        ]
         var backend = warmedUp(servers: servers)
         #expect(backend.skipped == 0)
-        backend.run(seconds: 20) { server, _ in server == 0 ? responses[cause] : nil }
+        backend.run(seconds: 20) { server, _ in server > 0 ? nil : cause == .errors ? .error : .never }
         #expect(backend.causes.compactMap(\.self) == [cause] && backend.restriction(of: 0).isReported)
         #expect(6...25 ~= backend.requests[0])
         backend.run(seconds: 10)
@@ -62,7 +59,13 @@ import Testing
         #expect(backend.causes == [.silent, nil, nil])
     }
 
-    @Test(arguments: 1...UInt64(10)) func aServerThatIsAvoidedAsSlowIsSoonFoundSilent(seed: UInt64) {
+    @Test func slownessIsNoVerdict() {
+        var backend = warmedUp()
+        backend.run(seconds: 20) { server, _ in server == 0 ? .after(ms: 300) : nil }
+        #expect(backend.skipped == 0)
+    }
+
+    @Test(arguments: 1...UInt64(10)) func longPollsHardlyDelayTheVerdictOnAFrozenServer(seed: UInt64) {
         var backend = warmedUp(seed: seed)
         backend.run(seconds: 20) { _, dice in dice < 10 ? .after(ms: 3_000) : nil }
         backend.freeze(0)
@@ -78,16 +81,15 @@ import Testing
         #expect(backend.causes[0] == nil)
     }
 
-    @Test func pinnedRequestsAndThePossibleCauseLeaveOnlyAfterALongSilence() {
+    @Test func thePossibleCauseOfASilenceStaysAndPinnedRequestsLeaveOnlyAfterTheirTimeout() {
         var backend = warmedUp()
-        for (seconds, isLong) in [(1, false), (4, true)] {
+        for (seconds, isLong) in [(9, false), (2, true)] {
             backend.run(seconds: seconds) { server, _ in server == 0 ? .never : nil }
             let restriction = backend.restriction(of: 0)
             let firstMs = restriction.silentSinceMs
-            #expect(restriction.releases(sentMs: firstMs + 1, isPinned: false, nowMs: backend.nowMs))
-            #expect(restriction.releases(sentMs: firstMs, isPinned: false, nowMs: backend.nowMs) == isLong)
-            #expect(restriction.releases(sentMs: firstMs + 1, isPinned: true, nowMs: backend.nowMs) == isLong)
-            #expect(restriction.admits(.init(isPinned: true), nowMs: backend.nowMs) != isLong)
+            #expect(restriction.releases(sentMs: firstMs + 1, nowMs: backend.nowMs))
+            #expect(!restriction.releases(sentMs: firstMs, nowMs: backend.nowMs))
+            #expect(restriction.admits(.init(pinnedForMs: 10_000), nowMs: backend.nowMs) != isLong)
         }
     }
 

@@ -34,10 +34,10 @@ struct SimulatedBackend {
 
     func restriction(of server: Int) -> Restriction { ratings[server].restriction }
 
-    /// Drops the late responses that a server still owes.
+    /// Drops the responses that a server still owes.
     mutating func freeze(_ server: Int) {
         reports = reports.mapValues { due in
-            due.filter { if case .answeredLate = $0.outcome { $0.server != server } else { true } }
+            due.filter { if case .succeeded = $0.outcome { $0.server != server } else { true } }
         }
     }
 
@@ -65,7 +65,7 @@ struct SimulatedBackend {
     private mutating func choose() -> Int {
         for _ in 0...ratings.count {
             turn = (turn + 1) % ratings.count
-            if ratings[turn].restriction.admits(.init(mayProbe: true), nowMs: nowMs) {
+            if ratings[turn].restriction.admits(.init(mayProbeErrors: true, mayProbeSilence: true), nowMs: nowMs) {
                 ratings[turn].beginProbe(isRepeatable: true, nowMs: nowMs)
                 break
             }
@@ -78,18 +78,13 @@ struct SimulatedBackend {
         func report(_ outcome: AttemptOutcome, after ms: UInt64) {
             reports[nowMs + ms, default: []].append(Report(server: server, outcome: outcome, sentMs: nowMs))
         }
-        let lateMs = BackendBaseline.lateMs(medianMs: baseline.medianMs)
         let stallMs = BackendBaseline.stallMs(medianMs: baseline.medianMs)
         switch response {
-        case .error: report(.failed, after: 1)
-        case .after(let ms) where ms <= lateMs: report(.succeeded(tookMs: ms), after: ms)
+        case .error: report(.failed(client: 0), after: 1)
         case .after(let ms):
-            report(.late, after: lateMs)
             if ms > stallMs { report(.stalled, after: stallMs) }
-            report(.answeredLate, after: ms)
-        case .never:
-            report(.late, after: lateMs)
-            report(.stalled, after: stallMs)
+            report(.succeeded(tookMs: ms), after: ms)
+        case .never: report(.stalled, after: stallMs)
         }
     }
 }

@@ -95,6 +95,7 @@ enum Rules {
         "Sources/Proxy/Log/LogRing.swift",  // a ring that two threads share
         "Sources/Proxy/Log/RequestLog.swift",  // texts of requests, reserved but not touched
         "Sources/Proxy/Protection/ConcurrencyLimits.swift",  // a table of atomic words that workers share
+        "Sources/Proxy/Balancing/PaceTable.swift",  // a table of atomic words that workers share
         "Sources/Proxy/Balancing/RatingTable.swift",  // a table of atomic words that workers share
         "Sources/Proxy/Protection/SourceTable.swift",  // a table of atomic words that workers share
         "Sources/Proxy/Protection/AddressSet.swift",  // mapped tables that workers share

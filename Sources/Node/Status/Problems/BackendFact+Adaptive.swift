@@ -23,6 +23,7 @@ extension BackendFact {
             case .recovering: "it gets its full share after some more good responses"
             case .errors where hasStickyClients, .slow where hasStickyClients:
                 "its sticky clients stay on it until `triad drain \(name)/\(server.id)`"
+            case .slow: "it loses turns while its requests pile up; check its load and its log"
             default: "check its log, and it gets its share back when it recovers"
             }
         return "server \(name)/\(server.id) is avoided: \(avoidance.explanation); \(remedy)"

@@ -1,0 +1,52 @@
+// Balancer+Turns: passes the turn of a server on which requests pile up to one of its peers.
+//
+// The other servers keep exactly their own turns. Counts are compared per weight, and peers take turns by weight.
+
+extension Balancer {
+    /// In a larger backend, a server is compared with this many others, from a random position on.
+    private static var peersMax: Int { 32 }
+
+    /// The server that gets the turn of `slot`; nil if that server keeps it.
+    /// - Parameter closed: the servers that can't take this request. Its filter must reject every avoided server.
+    mutating func taker(ofTurn slot: Int, closed: Closed, _ paces: Paces, nowMs: UInt64) -> Int? {
+        guard let own = paces.lag(of: slot), own.exceeds(0, nowMs: nowMs), let index = index(of: slot) else {
+            return nil
+        }
+        // A deploy needs enough requests to judge its servers.
+        if candidates[index].cohort == .new { return nil }
+        let first = Int(below(Int64(candidates.count)))
+        let compared = first..<first + min(candidates.count, Self.peersMax + 1)
+        var count: Float = 0
+        var shares: Float = 0
+        for position in compared {
+            let other = position % candidates.count
+            guard let lag = lag(ofPeer: other, index, own, closed, paces) else { continue }
+            count += lag.count
+            shares += Float(candidates[other].share)
+        }
+        guard shares > 0, own.exceeds(count / shares * Float(candidates[index].share), nowMs: nowMs) else { return nil }
+        var taker: Int?
+        var takerShares: Int64 = 0
+        for position in compared {
+            let other = position % candidates.count
+            let share = candidates[other].share
+            guard let lag = lag(ofPeer: other, index, own, closed, paces), lag.count * shares <= count * Float(share),
+                isOpen(other, closed)
+            else { continue }
+            takerShares += Int64(share)
+            if below(takerShares) < share { taker = Int(candidates[other].slot) }
+        }
+        if taker != nil { paces.noteLostTurn(slot, nowMs: nowMs) }
+        return taker
+    }
+
+    /// The lag of the candidate `other`, if that is a peer of the candidate `index`.
+    private func lag(ofPeer other: Int, _ index: Int, _ own: ServerLag, _ closed: Closed, _ paces: Paces) -> ServerLag?
+    {
+        let candidate = candidates[other]
+        guard other != index, isInUse(other), candidate.cohort != .new, closed.filter?.admits(candidate) != false,
+            let lag = paces.lag(of: Int(candidate.slot)), own.hasPeer(in: lag)
+        else { return nil }
+        return lag
+    }
+}

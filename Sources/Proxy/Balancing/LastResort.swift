@@ -1,0 +1,18 @@
+// LastResort: decides whether a server that fails its health check gets a request while its backend fails open. Pure.
+//
+// It does while it responds. Otherwise it gets single requests, ever more rarely, and the other clients get 503 at once.
+
+struct LastResort: BitwiseCopyable {
+    private static var silenceMs: UInt64 { 2_000 }
+    private static var pauseMsMax: UInt64 { 10_000 }
+
+    /// When the server got its first request since its last response, and its latest; 0 if it owes no response.
+    var firstSentMs: UInt64 = 0
+    var lastSentMs: UInt64 = 0
+
+    func admits(nowMs: UInt64) -> Bool {
+        guard firstSentMs != 0, nowMs >= firstSentMs + Self.silenceMs else { return true }
+        let pauseMs = min(lastSentMs - min(firstSentMs, lastSentMs), Self.pauseMsMax)
+        return nowMs >= lastSentMs + pauseMs
+    }
+}
