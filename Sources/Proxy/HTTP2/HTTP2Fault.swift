@@ -49,7 +49,7 @@ enum HTTP2Fault: UInt8, Error, CaseIterable {
         case .headBytes: "a header block is several times larger than limits.requestHead allows"
         case .continuations: "a header block has more than \(HTTP2Limits.continuationsMax) CONTINUATION frames"
         case .controlFrames: "too many PING, SETTINGS, PRIORITY or empty frames for the amount of data"
-        case .resets: "streams were opened and cancelled faster than \(HTTP2Limits.resetsPerSecond) a second"
+        case .resets: "streams were cancelled or broken faster than \(HTTP2Limits.resetsPerSecond) a second"
         case .closedStream: "a frame is for a stream that has ended (RFC 9113, 5.1)"
         case .streamWindow: "a stream's flow-control window was exceeded (RFC 9113, 6.9)"
         case .dependency: "a stream depends on itself (RFC 7540, 5.3.1)"
@@ -97,7 +97,7 @@ enum HTTP2Limits {
     static let controlFramesMax = 1_000
     static let controlFramesPerSecond = 100
     /// Rapid reset protection: the burst and rate limit for streams that a peer cancels within `rapidMs` of opening
-    /// them.
+    /// them, or that are reset because it violates the protocol.
     static let rapidMs: UInt64 = 100
     static let resetsMax = 200
     static let resetsPerSecond = 50

@@ -43,6 +43,7 @@ extension HTTP2Session {
                 if state.pointee.left >= 0, at == before { return (at, .none) }
             }
         } catch {
+            refill(nowMs)
             return (at, fail(error))
         }
         return (bytes.count, .none)
@@ -51,6 +52,7 @@ extension HTTP2Session {
     private func fail(_ fault: HTTP2Fault) -> HTTP2Event {
         let number = state.pointee.frame.stream
         guard fault.endsConnection else {
+            countReset()
             if let stream = state.pointee.streams.find(number) {
                 guard stream.isForgotten else {
                     stream.fail(fault)
@@ -82,6 +84,12 @@ extension HTTP2Session {
         refill(nowMs)
         state.pointee.controlFrames -= 1_000
         guard state.pointee.controlFrames >= 0 else { throw .controlFrames }
+    }
+
+    /// Counts a stream that ends early because of its client. If that exceeds the budget, the client's next request ends
+    /// the connection (CVE-2023-44487, CVE-2025-8671).
+    func countReset() {
+        if state.pointee.isServer { state.pointee.resets -= 1_000 }
     }
 
     private func refill(_ nowMs: UInt64) {
@@ -117,6 +125,7 @@ extension HTTP2Session {
             guard frame.stream != 0 else { throw .frameStream }
             // Update `filledMs`, from which a new stream takes its start time.
             refill(nowMs)
+            guard state.pointee.resets >= 0 else { throw .resets }
             return
         case .continuation: throw .frameOrder
         case .pushPromise: throw .push
@@ -161,6 +170,7 @@ extension HTTP2Session {
                     skip(bytes, &at)
                     // PRIORITY is the only frame whose wrong length is just a stream error (6.3).
                     guard state.pointee.left < 0 else { return .none }
+                    countReset()
                     reset(frame.stream, .frameSize)
                     return .none
                 }
@@ -239,7 +249,7 @@ extension HTTP2Session {
             if state.pointee.filledMs &- stream.state.pointee.openedMs < HTTP2Limits.rapidMs {
                 // Each rapid reset wastes a started request. Resets after a complete response are free, because gRPC
                 // clients send them.
-                state.pointee.resets -= 1_000
+                countReset()
                 guard state.pointee.resets >= 0 else { throw .resets }
             } else {
                 // A late reset, as after a deadline, held one of few stream slots until now, which is limit enough.

@@ -173,6 +173,9 @@ struct HTTP2Stream: BitwiseCopyable, Equatable {
         state.pointee.fault = fault
     }
 
+    /// Charges the client's reset budget, because its body has aborted a request that a server may be working on.
+    func countReset() { session.countReset() }
+
     /// Refuses an unprocessed stream because the node is at its limit. The request can be retried.
     func refuse() {
         state.pointee.fault = .places

@@ -28,6 +28,7 @@ extension Worker {
         exchanges[slot].bodyBytes += UInt64(end)
         let isTooLarge = exchanges[slot].bodyBytes > limits.requestBodyBytesMax
         guard exchanges[slot].requestFramer.isBroken || isTooLarge else { return true }
+        connections[connection].channel.stream?.countReset()
         let refusal = isTooLarge ? .bodySize : exchanges[slot].requestFramer.refusal
         if exchanges[slot].responseStarted || exchanges[slot].ready > 0 {
             notice(slot, .request(refusal))

@@ -21,6 +21,29 @@ import Testing
         #expect(count == HTTP2Limits.resetsMax && peer.faults == [.resets])
     }
 
+    /// CVE-2025-8671. The age of the stream doesn't matter, because no ordinary client sends these frames.
+    @Test(arguments: 0..<6, [UInt64(0), HTTP2Limits.rapidMs])
+    func provokedResets(way: Int, delayMs: UInt64) {
+        func provocation(_ stream: UInt32) -> TestFrame {
+            switch way {
+            case 0: .window(stream, 0x7fff_ffff)
+            case 1: .window(stream, 0)
+            case 2: .data(stream, "late")
+            case 3: .headers(stream, TestFrame.get)
+            case 4: TestFrame(kind: 2, stream: stream, payload: [0, 0, UInt8(stream >> 8), UInt8(stream & 255), 1])
+            default: TestFrame(kind: 2, stream: stream, payload: [0])
+            }
+        }
+        let peer = FramePeer()
+        for batch in 0..<UInt32(10) {
+            let streams = (0..<UInt32(50)).map { 100 * batch + 2 * $0 + 1 }
+            for stream in streams { peer.send(.headers(stream, TestFrame.get)) }
+            peer.nowMs += delayMs
+            for stream in streams { peer.send(provocation(stream)) }
+        }
+        #expect(peer.session.fault == .resets)
+    }
+
     /// Whoever leaves a page cancels all that it had under way; time makes good for it.
     @Test func honestResets() {
         let peer = FramePeer()
