@@ -22,6 +22,7 @@ ANSWERS = {
     b"/moved": b"HTTP/1.1 200 OK\r\nLocation: http://hot.path/small\r\nContent-Length: 0\r\n\r\n",
 }
 ANSWERS[b"/%6doved?debug=%30"] = ANSWERS[b"/moved"]
+ANSWERS[b"/%73mall"] = ANSWERS[b"/small"]
 
 
 def bare(target):

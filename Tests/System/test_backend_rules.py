@@ -103,10 +103,10 @@ def test_no_spelling_takes_an_open_route_to_a_guarded_path(stage, key):
     stage.start([])
     frontends = [frontend | {key: [{"path": "/open", "backend": "open"}]} for frontend in stage.frontends([])]
     stage.node.reload(frontends=frontends, backends=[api, sso, api | {"name": "open", "rules": []}]).expect()
-    statuses = {"/open/a": 200, "/open/a/../b": 200, "/%6fpen": 200, "/admin/../open/a": 400, "//open/admin": 400}
-    if key == "routes":
-        # Routes don't normalize, so the first two meet the guard, and the others would miss it.
-        statuses |= {"/admin/../open/a": 403, "//open/admin": 403, "/open/../admin": 400, "/open/%2e%2e/admin": 400}
+    statuses = {"/open/a": 200, "/open/a/../b": 200, "/admin/../open/a": 400, "//open/admin": 400, "/open/%2e%2e/admin": 400}
+    # A route compares the path as it is written, so this one would go to the default backend.
+    statuses["/%6fpen"] = 400 if key == "routes" else 200
+    statuses["/open/../admin"] = 400
     for version in VERSIONS:
         assert {target: stage.get(target, version=version).status for target in statuses} == statuses
     stage.node.triad("explain", "http://a/open/../admin").expect(f"response {stage.get('/open/../admin').status}")

@@ -112,7 +112,8 @@ def test_patterns_match_and_their_captures_stay_text(stage):
 
         for target, rewritten in {
             "/u/42?a=b": "/users/42?a=b",
-            "/u/%342": "/users/42",
+            "/u/%342": "/users/%342",
+            "/static/a;b%2F/c": "/files/a;b%2F/c",
             "/U/42": "/U/42",
             "/u/42%0A": "/u/42%0A",
             "/static/a%20b%3F%25": "/files/a%20b%3F%25",

@@ -71,7 +71,7 @@ enum Refusal: UInt8, Error, CaseIterable {
         case .maxForwards: "Max-Forwards isn't a number, or appears twice (RFC 9110, 7.6.2)"
         case .secureTarget: "the target begins with https://, but the connection has no TLS (RFC 9110, 7.4)"
         case .pathReadings:
-            "the path is ambiguous and could bypass a rule that matches paths (cluster/docs/paths.md)"
+            "the path is ambiguous and could bypass a route or rule that matches paths (cluster/docs/paths.md)"
         case .credentialsCount: "there is more than one Authorization header, and a rule requires a password"
         case .ruleHeaders: "the response headers of the matching rules take more than three quarters of limits.buffer"
         case .lengthValue: "Content-Length isn't a number (RFC 9110, 8.6)"

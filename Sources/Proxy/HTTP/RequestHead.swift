@@ -29,6 +29,8 @@ struct RequestHead {
     var isSecure = false
     /// The client prefers HTML to JSON for error pages.
     var prefersHTML = false
+    /// The target is a path that all servers read as it is written. If this is false, `RequestPath.isOdd` decides.
+    var hasPlainPath = false
     /// Max-Forwards of OPTIONS and TRACE; -1 for none.
     var maxForwards = -1
     /// The credentials authenticate the connection rather than the request: see `Authentication`.
@@ -108,6 +110,8 @@ struct RequestHead {
         let targetStart = at
         if Bytes.equalExactly(bytes, 0..<methodEnd, "CONNECT") { throw .connect }
         method = Self.method(bytes, methodEnd)
+        at = RequestPath.skipPlain(bytes, from: at)
+        hasPlainPath = bytes[at] == Bytes.space || bytes[at] == UInt8(ascii: "?")
         while Bytes.isTarget(bytes[at]) { at += 1 }
         guard at > targetStart, bytes[at] == Bytes.space else { throw .target }
         targetEnd = at

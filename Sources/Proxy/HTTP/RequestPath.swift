@@ -2,8 +2,8 @@
 //
 // Servers interpret paths differently (cluster/docs/paths.md lists how). The usual form decodes percent-escapes once,
 // resolves `.` and `..`, merges repeated slashes, treats a backslash as a slash, and drops path parameters
-// (`/admin;v=1`). For an ambiguous path, rules are also evaluated against every other interpretation. Paths that no
-// ordinary client sends (`/x/..;/y`, `/x/%2e%2e/y`) are rejected. Requests are forwarded unchanged.
+// (`/admin;v=1`). For an ambiguous path, rules and routes are also evaluated against every other interpretation. Paths
+// that no ordinary client sends (`/x/..;/y`, `/x/%2e%2e/y`) are rejected. Requests are forwarded unchanged.
 
 /// The ways in which servers differ when they interpret a path.
 struct PathHabits: OptionSet, BitwiseCopyable {
@@ -40,21 +40,18 @@ struct PathHabits: OptionSet, BitwiseCopyable {
 }
 
 public enum RequestPath {
-    /// Whether a path (without its query) may differ from its usual form.
-    static func isOdd(_ bytes: Span<UInt8>, _ path: Range<Int>) -> Bool {
-        var follows = false
-        for at in path {
-            switch bytes[at] {
-            case UInt8(ascii: "%"), UInt8(ascii: ";"), backslash: return true
-            case slash:
-                if follows { return true }
-                follows = true
-            case dot where follows: return true
-            default: follows = false
-            }
+    /// Skips the part of a target that all servers read as it is written. It also stops at the query.
+    @inline(__always) static func skipPlain(_ bytes: Span<UInt8>, from start: Int) -> Int {
+        var at = start
+        while true {
+            at = Bytes.skipSegment(bytes, at..<bytes.count)
+            guard bytes[at] == slash, bytes[at &+ 1] != slash, bytes[at &+ 1] != dot else { return at }
+            at &+= 1
         }
-        return false
     }
+
+    /// Whether a path (without its query) may differ from its usual form.
+    static func isOdd(_ bytes: Span<UInt8>) -> Bool { skipPlain(bytes, from: 0) < bytes.count }
 
     /// The ambiguities in a path; nil if the path must be rejected.
     static func ambiguities(_ bytes: Span<UInt8>) -> PathHabits? {
@@ -64,6 +61,8 @@ public enum RequestPath {
         var (count, dots, isPlain, hasParameters) = (0, 0, true, false)
         // The preceding separator was a single literal slash.
         var isAfterSlash = true
+        // How many segments `..` can remove before it reaches an empty one, which only some servers count.
+        var removable = Int.max
         while true {
             let (start, isEnd) = (at, at == bytes.count)
             let byte = isEnd ? slash : next(bytes, &at, decodes: .max)
@@ -86,6 +85,12 @@ public enum RequestPath {
                 // For a dot segment at the end, servers disagree on whether a trailing slash remains.
                 guard isPlain, isAfterSlash, isSlash, !hasParameters, !isEnd else { return nil }
                 ambiguities.insert(.dots)
+                if dots == 2 { removable -= 1 }
+                if removable < 0 { return nil }
+            } else if count == 0, start > 0 {
+                removable = 0
+            } else if isSlash {
+                removable = removable +| 1
             }
             if isEnd { break }
             if byte == backslash { ambiguities.insert(.backslashes) } else if width > 1 { ambiguities.insert(.slashes) }
@@ -167,20 +172,83 @@ public enum RequestPath {
         return at
     }
 
-    /// Whether `..` escapes from this remainder of a path, so that a server that gets only the remainder would resolve
-    /// it differently. Also true for a backslash after the first slash, which some servers read as the start of a host
+    /// Whether `..` escapes from the remainder of a path, so that a server that gets only the remainder would resolve
+    /// it differently. Also true for a backslash after the first slashes, which some servers read as the start of a host
     /// name.
-    static func climbs(_ bytes: Span<UInt8>, _ rest: Range<Int>) -> Bool {
-        if rest.count > 1, bytes[rest.lowerBound +| 1] == backslash { return true }
-        var (depth, start) = (0, rest.lowerBound)
-        for at in rest.lowerBound...rest.upperBound where at == rest.upperBound || bytes[at] == slash {
-            let count = at -| start
-            let isDots = 1...2 ~= count && bytes[start] == dot && bytes[at - 1] == dot
-            if isDots { depth = depth -| (count - 1) } else if count > 0 { depth = depth +| 1 }
-            if depth < 0 { return true }
-            start = at + 1
+    static func climbs(_ bytes: Span<UInt8>, from start: Int) -> Bool {
+        var first = start
+        while bytes[first] == slash { first += 1 }
+        if bytes[first] == backslash { return true }
+        // A remainder that begins within a segment must keep that segment.
+        return lowestLevel(bytes, from: start) < (first == start ? 1 : 0)
+    }
+
+    /// The length of the directory that no reading of a path leaves, with its final slash. It also holds for a path
+    /// whose readings `ambiguities` can't list.
+    static func stableEnd(_ bytes: Span<UInt8>) -> Int {
+        let plainEnd = skipPlain(bytes, from: 0)
+        var levels = lowestLevel(bytes, from: 0)
+        var end = 1
+        for at in 0..<min(plainEnd + 1, bytes.count) where at > 0 && bytes[at] == slash && levels > 0 {
+            end = at + 1
+            levels -= 1
         }
-        return false
+        return end
+    }
+
+    /// The fewest segments after `start` that any server has left when it resolves a `..`; `Int.max` if there is none.
+    private static func lowestLevel(_ bytes: Span<UInt8>, from start: Int) -> Int {
+        var at = start
+        var level = 0
+        var lowest = Int.max
+        // All servers end a segment at a literal slash, so only a name after one certainly adds a level.
+        var isAfterSlash = true
+        while at < bytes.count {
+            var count = 0
+            var dots = 0
+            var isInName = true
+            var endsAtSlash = false
+            while at < bytes.count {
+                endsAtSlash = bytes[at] == slash
+                let byte = next(bytes, &at, decodes: .max)
+                if byte == slash || byte == backslash { break }
+                isInName = isInName && byte != semicolon && byte != question && byte != 0
+                if isInName { count += 1 }
+                if isInName, byte == dot { dots += 1 }
+            }
+            if count == 2, dots == 2 {
+                level -= 1
+                lowest = min(lowest, level)
+            } else if isAfterSlash, count > dots || count > 2 {
+                level += 1
+            }
+            isAfterSlash = endsAtSlash
+        }
+        return lowest
+    }
+
+    /// Writes a path decoded once, with one byte for each of its bytes or escapes. Nothing is merged or dropped.
+    static func writeDecoded(_ bytes: Span<UInt8>, _ pool: borrowing BufferPool, into writer: inout HeadWriter) {
+        var at = 0
+        while at < bytes.count {
+            let isEscape = bytes[at] == percent
+            let byte = next(bytes, &at, decodes: 1)
+            writer.append(pool, byte: isEscape && byte == slash ? nameSlash : byte)
+        }
+    }
+
+    /// The offset in a path that corresponds to an offset in the result of `writeDecoded`.
+    static func offset(ofDecoded decoded: Int, in bytes: Span<UInt8>) -> Int {
+        var at = 0
+        for _ in 0..<decoded { _ = next(bytes, &at, decodes: 1) }
+        return at
+    }
+
+    /// Whether the last segment of a text has path parameters.
+    static func endsInParameters(_ bytes: Span<UInt8>) -> Bool {
+        var at = bytes.count - 1
+        while at >= 0, bytes[at] != slash, bytes[at] != semicolon { at -= 1 }
+        return at >= 0 && bytes[at] == semicolon
     }
 
     // MARK: bytes
@@ -201,7 +269,7 @@ public enum RequestPath {
 
     /// Reads the next byte, percent-decoded at most `decodes` times.
     @inline(__always)
-    private static func next(_ bytes: Span<UInt8>, _ at: inout Int, decodes: Int) -> UInt8 {
+    static func next(_ bytes: Span<UInt8>, _ at: inout Int, decodes: Int) -> UInt8 {
         var (byte, left) = (bytes[at], decodes)
         at += 1
         while byte == percent, left > 0, let value = hexPair(bytes, at) {

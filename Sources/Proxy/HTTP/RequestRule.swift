@@ -36,6 +36,11 @@ public struct RequestRule: Sendable, Equatable {
         if case .status(400...) = answer { return true }
         return isGate
     }
+    /// Whether the rule is a guard that protects something, so that weakening it needs consent.
+    public var protects: Bool {
+        guard case .status(let status) = answer else { return isGate }
+        return isGate || Self.protects(status: status)
+    }
     /// The conditions, followed by those of the exceptions.
     public var allConditions: [RuleCondition] { conditions + exceptions.joined() }
     /// The names of the request headers that the rule's conditions and rate limit depend on.
@@ -67,6 +72,9 @@ public struct RequestRule: Sendable, Equatable {
     /// The maximum size of one text other than a header value, and of all texts in one list of rules.
     public static let textBytesMax = 2_048
     public static let textsBytesMax = 1 << 20
+
+    /// Whether a response with this status denies access. 410 retires a page, and 5xx announces maintenance.
+    public static func protects(status: Int) -> Bool { (400..<500).contains(status) && status != 410 }
 
     /// A header's name as rules compare it: `X_Key` is `x-key`.
     public static func folded(_ name: String) -> String {
@@ -102,33 +110,6 @@ public enum RequestPart: Sendable, Equatable {
     case field(String)
     /// A query parameter's value, decoded.
     case parameter(String)
-}
-
-public struct TextPattern: Sendable, Equatable {
-    public enum Fit: UInt8, Sendable, BitwiseCopyable {
-        case exact, beginning, end, within
-        /// The beginning of a path, by whole segments.
-        case segments
-    }
-
-    public var text: String
-    public var fit: Fit
-
-    public init(_ text: String, _ fit: Fit = .exact) {
-        self.text = text
-        self.fit = fit
-    }
-
-    /// Parses a text that may have `*` at either end. The result is in lower case.
-    public init(wildcards text: String) {
-        let lower = text.lowercased()
-        switch (lower.hasPrefix("*"), lower.hasSuffix("*")) {
-        case (true, true): self.init(String(lower.dropFirst().dropLast()), .within)
-        case (true, false): self.init(String(lower.dropFirst()), .end)
-        case (false, true): self.init(String(lower.dropLast()), .beginning)
-        case (false, false): self.init(lower)
-        }
-    }
 }
 
 public enum RuleAnswer: Sendable, Equatable {
@@ -221,18 +202,6 @@ public struct FieldChange: Sendable, Equatable {
         let (own, other) = (names.text.utf8.map(ClientFields.folded), other.utf8.map(ClientFields.folded))
         guard other.count >= own.count else { return false }
         return names.fit.offsets(spare: other.count &- own.count).contains { other.dropFirst($0).starts(with: own) }
-    }
-}
-
-extension TextPattern.Fit {
-    /// The offsets at which a pattern may match in a text that is `spare` bytes longer.
-    @inline(__always) func offsets(spare: Int) -> Range<Int> {
-        switch self {
-        case .exact, .segments: spare == 0 ? 0..<1 : 0..<0
-        case .beginning: 0..<1
-        case .end: spare..<spare &+ 1
-        case .within: 0..<spare &+ 1
-        }
     }
 }
 

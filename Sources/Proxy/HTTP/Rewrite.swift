@@ -25,6 +25,7 @@ struct IncomingRequest {
     var ownCookie = BufferRange()
     /// A route, a rule or the frontend's default has chosen a backend.
     var hasBackend = true
+    var isRoutedByRule = false
     /// The request as the frontend's rules see it; nil if it has no rules.
     var asked: RuleRequest?
 }

@@ -3,7 +3,7 @@
 //
 // A frontend's routes are evaluated in order, and the first match wins. Hosts are compared without case, port and
 // trailing dot (RFC 9110, 4.2.3). Paths are compared byte by byte and by whole segments: `/v1` matches `/v1`, `/v1/…`
-// and `/v1?…`, but not `/v10`. Nothing is decoded; RouteTable+Readings keeps that from bypassing a backend's rules.
+// and `/v1?…`, but not `/v10`. Nothing is decoded; RouteTable+Readings checks the other readings of a path.
 //
 // The routes with the same host form a list, which a hash table finds. A lookup visits the lists of the request's host,
 // of each wildcard above it, and of the routes without a host. The earliest match in any of them wins.
@@ -36,6 +36,8 @@ struct RouteTable {
         /// The host is a wildcard's suffix, including its leading dot. An empty suffix matches any host.
         var isSuffix: Bool
         var fit: TextPattern.Fit
+        /// The path has several readings itself, as with `%2F`, so it matches only as it is written.
+        var isLiteral: Bool
         /// 0: any path.
         var pathCount: Int32
         var normalPathCount: Int32
@@ -69,7 +71,7 @@ struct RouteTable {
             entries.append(
                 Entry(
                     start: Int32(clamping: text.count), hostCount: Int32(clamping: host.count), isSuffix: isSuffix,
-                    fit: route.fit,
+                    fit: route.fit, isLiteral: Self.isLiteral(route.path ?? "/"),
                     pathCount: Int32(clamping: path.count), normalPathCount: Int32(clamping: normalPath.count),
                     backend: Int32(clamping: backend)))
             text.append(contentsOf: host)
@@ -89,6 +91,13 @@ struct RouteTable {
         }
     }
 
+    private static func isLiteral(_ path: String) -> Bool {
+        let bytes = Array(path.utf8)
+        let hasOneReading = RequestPath.ambiguities(bytes.span)?.isEmpty ?? false
+        let hasEmptySegment = zip(bytes, bytes.dropFirst()).contains { $0 == UInt8(ascii: "/") && $1 == $0 }
+        return !hasOneReading || hasEmptySegment || bytes.contains(UInt8(ascii: ";"))
+    }
+
     /// The backend of the first matching route among `rules`; nil if none matches.
     /// - Parameters:
     ///   - bytes: the request's head, with which `head` was parsed.
@@ -100,18 +109,36 @@ struct RouteTable {
     }
 
     /// The same for a path that `RequestPath` has normalized.
-    func backend(_ bytes: Span<UInt8>, host: Range<Int>, normalPath path: Span<UInt8>, of rules: Range<Int>) -> Int32? {
-        backend(bytes, host: host, of: rules) { fitsPath(path, 0..<path.count, $0, isNormal: true) }
+    /// - Parameter sent: the path as it stands in `bytes`, for literal routes; nil if `..` may lead out of them.
+    func backend(
+        _ bytes: Span<UInt8>, host: Range<Int>, normalPath path: Span<UInt8>, sent: Range<Int>?, of rules: Range<Int>
+    ) -> Int32? {
+        backend(bytes, host: host, of: rules) { entry in
+            guard entry.isLiteral else { return fitsPath(path, 0..<path.count, entry, isNormal: true) }
+            guard let sent else { return false }
+            return fitsPath(bytes, sent, entry, isNormal: false)
+        }
     }
 
-    /// Whether a route for this host has a path.
-    func hasPaths(for bytes: Span<UInt8>, host: Range<Int>, of rules: Range<Int>) -> Bool {
-        var hasPath = false
-        _ = backend(bytes, host: host, of: rules) { _ in
-            hasPath = true
-            return true
-        }
-        return hasPath
+    /// Whether a route of this host takes only some of the paths in a directory.
+    /// - Parameter directory: a normalized path that ends with a slash.
+    func splits(directory: Span<UInt8>, _ bytes: Span<UInt8>, host: Range<Int>, of rules: Range<Int>) -> Bool {
+        let index = firstEntry(bytes, host: host, of: rules) { takesAll(of: directory, $0) || lies($0, in: directory) }
+        if index == Self.noEntry { return false }
+        return !takesAll(of: directory, entries[Int(truncatingIfNeeded: index)])
+    }
+
+    private func takesAll(of directory: Span<UInt8>, _ entry: Entry) -> Bool {
+        if entry.pathCount == 0 { return true }
+        return entry.fit != .exact && !entry.isLiteral
+            && fitsPath(directory, 0..<directory.count, entry, isNormal: true)
+    }
+
+    private func lies(_ entry: Entry, in directory: Span<UInt8>) -> Bool {
+        guard entry.normalPathCount >= directory.count else { return false }
+        let from = Int(truncatingIfNeeded: entry.start &+ entry.hostCount &+ entry.pathCount)
+        for offset in 0..<directory.count where directory[offset] != text[from &+ offset] { return false }
+        return true
     }
 
     /// The backend of the first route that matches a TLS connection's server name.
@@ -119,11 +146,19 @@ struct RouteTable {
         backend(host, host: 0..<host.count, of: rules) { fitsPath(host, 0..<0, $0, isNormal: false) }
     }
 
-    /// - Parameter fits: whether the path of a route that has one matches.
     @inline(__always)
     private func backend(_ bytes: Span<UInt8>, host: Range<Int>, of rules: Range<Int>, fits: (Entry) -> Bool) -> Int32?
     {
-        if rules.isEmpty { return nil }
+        let index = firstEntry(bytes, host: host, of: rules, fits: fits)
+        return index == Self.noEntry ? nil : entries[Int(truncatingIfNeeded: index)].backend
+    }
+
+    /// - Parameter fits: whether the path of a route that has one matches.
+    @inline(__always)
+    private func firstEntry(_ bytes: Span<UInt8>, host: Range<Int>, of rules: Range<Int>, fits: (Entry) -> Bool)
+        -> Int32
+    {
+        if rules.isEmpty { return Self.noEntry }
         var best = Self.noEntry
         // The hash grows from the end of the host, so one pass yields that of every suffix.
         var hash = StableHash()
@@ -140,7 +175,7 @@ struct RouteTable {
             hash.combine(Bytes.lowercased(bytes[start]))
             isCandidate = start == host.lowerBound || bytes[start] == UInt8(ascii: ".")
         }
-        return best == Self.noEntry ? nil : entries[Int(truncatingIfNeeded: best)].backend
+        return best
     }
 
     /// The bucket that has this host, or the empty one in which it belongs.

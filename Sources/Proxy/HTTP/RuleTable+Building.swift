@@ -34,11 +34,11 @@ extension RuleTable {
             let onlyRemoves =
                 !entry.steers && rule.responseFields.isEmpty && rule.requestFields.allSatisfy { $0.kind == .remove }
             if rule.isGuard || onlyRemoves { entry.readers = .any }
-            let attention = Self.attention(of: rule)
-            entry.dependsOnPath = attention != .none
+            entry.attention = Self.attention(of: rule)
             rules.append(entry)
 
-            if attention.rawValue > list.attention.rawValue { list.attention = attention }
+            list.attention = max(list.attention, entry.attention)
+            if rule.isGuard || rule.answer != nil || entry.replacesHeaders { list.protectsServers = true }
             if rule.isGuard { list.lastGuard = Int32(clamping: rules.count - 1) }
             list.changesRequests = list.changesRequests || !rule.requestFields.isEmpty
             list.changesResponses = list.changesResponses || !rule.responseFields.isEmpty
@@ -47,17 +47,6 @@ extension RuleTable {
             list.readsCertificate = list.readsCertificate || headers.contains(where: RequestRule.isCertificateHeader)
         }
         list.rules = TablePart(first..<rules.count)
-        return list
-    }
-
-    mutating func append(
-        ofBackend added: [RequestRule], slots: (Int) -> Int = { $0 }, _ texts: inout TextStore,
-        _ pool: borrowing BufferPool
-    ) -> RuleList {
-        let list = append(added, slots: slots, &texts, pool)
-        if rules[list.rules.range].contains(where: { $0.isGuard || $0.answer != nil || $0.replacesHeaders }) {
-            hasProtectedBackend = true
-        }
         return list
     }
 
@@ -241,11 +230,12 @@ extension RuleTable {
                 let condition = entry.conditions.lowerBound +| group.condition
                 let urlPart: URLPart =
                     isURL ? URLPart(after: start) : conditions[condition].part == .path ? .path : .header
+                let keepsSpelling = isURL && conditions[condition].part == .path && urlPart != .host
                 pieces.append(
                     .capture(
                         Capture(
                             condition: Int32(clamping: condition), group: UInt8(clamping: group.number),
-                            urlPart: urlPart)))
+                            urlPart: urlPart, keepsSpelling: keepsSpelling)))
             }
         }
         return first..<pieces.count

@@ -1,7 +1,9 @@
 // RuleTable+Captures: inserts the groups of regular expressions into texts, and builds rewritten paths. Pure except for
 // buffers.
 //
-// Evaluating the rules stores no captures. The few texts that need one match their condition again.
+// Evaluating the rules stores no captures. The few texts that need one match their condition again. For a URL, they match
+// the path with nothing merged or dropped, and take the group from the bytes that the client sent. The usual reading
+// would turn `report;old.txt` into `report`, which is another resource.
 
 extension RuleTable {
     struct Capture {
@@ -9,6 +11,8 @@ extension RuleTable {
         let condition: Int32
         let group: UInt8
         let urlPart: URLPart
+        /// The group is a part of the path, and goes into the path or query of a URL.
+        let keepsSpelling: Bool
     }
 
     /// Writes a group, encoded for its place.
@@ -16,12 +20,49 @@ extension RuleTable {
         _ capture: Capture, _ request: RuleRequest, _ fields: FieldTable, _ pool: borrowing BufferPool,
         into writer: inout HeadWriter
     ) {
+        if capture.keepsSpelling, let group = sentGroup(capture, request, after: writer, pool) {
+            return pool.bytes(group) { capture.urlPart.write(sent: $0, pool, into: &writer) }
+        }
         let condition = conditions[Int(truncatingIfNeeded: capture.condition)]
         expressions.renewBudget()
         guard holds(condition, by: .usual, request, fields, pool) else { return }
         expressions.withGroup(Int(truncatingIfNeeded: capture.group)) {
             capture.urlPart.write($0, lowercases: condition.part == .host, pool, into: &writer)
         }
+    }
+
+    /// A group of the path as the client sent it; nil if the expression matches only a normalized path.
+    /// - Parameter writer: holds the text that precedes the group.
+    private func sentGroup(
+        _ capture: Capture, _ request: RuleRequest, after writer: HeadWriter, _ pool: borrowing BufferPool
+    ) -> BufferRange? {
+        // An absolute target may have no path, which counts as `/`.
+        let path = request.target.isEmpty ? request.path : request.head.part(request.target)
+        guard let group = offsets(of: capture, in: path, isPlain: request.hasPlainPath, pool) else { return nil }
+        let slash = UInt8(ascii: "/")
+        // `/files/{1}` means the same whether or not the group includes its slash.
+        let followsSlash =
+            capture.urlPart == .path && writer.at > 0 && pool.byte(writer.buffer, writer.at - 1) == slash
+        let includesSlash = pool.bytes(path) { $0[group.lowerBound] == slash && $0[group.lowerBound - 1] != slash }
+        return path.part(followsSlash && includesSlash ? group.dropFirst() : group)
+    }
+
+    private func offsets(of capture: Capture, in path: BufferRange, isPlain: Bool, _ pool: borrowing BufferPool)
+        -> Range<Int>?
+    {
+        let choices = conditions[Int(truncatingIfNeeded: capture.condition)].choices
+        let number = Int(truncatingIfNeeded: capture.group)
+        expressions.renewBudget()
+        if isPlain { return pool.bytes(path) { expressions.group(number, of: choices, in: $0) } }
+        var decoded = HeadWriter(pool, pool.acquire())
+        defer { pool.release(decoded.buffer) }
+        pool.bytes(path) { RequestPath.writeDecoded($0, pool, into: &decoded) }
+        guard !decoded.overflowed,
+            let group = pool.bytes(decoded.written(), { expressions.group(number, of: choices, in: $0) })
+        else { return nil }
+        let start = pool.bytes(path) { RequestPath.offset(ofDecoded: group.lowerBound, in: $0) }
+        let end = pool.bytes(path) { RequestPath.offset(ofDecoded: group.upperBound, in: $0) }
+        return start..<end
     }
 
     /// Whether the path has the prefix that the edit replaces, as it was sent or in its usual reading.
@@ -35,11 +76,9 @@ extension RuleTable {
         pool.bytes(path) { bytes in
             let slash = UInt8(ascii: "/")
             guard
-                var rest = pool.bytes(edit.from, { RequestPath.end(of: $0, in: bytes, ignoresCase: edit.ignoresCase) }),
+                let rest = pool.bytes(edit.from, { RequestPath.end(of: $0, in: bytes, ignoresCase: edit.ignoresCase) }),
                 edit.endsInSegment || rest == bytes.count || bytes[rest] == slash
             else { return nil }
-            // Some parsers read two slashes at the start of a target as the start of a host name.
-            while bytes[rest] == slash, bytes[rest + 1] == slash { rest += 1 }
             return rest
         }
     }
@@ -56,29 +95,61 @@ extension RuleTable {
             throw .pathReadings
         }
         var rest = request.target.lowerBound +| offset
-        if pool.bytes(request.head, { RequestPath.climbs($0, rest..<pathEnd) }) { throw .pathReadings }
+        if pool.bytes(target, { RequestPath.climbs($0, from: offset) }) { throw .pathReadings }
         if edit.template.isEmpty {
-            let lacksSlash =
-                edit.to.isEmpty && pool.bytes(target) { offset < $0.count && $0[offset] != UInt8(ascii: "/") }
+            guard edit.to.isEmpty else { return (edit.to, rest) }
+            let slash = UInt8(ascii: "/")
+            // Some parsers read two slashes at the start of a target as the start of a host name.
+            while pool.bytes(request.head, { $0[rest] == slash && $0[rest + 1] == slash }) { rest += 1 }
+            let lacksSlash = pool.bytes(target) { offset < $0.count && $0[offset] != slash }
             return (lacksSlash ? edit.from.part(0..<1) : edit.to, rest)
         }
         let first = request.path.buffer == scratch ? request.path.count : 0
         var writer = HeadWriter(pool, scratch, at: first)
-        write(edit.template, request, fields, pool, into: &writer)
-        URLPart.mergeLeadingSlashes(from: first, pool, in: &writer)
+        try writePath(edit.template, request, fields, pool, into: &writer)
         guard !writer.overflowed else { throw .targetLength }
-        let (hasQuery, hasDots) = pool.bytes(writer.written(from: first)) { bytes in
+        let (hasQuery, escapes) = pool.bytes(writer.written(from: first)) { bytes in
             let query = Bytes.find(UInt8(ascii: "?"), bytes, 0..<bytes.count)
-            let ambiguities = RequestPath.ambiguities(bytes.extracting(first: query ?? bytes.count))
-            return (query != nil, ambiguities?.contains(.dots) ?? true)
+            let path = bytes.extracting(first: query ?? bytes.count)
+            let hasDots = RequestPath.ambiguities(path)?.contains(.dots) ?? true
+            return (query != nil, hasDots || RequestPath.climbs(path, from: 0))
         }
         // A capture of a part of a segment can form `..`: `/static../x` with `^/static(.*)` and `/files/{1}`.
-        if hasDots { throw .pathReadings }
+        if escapes { throw .pathReadings }
+        URLPart.mergeLeadingSlashes(from: first, pool, in: &writer)
         if hasQuery, request.query.lowerBound > pathEnd {
             if !request.query.isEmpty { writer.append(pool, "&") }
             rest = request.query.lowerBound
         }
         guard !writer.overflowed else { throw .targetLength }
         return (writer.written(from: first), rest)
+    }
+
+    /// Writes the template of a new path. The groups of the client's path are copied byte for byte.
+    private func writePath(
+        _ template: Range<Int>, _ request: RuleRequest, _ fields: FieldTable, _ pool: borrowing BufferPool,
+        into writer: inout HeadWriter
+    ) throws(Refusal) {
+        var isInParameters = false
+        for index in template {
+            let start = writer.at
+            var copied = BufferRange()
+            if case .capture(let capture) = pieces[index], capture.keepsSpelling {
+                guard let group = sentGroup(capture, request, after: writer, pool) else { throw .pathReadings }
+                if capture.urlPart == .path {
+                    writer.append(pool, group)
+                    copied = group
+                } else {
+                    pool.bytes(group) { capture.urlPart.write(sent: $0, pool, into: &writer) }
+                }
+            } else {
+                write(index..<index + 1, request, fields, pool, into: &writer)
+            }
+            guard writer.at > start else { continue }
+            // With `/files/{1}.png`, the group `key.txt;` would turn the suffix into a parameter, which servers drop.
+            let first = pool.byte(writer.buffer, start)
+            if isInParameters, first != UInt8(ascii: "/"), first != UInt8(ascii: "?") { throw .pathReadings }
+            isInParameters = !copied.isEmpty && pool.bytes(copied, RequestPath.endsInParameters)
+        }
     }
 }

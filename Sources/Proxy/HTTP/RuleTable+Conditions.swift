@@ -112,8 +112,8 @@ extension RuleTable {
     {
         if condition.seesParameters, readers == .every { return holds(pathWithParameters: condition, request, pool) }
         if isChosen(condition, request.path, pool) { return true }
-        // A route for `.css` must not take `/a.css;.php` past the rules of another backend.
-        let isStrict = hasProtectedBackend && condition.seesParameters && rules[condition.rule].backend >= 0
+        // A rule that sends `.css` to a backend doesn't match `/a.css;.php` for a server that keeps parameters.
+        let isStrict = condition.seesParameters && rules[condition.rule].backend >= 0
         if request.pathNameEnd < request.path.count, !isStrict,
             isChosen(condition, request.path.part(0..<request.pathNameEnd), pool)
         {
@@ -376,7 +376,7 @@ extension RuleTable {
         }
     }
 
-    private static func fits(_ text: Span<UInt8>, _ fit: TextPattern.Fit, _ bytes: Span<UInt8>, _ ignoresCase: Bool)
+    static func fits(_ text: Span<UInt8>, _ fit: TextPattern.Fit, _ bytes: Span<UInt8>, _ ignoresCase: Bool)
         -> Bool
     {
         let rest = bytes.count &- text.count

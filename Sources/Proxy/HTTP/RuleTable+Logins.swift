@@ -66,7 +66,7 @@ extension RuleTable {
     {
         guard !request.host.isEmpty else { return .failure(.hostCount) }
         return pool.bytes(request.head.part(request.target)) { path in
-            guard RequestPath.isOdd(path, 0..<path.count) else { return .success(nil) }
+            guard RequestPath.isOdd(path) else { return .success(nil) }
             guard let found = RequestPath.ambiguities(path), found.rawValue.nonzeroBitCount <= PathHabits.countMax
             else {
                 return .failure(.pathReadings)

@@ -2,25 +2,73 @@
 // buffers.
 //
 // The strictest result wins: a request that is denied under one interpretation is denied. So no server gets a request
-// that the rules forbid under its own interpretation of the path.
+// that the rules forbid under its own interpretation of the path. RouteTable+Readings compares the backends.
 
 extension RuleTable {
     /// Sets `request.path` to the usual reading, and returns the ambiguities that matter to the rules; nil if the path
     /// must be rejected.
     /// - Parameter scratch: a buffer for the normalized path.
-    func prepare(_ request: inout RuleRequest, for list: RuleList, scratch: Int32, _ pool: borrowing BufferPool)
-        -> PathHabits?
-    {
+    func prepare(
+        _ request: inout RuleRequest, for list: RuleList, _ fields: FieldTable, scratch: Int32,
+        _ pool: borrowing BufferPool
+    ) -> PathHabits? {
         let target = request.head.part(request.target)
         expressions.renewBudget()
         // An absolute target may have no path.
         if target.isEmpty { pool.store(UInt8(ascii: "/"), scratch, 0) }
         request.path = target.isEmpty ? BufferRange(buffer: scratch, start: 0, end: 1) : target
-        guard list.attention != .none, pool.bytes(target, { RequestPath.isOdd($0, 0..<$0.count) }) else { return [] }
+        guard list.attention != .none, request.hasOddPath(pool) else { return [] }
+        let attention = attention(of: list, toHostOf: request, fields, pool)
+        if attention == .none { return [] }
         Self.read(&request, .usual, scratch, pool)
-        guard var ambiguities = pool.bytes(target, RequestPath.ambiguities) else { return nil }
-        if list.attention != .ends { ambiguities.remove(.parameters) }
+        return Self.ambiguities(of: request, under: attention, pool)
+    }
+
+    /// The ambiguities of the path that matter to rules with this attention; nil if its readings can't be listed.
+    static func ambiguities(of request: RuleRequest, under attention: Attention, _ pool: borrowing BufferPool)
+        -> PathHabits?
+    {
+        guard var ambiguities = pool.bytes(request.head.part(request.target), RequestPath.ambiguities) else {
+            return nil
+        }
+        if attention != .ends { ambiguities.remove(.parameters) }
         return ambiguities.rawValue.nonzeroBitCount <= PathHabits.countMax ? ambiguities : nil
+    }
+
+    /// The part of the path that the rules for the request's host examine. The rules of other sites don't count.
+    func attention(of list: RuleList, toHostOf request: RuleRequest, _ fields: FieldTable, _ pool: borrowing BufferPool)
+        -> Attention
+    {
+        var found = Attention.none
+        for index in list.rules.range where rules[index].attention > found {
+            if mayApply(rules[index], toHostOf: request, fields, pool) { found = rules[index].attention }
+        }
+        return found
+    }
+
+    /// Returns false if the host alone keeps the rule from matching, however a server reads it.
+    private func mayApply(
+        _ rule: Rule, toHostOf request: RuleRequest, _ fields: FieldTable, _ pool: borrowing BufferPool
+    ) -> Bool {
+        for index in rule.conditions where conditions[index].isOnHost {
+            if !holds(conditions[index], by: .any, request, fields, pool) { return false }
+        }
+        for exception in rule.exceptions {
+            var isExcepted = true
+            for index in exceptions[exception] where isExcepted {
+                isExcepted = conditions[index].isOnHost && holds(conditions[index], by: .every, request, fields, pool)
+            }
+            if isExcepted { return false }
+        }
+        return true
+    }
+
+    /// The backend that a rule chooses for one reading of a request that has passed all gates; -1: none does.
+    func backend(_ list: RuleList, for reading: RuleRequest, _ fields: FieldTable, _ pool: borrowing BufferPool)
+        -> Int32
+    {
+        expressions.renewBudget()
+        return evaluate(list, reading, fields, admitted: .max, pool).backend
     }
 
     /// Evaluates the rules for a request; nil if it must be rejected because its path is ambiguous.
@@ -30,7 +78,7 @@ extension RuleTable {
         _ list: RuleList, _ request: inout RuleRequest, _ fields: FieldTable, admitted: Int = -1, scratch: Int32,
         _ pool: borrowing BufferPool
     ) -> Verdict? {
-        guard let ambiguities = prepare(&request, for: list, scratch: scratch, pool) else { return nil }
+        guard let ambiguities = prepare(&request, for: list, fields, scratch: scratch, pool) else { return nil }
         var verdict = evaluate(list, request, fields, admitted: admitted, pool)
         if ambiguities.isEmpty { return verdict }
         let buffer = pool.acquire()
@@ -40,15 +88,12 @@ extension RuleTable {
             Self.read(&other, habits, buffer, pool)
             let theirs = evaluate(list, other, fields, admitted: admitted, pool)
             guard verdict.merge(theirs) else { return nil }
-            // Such a server reads another start or end of the path, which the rules of the backend for that path never see.
-            let mayBypass = !habits.contains(.dots) || habits.contains(.hosts) || habits.contains(.parameters)
-            if hasProtectedBackend, mayBypass, verdict.isByPath, verdict.backend >= 0, verdict.asking < 0,
-                theirs.backend != verdict.backend
-            {
-                return nil
-            }
-            if list.changesRequests, verdict.asking < 0, verdict.answer == nil, !verdict.isExhausted {
-                for index in list.rules.range where rules[index].dependsOnPath && !rules[index].requestChanges.isEmpty {
+            let isForwarded = verdict.asking < 0 && verdict.answer == nil && !verdict.isExhausted
+            // The server would find a path that a rule rewrites, and that it therefore never gets in its plain spelling.
+            if isForwarded, verdict.path == nil, theirs.path != nil { return nil }
+            if isForwarded, list.changesRequests {
+                for index in list.rules.range
+                where rules[index].attention != .none && !rules[index].requestChanges.isEmpty {
                     let rule = rules[index]
                     let needed = reach(of: rule, other, fields, pool)
                     let isMissed =
@@ -83,7 +128,7 @@ extension RuleTable {
 
 extension RuleTable.Verdict {
     /// Merges in the stricter parts of another interpretation's result. Returns false if only that interpretation would
-    /// choose a backend or supply the captures of a redirect.
+    /// supply the captures of a redirect.
     fileprivate mutating func merge(_ other: RuleTable.Verdict) -> Bool {
         if other.isExhausted {
             self = other
@@ -99,6 +144,6 @@ extension RuleTable.Verdict {
             (answer, backend, decider) = (other.answer, -1, other.decider)
             return answer?.hasCaptures == false
         }
-        return other.backend < 0 || !other.isByPath || other.backend == backend
+        return true
     }
 }

@@ -16,6 +16,8 @@ struct RuleList: BitwiseCopyable {
     var readsCertificate = false
     /// Some servers merge trailers into the headers, so a trailer could bring a header that the rules set or deny.
     var dropsTrailers = false
+    /// The list has a guard, a redirect or a rule that replaces request headers, so requests must not evade it.
+    var protectsServers = false
 
     var isEmpty: Bool { rules.count == 0 }
 }
@@ -49,6 +51,8 @@ struct RuleTable {
         var guardsEnd = false
         /// The index of the condition's rule.
         var rule = 0
+
+        var isOnHost: Bool { part == .host || part == .authority }
     }
 
     struct Rule {
@@ -80,15 +84,15 @@ struct RuleTable {
         /// The rule sets or removes request headers, so that servers can trust them.
         var replacesHeaders = false
         var removesHeaders = false
-        /// The rule's conditions or changes depend on the path.
-        var dependsOnPath = false
+        /// The part of the path on which the rule's conditions or changes depend.
+        var attention = Attention.none
 
         /// The servers by whose reading the rule matches.
         var readers = Readers.usual
     }
 
     /// The part of a path that rules examine.
-    enum Attention: UInt8 { case none, beginnings, ends }
+    enum Attention: Comparable { case none, beginnings, ends }
 
     struct PathEdit {
         let from: BufferRange
@@ -144,9 +148,6 @@ struct RuleTable {
     var pieces: ContiguousArray<Piece> = []
     /// A rule writes the client's certificate into a header.
     var writesCertificates = false
-    /// A backend has a guard, a redirect or a rule that replaces request headers, which a route to another backend with
-    /// the same servers could bypass.
-    var hasProtectedBackend = false
     var bodies: ContiguousArray<AnswerText> = []
     var limits: ContiguousArray<Limit> = []
     var userLists: ContiguousArray<UserList> = []
@@ -177,8 +178,6 @@ struct RuleTable {
         var asking = -1
         /// The rule that chose the backend or a local response; -1: none did.
         var decider: Int32 = -1
-        /// The rule that chose the backend looks at paths.
-        var isByPath = false
         /// The regular expressions hit a limit at the rule `decider`, so the request must be refused.
         var isExhausted = false
     }
@@ -208,7 +207,7 @@ struct RuleTable {
                 if acts, !isExempt, rule.answer != nil || rule.backend >= 0 {
                     if verdict.backend < 0 || rule.isGuard && rule.answer != nil {
                         (verdict.backend, verdict.answer) = (rule.backend, rule.answer)
-                        (verdict.decider, verdict.isByPath) = (Int32(truncatingIfNeeded: index), rule.dependsOnPath)
+                        verdict.decider = Int32(truncatingIfNeeded: index)
                     }
                     isExempt =
                         verdict.answer != nil || index >= list.lastGuard
@@ -252,6 +251,8 @@ struct RuleRequest {
     var believesHost = false
     /// The server gets the request's Upgrade.
     var upgrades = false
+    /// See `RequestHead`.
+    var hasPlainPath = false
     /// What login services and the client's certificate say about the client, as `HeaderEdits`.
     var identity = BufferRange()
     var certificate = BufferRange()
@@ -270,6 +271,7 @@ extension RuleRequest {
         (head, method) = (request.from, 0..<parsed.methodEnd)
         authority = parsed.authority.isEmpty ? parsed.host : parsed.authority
         (believesHost, upgrades) = (request.policy.believed.contains(.xHost), parsed.upgrades)
+        hasPlainPath = parsed.hasPlainPath
         (host, target, query) = pool.bytes(request.from) { bytes in
             let host = RouteTable.name(bytes, parsed.authority.isEmpty ? parsed.host : parsed.authority)
             var end = parsed.path.lowerBound
@@ -277,6 +279,11 @@ extension RuleRequest {
             return (host, parsed.path.lowerBound..<end, min(end + 1, parsed.path.upperBound)..<parsed.path.upperBound)
         }
         isSecure = pool.bytes(request.from) { request.policy.isClientSecure($0, fields) }
+    }
+
+    /// Whether the path may differ from its usual form.
+    @inline(__always) func hasOddPath(_ pool: borrowing BufferPool) -> Bool {
+        !hasPlainPath && pool.bytes(head.part(target), RequestPath.isOdd)
     }
 
     /// The request as a backend's rules see it.

@@ -37,16 +37,33 @@ enum URLPart: UInt8 {
         }
         for at in start..<text.count {
             let byte = lowercases ? Bytes.lowercased(text[at]) : text[at]
-            if allows(byte) {
-                writer.append(pool, byte: byte)
-            } else if hasNameSlashes, byte == RequestPath.nameSlash {
+            if hasNameSlashes, byte == RequestPath.nameSlash {
                 writer.append(pool, "%2F")
             } else {
-                writer.append(pool, "%")
-                writer.append(pool, byte: Self.digit(byte >> 4))
-                writer.append(pool, byte: Self.digit(byte & 15))
+                write(byte: byte, pool, into: &writer)
             }
         }
+    }
+
+    /// Writes a part of a path as the client sent it. Within a path, its escapes and parameters stay as they are.
+    func write(sent text: Span<UInt8>, _ pool: borrowing BufferPool, into writer: inout HeadWriter) {
+        var at = 0
+        while at < text.count {
+            let start = at
+            let byte = RequestPath.next(text, &at, decodes: 1)
+            if self == .path, at -| start > 1 || byte == UInt8(ascii: ";") {
+                for offset in start..<at { writer.append(pool, byte: text[offset]) }
+            } else {
+                write(byte: byte, pool, into: &writer)
+            }
+        }
+    }
+
+    private func write(byte: UInt8, _ pool: borrowing BufferPool, into writer: inout HeadWriter) {
+        if allows(byte) { return writer.append(pool, byte: byte) }
+        writer.append(pool, "%")
+        writer.append(pool, byte: Self.digit(byte >> 4))
+        writer.append(pool, byte: Self.digit(byte & 15))
     }
 
     /// Merges the slashes at the start of a written path, which would begin a host name. An empty group leaves two.

@@ -93,7 +93,7 @@ public final class DryRun {
         (sent, verified, withheld) = (pool.acquire(), pool.acquire(), pool.acquire())
         var texts = TextStore()
         for backend in settings.backends {
-            backendRules.append(rules.append(ofBackend: backend.requestRules, &texts, pool))
+            backendRules.append(rules.append(backend.requestRules, &texts, pool))
         }
         for frontend in settings.frontends {
             let firstRoute = routes.count
@@ -239,19 +239,9 @@ public final class DryRun {
     ) throws(Refusal) {
         let route = pool.bytes(request.from) { routes.backend($0, request.head, of: tables.routes) }
         applyRoute(route, frontend, &trace)
-        func routed(by route: Int32?) -> Int? {
-            route.map { frontend.routes[Int($0)].backend } ?? (frontend.hasDefaultBackend ? frontend.backend : nil)
-        }
-        var chosen = routed(by: route)
+        var chosen = Self.backend(of: route, in: frontend)
         rules.dropIdentity(tables.identityNames, request, &fields, pool)
         var asked = RuleRequest(request, client: trace.client, fields, pool)
-        if rules.hasProtectedBackend, chosen != nil,
-            routes.evades(
-                asked, of: tables.routes, pool,
-                isMissed: { routed(by: $0).map { $0 != chosen && !backendRules[$0].isEmpty } ?? false })
-        {
-            throw .pathReadings
-        }
         let certificate = pass.identity.filter(RequestRule.isCertificateHeader)
         var edits = HeadWriter(pool, verified)
         HeaderEdits.append(setting: lines(certificate), pool, to: &edits)
@@ -262,6 +252,7 @@ public final class DryRun {
         }
         if verdict.backend >= 0 { chosen = Int(verdict.backend) }
         guard let backend = chosen else { return trace.outcome = .response(status: 404, location: nil) }
+        try checkReadings(of: asked, leadTo: backend, isByRule: verdict.backend >= 0, frontend, tables)
         trace.backend = backend
         let original = text(request.from.part(asked.target))
         var path = original
@@ -284,6 +275,25 @@ public final class DryRun {
             }
         }
         trace.outcome = .forwarded(backend: settings.backends[backend].name, path: path == original ? nil : path)
+    }
+
+    /// The backend of a route, or else the frontend's default one.
+    private static func backend(of route: Int32?, in frontend: FrontendSettings) -> Int? {
+        route.map { frontend.routes[Int($0)].backend } ?? (frontend.hasDefaultBackend ? frontend.backend : nil)
+    }
+
+    private func checkReadings(
+        of asked: RuleRequest, leadTo backend: Int, isByRule: Bool, _ frontend: FrontendSettings, _ tables: Tables
+    ) throws(Refusal) {
+        guard asked.hasOddPath(pool) else { return }
+        let choice = BackendChoice(
+            backend: Int32(backend), isByRule: isByRule, routes: tables.routes,
+            attention: rules.attention(of: tables.rules, toHostOf: asked, fields, pool))
+        let agree = routes.allReadings(
+            of: asked, leadTo: choice, pool, ruled: { rules.backend(tables.rules, for: $0, fields, pool) },
+            routed: { route in Self.backend(of: route, in: frontend).map { Int32($0) } },
+            isProtected: { backendRules[Int($0)].protectsServers })
+        if !agree { throw .pathReadings }
     }
 
     /// Writes the head for the server, and returns the request as the backend's rules see it.

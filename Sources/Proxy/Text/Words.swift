@@ -40,6 +40,22 @@ extension Bytes {
         skip(bytes, range, while: { !endsPath($0) }) { (($0 | all(0x04)) .== all(0x3f)) .| ($0 .== all(0x23)) }
     }
 
+    /// Skips the bytes of a request-target (`isTarget`) that stand for themselves in a path segment: all but `/?;%\`.
+    @inline(__always) static func skipSegment(_ bytes: Span<UInt8>, _ range: Range<Int>) -> Int {
+        skip(bytes, range, while: { isSegment($0) }) { block in
+            let low: Marks = (block .< all(0x26)) .| (block .== all(0x2f))
+            let high: Marks = (block .== all(0x5c)) .| (block .== all(0x7f))
+            return low .| high .| ((block | all(0x04)) .== all(0x3f))
+        }
+    }
+
+    @inline(__always) private static func isSegment(_ byte: UInt8) -> Bool {
+        switch byte {
+        case UInt8(ascii: "/"), UInt8(ascii: "?"), UInt8(ascii: ";"), UInt8(ascii: "%"), UInt8(ascii: "\\"): false
+        default: isTarget(byte)
+        }
+    }
+
     /// The index of the first occurrence of a byte in a range.
     @inline(__always) static func find(_ byte: UInt8, _ bytes: Span<UInt8>, _ range: Range<Int>) -> Int? {
         let place = skip(bytes, range, while: { $0 != byte }) { $0 .== all(byte) }

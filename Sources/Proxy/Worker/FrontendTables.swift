@@ -107,7 +107,7 @@ struct FrontendTables {
     ) {
         if backend.ruleList.version == source.version { return }
         let (settings, slots) = (source.entry.settings, source.entry.backendSlots)
-        backend.ruleList = rules.append(ofBackend: settings.requestRules, slots: { slots[$0] }, &texts, pool)
+        backend.ruleList = rules.append(settings.requestRules, slots: { slots[$0] }, &texts, pool)
         backend.ruleList.version = source.version
         if settings.compression == .inherited { return }
         backend.compression = Int32(compressions.count)

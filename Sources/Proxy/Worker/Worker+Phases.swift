@@ -26,10 +26,10 @@ extension Worker {
             admitRequest(slot, request),
             // Answer an ACME challenge.
             answerChallenge(slot, request),
-            // Refuse a path whose spelling leads past the rules of another route's backend.
-            admitRoute(slot, request),
             // Apply the frontend's rules: their gates, a local response, another backend or another path.
             applyFrontendRules(slot, &request),
+            // Refuse a path that a server could read as one with another backend, or with none.
+            admitRoute(slot, request),
             // Write the head for the server, with the frontend's header changes.
             var head = writeHead(slot, &request),
             // Apply the backend's rules to that head.
@@ -88,25 +88,27 @@ extension Worker {
     }
 
     @inline(__always) private mutating func admitRoute(_ slot: ExchangeSlot, _ request: IncomingRequest) -> Bool {
-        let frontend = Int(exchanges[slot].frontend)
-        guard tables.rules.hasProtectedBackend, frontends[frontend].routeCount > 0, evadesRoute(slot, request) else {
-            return true
-        }
+        if request.head.hasPlainPath || !request.hasBackend || allReadingsAgree(slot, request) { return true }
         counters.ruleResponse(status: Refusal.pathReadings.status, frontend: exchanges[slot].frontend)
         refuse(slot, .pathReadings)
         return false
     }
 
-    @inline(never) private func evadesRoute(_ slot: ExchangeSlot, _ request: IncomingRequest) -> Bool {
+    @inline(never) private func allReadingsAgree(_ slot: ExchangeSlot, _ request: IncomingRequest) -> Bool {
         let frontend = Int(exchanges[slot].frontend)
-        let (first, chosen) = (Int(frontends[frontend].firstRoute), request.hasBackend ? exchanges[slot].backend : nil)
-        let usual = frontends[frontend].hasDefaultBackend ? frontends[frontend].backend : nil
-        let asked = RuleRequest(request, client: request.peer, fields, buffers)
-        return chosen != nil
-            && tables.routes.evades(asked, of: first..<first + Int(frontends[frontend].routeCount), buffers) {
-                guard let other = $0 ?? usual, other != chosen else { return false }
-                return !backends[Int(other)].ruleList.isEmpty
-            }
+        let list = frontends[frontend].ruleList
+        if frontends[frontend].routeCount == 0, list.attention == .none { return true }
+        let asked = request.asked ?? RuleRequest(request, client: request.peer, fields, buffers)
+        guard asked.hasOddPath(buffers) else { return true }
+        let first = Int(frontends[frontend].firstRoute)
+        let fallback = frontends[frontend].hasDefaultBackend ? frontends[frontend].backend : nil
+        let choice = BackendChoice(
+            backend: exchanges[slot].backend, isByRule: request.isRoutedByRule,
+            routes: first..<first + Int(frontends[frontend].routeCount),
+            attention: tables.rules.attention(of: list, toHostOf: asked, fields, buffers))
+        return tables.routes.allReadings(
+            of: asked, leadTo: choice, buffers, ruled: { tables.rules.backend(list, for: $0, fields, buffers) },
+            routed: { $0 ?? fallback }, isProtected: { backends[Int($0)].ruleList.protectsServers })
     }
 
     // MARK: the client

@@ -8,7 +8,7 @@ extension Worker {
     mutating func recordResponseEdits(_ slot: ExchangeSlot, of list: RuleList, _ asked: inout RuleRequest) -> RuleStop?
     {
         guard list.changesResponses else { return nil }
-        if asked.head.hasBuffer { _ = tables.rules.prepare(&asked, for: list, scratch: scratch, buffers) }
+        if asked.head.hasBuffer { _ = tables.rules.prepare(&asked, for: list, fields, scratch: scratch, buffers) }
         var edits = HeadWriter(buffers, buffers.acquire())
         let exhausted = tables.rules.writeEdits(list, ofResponse: true, asked, fields, buffers, into: &edits)
         edits.append(buffers, exchanges[slot].rules.responseEdits)

@@ -121,6 +121,7 @@ extension Worker {
         guard proceed(slot, unless: stop, of: .frontend, request) else { return false }
         request.asked = asked
         if decision.backend >= 0 { (exchanges[slot].backend, request.hasBackend) = (decision.backend, true) }
+        request.isRoutedByRule = decision.backend >= 0
         if let (start, rest) = decision.target {
             (request.pathStart, request.head.path) = (start, rest..<request.head.path.upperBound)
             request.isPathReplaced = decision.isPathReplaced

@@ -1,0 +1,173 @@
+// PathReadingTests: every reading of a path must lead to one backend, and a rewrite keeps the rest of the path.
+
+import Testing
+
+@testable import Proxy
+
+@Suite("Readings of paths") struct PathReadingTests {
+    private static let address = SocketAddress(high: 0, low: 0, port: 80, isIPv6: false)
+
+    /// The backend's name and the rewritten path, a redirect's target, or the status.
+    private func outcome(
+        _ target: String, host: String = "a", routes: [RouteRule] = [], rules: [RequestRule] = [],
+        hasDefault: Bool = true, defaultRules: [RequestRule] = []
+    ) -> String {
+        var frontend = FrontendSettings(name: "http", address: Self.address, backend: 0)
+        frontend.hasDefaultBackend = hasDefault
+        frontend.routes = routes
+        frontend.requestRules = rules
+        var backends = ["web", "api"].map { BackendSettings(name: $0) }
+        backends[0].requestRules = defaultRules
+        var request = SampledRequest(local: Self.address, client: Self.address)
+        request.head = ["GET \(target) HTTP/1.1", "Host: \(host)"]
+        switch DryRun(ProxySettings(frontends: [frontend], backends: backends)).run(request, admits: { _ in false })
+            .outcome
+        {
+        case .forwarded(let backend, let path): return path ?? backend
+        case .response(let status, let location): return location ?? "\(status)"
+        case let other: return "\(other)"
+        }
+    }
+
+    private func rule(_ conditions: RuleCondition..., change: (inout RequestRule) -> Void) -> RequestRule {
+        var rule = RequestRule()
+        rule.conditions = conditions
+        change(&rule)
+        return rule
+    }
+
+    private func path(_ text: String, _ fit: TextPattern.Fit = .segments) -> RuleCondition {
+        .text(.path, [TextPattern(text, fit)])
+    }
+
+    /// `{}` stands for the first group.
+    private func text(_ template: String) -> RuleText {
+        let parts = template.split(separator: "{}", omittingEmptySubsequences: false)
+        return RuleText(Array(parts.map { [RuleText.Piece.text(String($0))] }.joined(separator: [.capture("1")])))
+    }
+
+    @Test(arguments: [true, false])
+    func aSpellingStaysOnItsRoute(hasDefault: Bool) {
+        let routes = [RouteRule(path: "/api", backend: 1)]
+        let rules = [rule(path("/api")) { $0.backend = 1 }]
+        let served = [
+            "/api/a/../b", "/api//a", "/api/a%2Fb", "/api/a;v=1", "/api/Who%3F", "/api/a?/../..", "/api/.env",
+        ]
+        let refused = [
+            "/api/%2e%2e/admin", "/api/..;/admin", "/api/..%2Fadmin", "/api/a\\..\\..\\admin",
+            "/api/a%2Fb/../../admin", "/api/../admin//a/../../api/a", "/api/%252e%252e/admin", "/api/..",
+        ]
+        for (targets, expected) in [(served, "api"), (refused, "400")] {
+            for target in targets {
+                #expect(outcome(target, routes: routes, hasDefault: hasDefault) == expected, "\(target)")
+                #expect(outcome(target, rules: rules, hasDefault: hasDefault) == expected, "\(target)")
+            }
+        }
+        // A request gets 404 if it has no backend in the first place. Routes match it as sent, and rules as it is resolved.
+        #expect(outcome("/api/../admin", routes: routes, hasDefault: hasDefault) == "400")
+        #expect(outcome("/api/../admin", rules: rules, hasDefault: hasDefault) == (hasDefault ? "400" : "404"))
+        for target in ["//api/admin", "/admin/../api", "/api%2Fa"] {
+            #expect(
+                outcome(target, routes: routes, hasDefault: hasDefault) == (hasDefault ? "400" : "404"), "\(target)")
+            #expect(outcome(target, rules: rules, hasDefault: hasDefault) == "400", "\(target)")
+        }
+    }
+
+    @Test(arguments: [
+        ("/bucket/notes/..%2Fa.md", "api"), ("/bucket/wait%2F..", "api"), ("/bucket/a%2500", "api"),
+        ("/docs/a/%2e%2e/b", "web"), ("/bucket/a/..%2F..%2Fb", "400"), ("/bucket/;a/..%2Fb", "400"),
+        ("/bucket/%2Fa/../..%2Fb", "400"), ("/docs/%2e%2e/bucket", "400"), ("/group%2Fname/a", "api"),
+        ("/group%2Fname/../../a", "400"), ("/group/name/a%20b", "web"),
+    ])
+    func unusualNamesBelowARouteAreServed(target: String, expected: String) {
+        let routes = ["/bucket", "/group%2Fname"].map { RouteRule(path: $0, backend: 1) }
+        #expect(outcome(target, routes: routes) == expected)
+    }
+
+    @Test func theRulesAndRoutesOfAnotherSiteRefuseNothing() {
+        let routes = [RouteRule(host: "wiki", path: "/api", backend: 1)]
+        let guards = [
+            rule(.text(.host, [TextPattern("wiki")]), path("/admin")) { $0.answer = .status(403) },
+            rule(path("/staff")) {
+                $0.exceptions = [[.text(.host, [TextPattern("store")])]]
+                $0.answer = .status(403)
+            },
+        ]
+        for target in ["/..%2Fa.md", "/a/%2e%2e/b", "/a%00"] {
+            #expect(outcome(target, host: "store", routes: routes, rules: guards) == "web", "\(target)")
+            for host in ["wiki", "WIKI.", "%77iki"] {
+                #expect(outcome(target, host: host, rules: [guards[0]]) == "400", "\(host)\(target)")
+            }
+        }
+    }
+
+    @Test func aSessionParameterFollowsASuffixUnlessABackendIsProtected() {
+        let rules = [rule(path(".css", .end)) { $0.backend = 1 }]
+        let guards = [rule(path("/admin")) { $0.answer = .status(403) }]
+        #expect(outcome("/a.css;jsessionid=1", rules: rules) == "api")
+        #expect(outcome("/a.css;.php", rules: rules, defaultRules: guards) == "400")
+        #expect(outcome("/a.css;.php", rules: rules, hasDefault: false) == "400")
+        #expect(outcome("/a.php;.css", rules: rules) == "400")
+    }
+
+    @Test func dotsThatReachAnEmptySegmentEvadeNoGuard() {
+        let guards = [rule(path("/admin")) { $0.answer = .status(403) }]
+        // A server that keeps empty segments reads `/admin/b`.
+        #expect(outcome("/x/../admin//a/../../b", rules: guards) == "400")
+        #expect(outcome("/x//a/../b", rules: guards) == "web")
+    }
+
+    @Test(arguments: [
+        ("^/u/(.+)$", "/users/{}", "/u/report;old.txt", "/users/report;old.txt"),
+        ("^/u/(.+)$", "/users/{}", "/u/CORP%5Cann\\%2f[%41]", "/users/CORP%5Cann\\%2f[%41]"),
+        ("^/u/(.+)$", "/users/{}", "/%75//a//b", "/users//a//b"), ("^/u(/.*)", "/users/{}", "/u/a%20b", "/users/a%20b"),
+        ("^/mq/(.*)", "/{}", "/mq/queues/%2F/jobs", "/queues/%2F/jobs"), ("^(/.*)", "/app{}", "http://a", "/app/"),
+        ("^/w/(.*)", "/i?t={}", "/w/a;b%2Fc%26+", "/i?t=a%3Bb/c%26%2B"), ("^/u/(.+)$", "/{}", "/u/\\host/a", "400"),
+        ("^/u/([0-9]+)$", "/users/{}", "/u/1;old", "400"), ("^/a/(.*)/c$", "/b/{}/c", "/a/b/%2F/c", "/b/b/%2F/c"),
+        ("^/u/(.+)$", "/users/{}", "/u/a/../b", "400"), ("^/i/(.*)", "/files/{}.png", "/i/key.txt;", "400"),
+        ("^/i/(.*)", "/files/{}.png", "/i/a;b/c", "/files/a;b/c.png"), ("^/u/(.+)$", "/users/{}", "//x/u/a", "400"),
+    ])
+    func aGroupArrivesAsItWasSent(pattern: String, template: String, target: String, expected: String) throws {
+        let rewrite = rule(.expression(.path, [try RegularExpression(pattern)])) {
+            $0.path = PathChange(from: "/")
+            $0.path?.template = text(template)
+            $0.path?.replacesAll = true
+        }
+        #expect(outcome(target, rules: [rewrite]) == expected)
+    }
+
+    @Test(arguments: [("/old/a;b%2Fc", "/new/a;b%2Fc"), ("/old/a\\b", "/new/a%5Cb"), ("/./old/a", "/new/a")])
+    func aRedirectNamesTheSameResource(target: String, expected: String) throws {
+        let redirect = rule(.expression(.path, [try RegularExpression("^/old/(.*)")])) {
+            $0.answer = .redirection(
+                Redirection(status: 302, target: text("/new/{}"), keepsPath: false, keepsQuery: true))
+        }
+        #expect(outcome(target, rules: [redirect]) == expected)
+    }
+
+    @Test(arguments: [
+        ("", "/apix;v=1", "/x;v=1"), ("/v2", "/api//a", "/v2//a"), ("", "/api../x", "400"), ("", "/api%2e%2e/x", "400"),
+        ("", "/api..;/x", "400"), ("", "/api\\host/x", "400"), ("/v2", "/apix/../api/y", "400"),
+        ("/v2", "/api/../secret", "400"),
+    ])
+    func theRestBehindAPrefixStaysBelowIt(to: String, target: String, expected: String) {
+        let rewrite = rule(path("/api", .beginning)) {
+            $0.path = PathChange(from: "/api", to: to)
+            $0.path?.endsInSegment = true
+        }
+        #expect(outcome(target, rules: [rewrite]) == expected)
+    }
+
+    /// The parser's scan takes sixteen bytes at a time, so each byte is tried at several offsets.
+    @Test func theParserTellsPlainPaths() throws {
+        var fields = FieldTable(max: 10)
+        for byte in UInt8(0x21)...0xff where Bytes.isTarget(byte) {
+            for start in ["/", "/a", "/0123456789abcdefg/", "/0123456789abcdefg/a.b"] {
+                let head = Array("GET \(start)".utf8) + [byte] + Array("a?%20 HTTP/1.1\r\nHost: a\r\n\r\n".utf8)
+                let isOdd = "%;\\".utf8.contains(byte) || start.hasSuffix("/") && "/.".utf8.contains(byte)
+                let parsed = try RequestHead.parse(head.span, into: &fields, bodyMax: .max)
+                #expect(parsed.hasPlainPath != isOdd, "\(start), \(byte)")
+            }
+        }
+    }
+}
