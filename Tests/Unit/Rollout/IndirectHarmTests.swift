@@ -252,6 +252,30 @@ import Testing
         #expect(!plan.needsConsent && plan.warnings.isEmpty && !plan.keys.isEmpty, "\(plan.text)")
     }
 
+    /// A frontend's guard protects the server of backend `open`, and a new backend gets the same server.
+    @Test(arguments: [
+        (#"host: "a.example", notFrom: ["10.0.0.0/8"]"#, #"host: "new.example""#, true),
+        (#"host: "a.example", path: "/admin""#, #"host: "new.example""#, true),
+        (#"host: "a.example", pathMatches: "^/admin""#, #"host: "new.example""#, true),
+        (#"hostMatches: "^a", notFrom: ["10.0.0.0/8"]"#, #"host: "new.example""#, true),
+        (#"host: "a.example", path: "/admin""#, #"host: "new.example", path: "/static""#, false),
+        (#"host: "*.example", notFrom: ["10.0.0.0/8"]"#, #"host: "new.example""#, false),
+        (#"host: "b.example", notFrom: ["10.0.0.0/8"]"#, #"host: "new.example""#, false),
+        (#"path: "/admin""#, #"host: "new.example""#, false),
+    ])
+    func aNewBackendMustNotOpenAGuardedServer(conditions: String, route: String, needsConsent: Bool) throws {
+        let base = Self.base.replacing(
+            #"port: 81, backend: "open""#,
+            with:
+                #"port: 81, rules: [{ \#(conditions), answer: 403 }], routes: [{ host: "a.example", backend: "open" }, /*route*/]"#
+        )
+        let backend = #"{ name: "new", rules: [{ removeRequestHeaders: ["X-User"] }], servers: ["10.0.0.22:80"] },"#
+        let changed = base.replacing("/*route*/", with: #"{ \#(route), backend: "new" }"#)
+            .replacing("backends: [", with: "backends: [ \(backend)")
+        let plan = try plan(base, changed, in: base)
+        #expect(plan.needsConsent == needsConsent, "\(plan.text)")
+    }
+
     @Test func aPartlyShadowedGuardIsStillSearched() throws {
         let base = Self.base.replacing(
             #"{ path: "/office""#, with: #"{ path: "/desk", backend: "open" }, { path: ["/office", "/desk"]"#)

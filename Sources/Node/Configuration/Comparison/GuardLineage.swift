@@ -18,7 +18,10 @@ struct GuardLineage {
             self.rule = rule
             self.kind =
                 switch kind {
-                case .bypassed(.request(_, let way)): .bypassed(.request(url: "", way))
+                case .bypassed(.request(_, let way)):
+                    .bypassed(
+                        .request(
+                            url: "", .init(host: way.host, path: way.path, prefix: way.prefix, backend: way.backend)))
                 case .idle(.precedesLogin(let header, _)): .idle(.precedesLogin(header: header, login: nil))
                 default: kind
                 }

@@ -26,10 +26,12 @@ extension Configuration {
 
         var rule: RouteRule { RouteRule(host: sni ?? host, path: path, fit: fit, backend: backend) }
 
-        /// Whether every request that matches `other` also matches this route.
-        func covers(_ other: Route) -> Bool {
-            coversHost(other.sni ?? other.host) && coversPath(other.path)
+        var requests: RequestSet {
+            RequestSet(host: sni ?? host, path: path.map { TextPattern($0, fit) } ?? RequestSet.anyPath)
         }
+
+        /// Whether every request that matches `other` also matches this route.
+        func covers(_ other: Route) -> Bool { requests.covers(other.requests) }
 
         /// Whether the text is a lower-case host name, optionally prefixed with `*.`.
         package static func isHost(_ text: String) -> Bool {
@@ -50,21 +52,6 @@ extension Configuration {
         package static func isPath(_ text: String) -> Bool {
             let isPath = text.utf8.allSatisfy { $0 > 0x20 && $0 < 0x7f && !"?#\"<>\\^`{|}".utf8.contains($0) }
             return text.hasPrefix("/") && isPath && text.utf8.count <= pathBytesMax
-        }
-
-        private func coversHost(_ other: String?) -> Bool {
-            guard let host = sni ?? host else { return true }
-            guard let other else { return false }
-            if host == other { return true }
-            guard host.hasPrefix("*") else { return false }
-            let names = other.hasPrefix("*") ? other.dropFirst() : other[...]
-            return names.hasSuffix(host.dropFirst()) && names.count >= host.count
-        }
-
-        private func coversPath(_ other: String?) -> Bool {
-            guard let path, path != "/" else { return true }
-            guard let other else { return false }
-            return other == path || other.hasPrefix(path.hasSuffix("/") ? path : path + "/")
         }
     }
 }

@@ -4,38 +4,12 @@
 import NodeSupport
 package import Proxy
 
-/// A frontend as a way to one backend.
-struct Entrance {
-    let frontend: Configuration.Frontend
-    /// The frontend's rules that change the path or request headers, or have a login.
-    let changing: [RequestRule]
-    /// The rules that choose the backend; nil if requests also reach it without a rule.
-    var choosing: [RequestRule]?
-
-    /// The entrances of the backends that have guards, by their index.
-    static func byBackend(_ frontends: [Configuration.Frontend], _ backends: [BackendSettings]) -> [Int: [Entrance]] {
-        var found: [Int: [Entrance]] = [:]
-        for frontend in frontends {
-            var settings = frontend.settings
-            let rules = settings.requestRules
-            let changing = rules.filter { $0.path != nil || !$0.requestFields.isEmpty || $0.forwardAuth != nil }
-            let choosing = Dictionary(grouping: rules, by: \.backend)
-            settings.requestRules = []
-            let routed = Set(settings.reachedBackends + frontend.routes.map(\.backend))
-            for index in routed.union(rules.compactMap(\.backend))
-            where backends[index].requestRules.contains(where: \.isGuard) {
-                found[index, default: []].append(
-                    Entrance(
-                        frontend: frontend, changing: changing, choosing: routed.contains(index) ? nil : choosing[index]
-                    ))
-            }
-        }
-        return found
-    }
-
+extension FileRoute {
     /// Whether a login or a rule of the frontend may give the header a value.
     fileprivate func supplies(_ name: String) -> Bool {
-        changing.contains { $0.verifies(name) || $0.requestFields.contains { $0.kind != .remove && $0.covers(name) } }
+        changingRules.contains {
+            $0.verifies(name) || $0.requestFields.contains { $0.kind != .remove && $0.covers(name) }
+        }
     }
 
     /// Whether the client's own value of the header never arrives.
@@ -43,13 +17,15 @@ struct Entrance {
         func discards(_ rule: RequestRule) -> Bool {
             rule.requestFields.contains { $0.kind != .add && $0.covers(name) }
         }
-        return changing.contains { $0.verifies(name) || $0.conditions.isEmpty && $0.exceptions.isEmpty && discards($0) }
-            || choosing?.allSatisfy(discards) == true
+        return changingRules.contains {
+            $0.verifies(name) || $0.conditions.isEmpty && $0.exceptions.isEmpty && discards($0)
+        }
+            || choosingRule.map(discards) == true
     }
 
     /// Whether all requests arrive with one Host header, which the condition doesn't match.
     fileprivate func replacesHost(for condition: RuleCondition) -> Bool {
-        let hosts = changing.flatMap { rule in
+        let hosts = changingRules.flatMap { rule in
             rule.requestFields.filter { $0.kind == .set && $0.covers("host") }.map {
                 (rule: rule, text: $0.value.pieces)
             }
@@ -58,7 +34,7 @@ struct Entrance {
             return false
         }
         let name = String(host.lowercased().prefix { $0 != ":" })
-        return (rule.conditions.isEmpty && rule.exceptions.isEmpty || choosing == [rule])
+        return (rule.conditions.isEmpty && rule.exceptions.isEmpty || choosingRule == rule)
             && !RuleCondition.text(.host, [TextPattern(name)]).implies(condition)
     }
 
@@ -72,13 +48,13 @@ struct Entrance {
             func isBelow(_ prefix: String) -> Bool { prefix.count > 1 && "\(pattern.text)/".hasPrefix("\(prefix)/") }
             return isBelow(path.from) && !isBelow(path.to)
         }
-        return choosing?.allSatisfy(rewrites) == true
-            || changing.contains { rewrites($0) && $0.exceptions.isEmpty && $0.covers([.text(.path, [pattern])]) }
+        return choosingRule.map(rewrites) == true
+            || changingRules.contains { rewrites($0) && $0.exceptions.isEmpty && $0.covers([.text(.path, [pattern])]) }
     }
 }
 
 extension ConfigurationReader {
-    mutating func checkArrival(_ list: RuleList, through entrances: [Entrance]) {
+    mutating func checkArrival(_ list: RuleList, through entrances: [FileRoute]) {
         guard let first = entrances.first else { return }
         let rules = list.rules
         let logins = rules.indices.filter { rules[$0].forwardAuth != nil }
@@ -91,9 +67,9 @@ extension ConfigurationReader {
                     if isSupplied || ["authorization", "cookie"].contains(RequestRule.folded(name)) { continue }
                     report.record(.idle(.precedesLogin(header: name, login: login)), of: index, in: list)
                 } else if !isSupplied, entrances.allSatisfy({ $0.discards(name) }) {
-                    report.record(.idle(.removed(header: name)), of: index, in: list, entrance: first.frontend.name)
+                    report.record(.idle(.removed(header: name)), of: index, in: list, entrance: first.frontend)
                 } else if RequestRule.isCertificateHeader(name), !isSupplied,
-                    entrances.allSatisfy({ !$0.frontend.asksForCertificates && $0.frontend.trustedProxies.isEmpty })
+                    entrances.allSatisfy({ !$0.entrance.asksForCertificates && $0.entrance.trustedProxies.isEmpty })
                 {
                     report.record(.idle(.noCertificate(header: name)), of: index, in: list)
                 } else {
@@ -104,25 +80,26 @@ extension ConfigurationReader {
             }
             for case .text(.path, let patterns) in rule.conditions
             where entrances.allSatisfy({ patterns.allSatisfy($0.rewrites) }) {
-                report.record(.idle(.rewrittenPath), of: index, in: list, entrance: first.frontend.name)
+                report.record(.idle(.rewrittenPath), of: index, in: list, entrance: first.frontend)
             }
             for condition in rule.conditions {
                 guard case .text(.host, _) = condition, entrances.allSatisfy({ $0.replacesHost(for: condition) }) else {
                     continue
                 }
-                report.record(.idle(.replacedHost), of: index, in: list, entrance: first.frontend.name)
+                report.record(.idle(.replacedHost), of: index, in: list, entrance: first.frontend)
             }
         }
     }
 
     /// Finds the entrances at which a client can write a header that exempts it from a guard.
-    private mutating func checkForgery(of header: String, _ rule: Int, _ list: RuleList, through entrances: [Entrance])
+    private mutating func checkForgery(of header: String, _ rule: Int, _ list: RuleList, through entrances: [FileRoute])
     {
         let namesUser = RequestRule.namesUser(header)
         guard namesUser || RequestRule.namesClient(header) else { return }
         let bypass: GuardFinding.Bypass = namesUser ? .unverifiedUser(header: header) : .forgedClient(header: header)
-        for entrance in entrances where entrance.frontend.trustedProxies.isEmpty && !entrance.discards(header) {
-            report.record(.bypassed(bypass), of: rule, in: list, entrance: entrance.frontend.name)
+        for route in entrances.filter({ !$0.discards(header) }).distinctEnds where route.entrance.trustedProxies.isEmpty
+        {
+            report.record(.bypassed(bypass), of: rule, in: list, entrance: route.frontend)
         }
     }
 }

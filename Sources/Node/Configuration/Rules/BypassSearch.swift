@@ -2,7 +2,7 @@
 // rate-limited path. Pure.
 //
 // It uses two dry runs: one of the configuration, and one without those guards. The second says which backend and path
-// a guarded request leads to. Every other entrance to that backend is then tried in both. So each finding is a real
+// a guarded request leads to. Every other way to that backend's servers is then tried in both. So each finding is a real
 // request, but the search may miss some: it derives no request from a regular expression, a header or a query.
 
 import Proxy
@@ -20,14 +20,6 @@ struct BypassSearch {
         let way: GuardFinding.Way
     }
 
-    /// A frontend's default, route or rule that leads to a backend.
-    private struct Entrance {
-        let frontend: Int
-        let backend: Int
-        var host: String?
-        var path: String?
-    }
-
     private struct Target: Hashable {
         let backend: Int
         let path: String
@@ -39,22 +31,31 @@ struct BypassSearch {
 
     private let frontends: [Configuration.Frontend]
     private let backends: [BackendSettings]
+    private let routes: [FileRoute]
     /// Bounds the time for a large site: a request costs one, and one more for every 64 rules.
     private var budget = 10_000
     /// The rule of the current search, if it only limits the rate of a path.
     private var limit: RequestRule?
     private lazy var guarded: DryRun = dryRun(keepsGuards: true)
     private lazy var unguarded: DryRun = dryRun(keepsGuards: false)
-    private lazy var entrances: [[Entrance]] = frontends.indices.map(findEntrances)
-    private lazy var entrancesByBackend: [Int: [Entrance]] = Dictionary(grouping: entrances.joined(), by: \.backend)
+    private lazy var routesByFrontend: [Int: [FileRoute]] = Dictionary(grouping: routes, by: \.frontendIndex)
+    private lazy var routesByBackend: [Int: [FileRoute]] = Dictionary(grouping: routes, by: \.backendIndex)
+    private lazy var backendsByServer: [ServerTarget: [Int]] = routesByBackend.reduce(into: [:]) { found, entry in
+        for server in entry.value.first?.servers ?? [] { found[server, default: []].append(entry.key) }
+    }
     /// A login service must be reachable without a login.
     private lazy var logins: Set<Int> = Set(
         (frontends.flatMap(\.settings.requestRules) + backends.flatMap(\.requestRules)).compactMap(
             \.forwardAuth?.backend))
 
     /// - Parameter frontends: those of mode `http`.
-    init(_ frontends: [Configuration.Frontend], _ backends: [BackendSettings]) {
-        (self.frontends, self.backends) = (frontends, backends)
+    init(_ frontends: [Configuration.Frontend], _ backends: [BackendSettings], routes: [FileRoute]) {
+        self.frontends = frontends
+        self.backends = backends
+        // A warning shows the first request that is found, and the widest ways give the simplest ones.
+        self.routes =
+            routes.filter { $0.choice == .defaultBackend } + routes.filter { $0.choice == .route }
+            + routes.filter { $0.ruleIndex != nil }
     }
 
     var isComplete: Bool { budget > 0 }
@@ -81,21 +82,28 @@ struct BypassSearch {
         var found: [Bypass] = []
         var searched: [String: Set<Target>] = [:]
         var tried: Set<[String]> = []
-        for origin in entrances[frontend] where budget > 0 {
-            let (host, path) = (host ?? origin.host ?? Self.unknownHost, path ?? origin.path ?? "/")
+        for origin in routesByFrontend[frontend] ?? [] where budget > 0 {
+            let (host, path) = (host ?? origin.exampleHost ?? Self.unknownHost, path ?? origin.examplePath ?? "/")
             guard tried.insert([host, path]).inserted, let target = target(frontend, host, path),
                 !logins.contains(target.backend), Self.applies(number, in: run(guarded, frontend, host, path))
             else { continue }
             // Many hosts often lead to one target.
             guard searched[path, default: []].insert(target).inserted else { continue }
-            for other in entrancesByBackend[target.backend] ?? [] where budget > 0 {
+            for other in routes(toServersOf: target.backend) where budget > 0 {
                 // Another frontend often serves a denied path on purpose, such as metrics on an internal port.
-                if other.frontend == frontend ? exceptsHosts : !rule.admitsOnlySome { continue }
+                if other.frontendIndex == frontend ? exceptsHosts : !rule.admitsOnlySome { continue }
                 found += bypasses(past: passed, at: path, through: other, to: target)
                 if stopsAtFirst, !found.isEmpty { return found }
             }
         }
         return found
+    }
+
+    /// The ways to a backend, followed by those to other backends that have one of its servers.
+    private mutating func routes(toServersOf backend: Int) -> [FileRoute] {
+        let servers = routesByBackend[backend]?.first?.servers ?? []
+        let others = Set(servers.flatMap { backendsByServer[$0] ?? [] }).subtracting([backend])
+        return ([backend] + others.sorted()).flatMap { routesByBackend[$0] ?? [] }
     }
 
     /// A rule that matches doesn't apply if an earlier one has chosen a backend, as for an ACME path on another server.
@@ -105,30 +113,33 @@ struct BypassSearch {
     }
 
     private mutating func bypasses(
-        past passed: Guard, at guardedPath: String, through entrance: Entrance, to wanted: Target
+        past passed: Guard, at guardedPath: String, through route: FileRoute, to wanted: Target
     ) -> [Bypass] {
-        let frontend = frontends[entrance.frontend]
+        let frontend = route.entrance
         if case .required = frontend.tls?.clientCertificates { return [] }
-        let host = entrance.host ?? Self.unknownHost
+        let host = route.exampleHost ?? Self.unknownHost
+        let reached = Target(backend: route.backendIndex, path: wanted.path)
         let prefixes = frontend.settings.requestRules.lazy.compactMap(\.path?.from).prefix(8)
         var prefixByPath = [guardedPath: ""]
-        for prefix in (prefixes + [entrance.path ?? "", ""]).map(\.withoutFinalSlash) {
+        for prefix in (prefixes + [route.examplePath ?? "", ""]).map(\.withoutFinalSlash) {
             prefixByPath[prefix + wanted.path] = prefix
         }
         var found: [Bypass] = []
         for (path, prefix) in prefixByPath.sorted(by: { $0.key < $1.key }) {
-            guard target(entrance.frontend, host, path) == wanted else { continue }
-            let trace = run(guarded, entrance.frontend, host, path)
+            guard target(route.frontendIndex, host, path) == reached else { continue }
+            let trace = run(guarded, route.frontendIndex, host, path)
             let gates =
                 trace.gates.map { frontend.settings.requestRules[$0] }
-                + trace.backendGates.map { backends[wanted.backend].requestRules[$0] }
+                + trace.backendGates.map { backends[reached.backend].requestRules[$0] }
             guard case .forwarded(let backend, _) = trace.outcome, !gates.contains(where: \.admitsOnlySome),
                 limit == nil || !gates.contains(where: { $0.rateLimit != nil && !$0.conditions.isEmpty })
             else { continue }
             let (scheme, standard) = frontend.tls == nil ? ("http", 80) : ("https", 443)
             let port = frontend.port == standard ? "" : ":\(frontend.port)"
-            let route = entrance.path.flatMap { path.hasPrefix($0) ? $0 : nil }
-            let way = GuardFinding.Way(host: entrance.host, path: route, prefix: prefix, backend: backend)
+            let way = GuardFinding.Way(
+                host: route.exampleHost, path: route.examplePath.flatMap { path.hasPrefix($0) ? $0 : nil },
+                prefix: prefix, backend: backend,
+                guardedBackend: reached == wanted ? nil : backends[wanted.backend].name)
             found.append(
                 Bypass(passed: passed, url: "\(scheme)://\(host)\(port)\(path)", frontend: frontend.name, way: way))
         }
@@ -146,21 +157,6 @@ struct BypassSearch {
         var request = SampledRequest(local: dryRun.settings.frontends[frontend].address, client: Self.outsider)
         request.head = ["\(limit?.example(of: .method) ?? "GET") \(path) HTTP/1.1", "Host: \(host)"]
         return dryRun.run(request, listsRules: true) { _ in false }
-    }
-
-    private func findEntrances(of index: Int) -> [Entrance] {
-        let frontend = frontends[index]
-        var all = frontend.hasDefaultBackend ? [Entrance(frontend: index, backend: frontend.backend)] : []
-        all += frontend.routes.map {
-            Entrance(frontend: index, backend: $0.backend, host: $0.host?.replacing("*", with: "any"), path: $0.path)
-        }
-        for rule in frontend.settings.requestRules {
-            guard let backend = rule.backend else { continue }
-            all.append(
-                Entrance(
-                    frontend: index, backend: backend, host: rule.example(of: .host), path: rule.example(of: .path)))
-        }
-        return all
     }
 
     /// The frontends are reduced to their routes and rules, and numbered by their ports.
@@ -185,6 +181,14 @@ struct BypassSearch {
         var backends = backends
         for index in backends.indices { backends[index].requestRules = kept(backends[index].requestRules) }
         return DryRun(ProxySettings(frontends: reduced, backends: backends))
+    }
+}
+
+extension FileRoute {
+    /// A host and a path that take this way; nil if any does.
+    fileprivate var exampleHost: String? { requests.host?.replacing("*", with: "any") }
+    fileprivate var examplePath: String? {
+        requests.path == RequestSet.anyPath ? choosingRule?.example(of: .path) : requests.path.text
     }
 }
 

@@ -126,7 +126,7 @@ extension Configuration {
             func add(_ part: RequestPart, _ patterns: [TextPattern]) {
                 if !patterns.isEmpty { all.append(.text(part, patterns)) }
             }
-            add(.host, hosts.map { $0.hasPrefix("*") ? TextPattern(String($0.dropFirst()), .end) : TextPattern($0) })
+            add(.host, hosts.map { TextPattern(host: $0) })
             add(.path, paths.map(Self.pathPattern))
             add(.path, exactPaths.map { TextPattern(RequestPath.normalized($0)) })
             add(.path, pathEnds.map { TextPattern($0, .end) })
@@ -147,7 +147,7 @@ extension Configuration {
             return all
         }
 
-        private static func pathPattern(_ text: String) -> TextPattern {
+        static func pathPattern(_ text: String) -> TextPattern {
             switch (text.hasPrefix("*"), text.hasSuffix("*")) {
             case (true, _): TextPattern(String(text.dropFirst().dropLast()), .within)
             case (false, true): TextPattern(RequestPath.normalized(String(text.dropLast())), .beginning)

@@ -37,6 +37,8 @@ package struct GuardFinding: Sendable, Equatable {
         /// What the client puts before the guarded path, for a rewrite to remove.
         var prefix: String
         var backend: String
+        /// The backend behind the guard, if it is another one that shares a server with `backend`.
+        var guardedBackend: String?
     }
 
     package enum Extent: Sendable { case whole, part, endings }
@@ -71,6 +73,11 @@ package struct GuardFinding: Sendable, Equatable {
         let move = isOfFrontend ? "move the guard to the backend's rules" : "move the rewrite to the frontend"
         switch kind {
         case .bypassed(.request(let url, let way)):
+            if let guarded = way.guardedBackend {
+                return "can be bypassed: \(url) reaches the same path on a server of backend \"\(guarded)\" through "
+                    + "\(frontend) and backend \"\(way.backend)\" without it; move the rule to the rules of each "
+                    + "backend that needs it"
+            }
             return "can be bypassed: \(url) reaches the same path of backend \"\(way.backend)\" through \(frontend) "
                 + "without it; move the rule to that backend's rules"
         case .bypassed(.rewrittenExemption(let rule)):

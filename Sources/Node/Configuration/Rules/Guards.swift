@@ -12,13 +12,14 @@ extension ConfigurationReader {
         guard report.count == 0 else { return }
         let served = frontends.filter { $0.frontend.mode == .http }
         let settings = backends.isEmpty ? [.placeholder] : backends.map(\.backend.settings)
-        let entrances = Entrance.byBackend(served.map(\.frontend), settings)
+        let routes = FileRoute.all(of: served.map(\.frontend), to: backends.map(\.backend))
+        let routesByBackend = Dictionary(grouping: routes, by: \.backendIndex)
         let start = report.guardFindings.count
         for (index, backend) in backends.enumerated() where !backend.backend.requestRules.isEmpty {
             let list = RuleList(
                 owner: .backend(backend.backend.name), rules: settings[index].requestRules,
                 origins: elements(backend.rules))
-            checkArrival(list, through: entrances[index] ?? [])
+            checkArrival(list, through: routesByBackend[index] ?? [])
             checkRules(list)
             checkRewrites(list)
         }
@@ -33,7 +34,7 @@ extension ConfigurationReader {
             checkHTTPS(file, list.origins, among: frontends.map(\.frontend))
             lists.append(list)
         }
-        var search = BypassSearch(served.map(\.frontend), settings)
+        var search = BypassSearch(served.map(\.frontend), settings, routes: routes)
         for bypass in search.bypasses(of: lists.map(\.indices)) {
             report.record(
                 .bypassed(.request(url: bypass.url, bypass.way)), of: bypass.passed.rule,
@@ -315,7 +316,7 @@ extension RequestRule {
         }
         func isExempt(_ prefix: String) -> Bool {
             let below = RuleCondition.text(.path, [TextPattern(prefix.isEmpty ? "/" : prefix, .segments)])
-            return exceptions.contains { $0.allSatisfy(below.implies) }
+            return exceptions.contains { exception in exception.allSatisfy { below.implies($0) } }
         }
         return isExempt(path.from) && !isExempt(path.to)
     }
@@ -342,21 +343,6 @@ extension RequestRule {
 
     /// Whether the rule's conditions obviously hold for every request that meets these.
     func covers(_ own: [RuleCondition]) -> Bool {
-        conditions.allSatisfy { wider in own.contains { $0.implies(wider) || $0.isWithin(wider) } }
-    }
-}
-
-extension RuleCondition {
-    /// Like `implies`, for wildcard hosts and exact paths.
-    fileprivate func isWithin(_ other: RuleCondition) -> Bool {
-        guard case .text(let part, let own) = self, case .text(part, let wider) = other, !own.isEmpty else {
-            return false
-        }
-        return own.allSatisfy { pattern in
-            wider.contains {
-                $0.fit == .end && [.exact, .end].contains(pattern.fit) && pattern.text.hasSuffix($0.text)
-                    || $0.fit == .segments && pattern.fit == .exact && pattern.text == $0.text
-            }
-        }
+        conditions.allSatisfy { wider in own.contains { $0.implies(wider) } }
     }
 }

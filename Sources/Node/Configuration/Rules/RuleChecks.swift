@@ -41,9 +41,13 @@ extension ConfigurationReader {
         _ rule: Configuration.RequestRule, after earlier: [Configuration.RequestRule], _ setting: Setting
     ) {
         let own = rule.conditions.settings
+        // Earlier versions accept the other cases of `covers`, so `checkShadows` only warns of them.
+        func isSameOrBelow(_ wider: TextPattern, _ pattern: TextPattern) -> Bool {
+            wider == pattern || wider.subtree.fit == .beginning && wider.subtree.covers(pattern)
+        }
         let index = earlier.firstIndex {
             $0.isDecision && $0.unless.isEmpty && $0.conditions.exceptions.isEmpty
-                && $0.conditions.settings.allSatisfy { wider in own.contains { $0.implies(wider) } }
+                && $0.conditions.settings.allSatisfy { wider in own.contains { $0.implies(wider, by: isSameOrBelow) } }
         }
         guard let index, !(rule.isDecision && earlier[index].isCommon) else { return }
         report.add(
@@ -145,13 +149,15 @@ extension ConfigurationReader {
             rule.conditions.parameters.isEmpty, rule.conditions.pathPatterns.isEmpty
         else { return }
         let path = String(target.prefix { !"?#".contains($0) })
-        let isCovered = rule.conditions.paths.contains {
-            Configuration.Route(path: $0, backend: 0).covers(.init(path: path, backend: 0))
-        }
-        if isCovered || rule.conditions.paths.isEmpty {
-            report.add(
-                setting,
-                "causes a redirect loop, because it also matches \"\(path)\"; add unless: { pathIs: \"\(path)\" }")
+        let paths = rule.conditions.paths
+        let text = "causes a redirect loop, because it also matches \"\(path)\"; add unless: { pathIs: \"\(path)\" }"
+        if paths.isEmpty || paths.contains(where: { TextPattern($0, .segments).matches(path) }) {
+            report.add(setting, text)
+        } else if paths.map(Configuration.Conditions.pathPattern).contains(where: {
+            $0.matches(RequestPath.normalized(path))
+        }) {
+            // Earlier versions accept a loop through a wildcard or an escape, so it is no error.
+            report.warn(setting, text)
         }
     }
 
@@ -271,16 +277,11 @@ extension ConfigurationReader {
 
 extension RuleCondition {
     /// Whether every request that meets this condition obviously meets the other one too.
-    func implies(_ other: RuleCondition) -> Bool {
+    /// - Parameter covers: compares a pattern of the other condition with one of this.
+    func implies(_ other: RuleCondition, by covers: (TextPattern, TextPattern) -> Bool = { $0.covers($1) }) -> Bool {
         guard case .text(let part, let own) = self, case .text(part, let wider) = other, !own.isEmpty else {
             return self == other
         }
-        return own.allSatisfy { pattern in
-            wider.contains {
-                let prefix = $0.fit == .segments && !$0.text.hasSuffix("/") ? $0.text + "/" : $0.text
-                let isPrefix = [.segments, .beginning].contains($0.fit) && ![.end, .within].contains(pattern.fit)
-                return $0 == pattern || isPrefix && pattern.text.hasPrefix(prefix)
-            }
-        }
+        return own.allSatisfy { pattern in wider.contains { covers($0, pattern) } }
     }
 }

@@ -1,5 +1,7 @@
 // RuleRole: whether a rule takes part in access control, which decides whether changing it needs consent. Pure.
 
+import Proxy
+
 enum RuleRole: Sendable {
     /// A guard: the rule refuses requests, or demands a password, a login or a rate.
     case denies
@@ -26,21 +28,23 @@ enum RuleRole: Sendable {
         return rules.enumerated().map { RuleRole(of: $1, precedesGuard: $0 < lastGuard) }
     }
 
-    /// 410 retires a page, and 5xx announces maintenance. Neither protects anything.
     static func isDenial(_ status: KeyValue) -> Bool {
-        status.number.map { (400..<500).contains($0) && $0 != 410 } ?? false
+        status.number.flatMap { Int(exactly: $0) }.map { RequestRule.protects(status: $0) } ?? false
     }
 
     /// false only if the hosts, the methods or the paths of two rules exclude each other.
     static func mayOverlap(_ first: KeyValue, _ second: KeyValue) -> Bool {
-        func areApart(_ keys: [String], unless meet: (String, String) -> Bool) -> Bool {
-            let sides = [first, second].map { rule in
-                keys.flatMap { rule[$0].values }.compactMap { $0.text?.lowercased() }
-            }
-            if sides.contains(where: { $0.isEmpty || $0.contains { $0.contains("*") } }) { return false }
-            return !sides[0].contains { one in sides[1].contains { meet(one, $0) } }
+        func overlap(in keys: [String], as pattern: (String) -> TextPattern) -> Bool {
+            let sides = [first, second].map { rule in keys.flatMap { rule[$0].values }.compactMap(\.text).map(pattern) }
+            return sides.contains(where: \.isEmpty) || sides[0].contains { sides[1].contains(where: $0.overlaps) }
         }
-        return !areApart(["host", "sni"], unless: ==) && !areApart(["method"], unless: ==)
-            && !areApart(["path", "pathIs"]) { $0.hasPrefix($1) || $1.hasPrefix($0) }
+        // Guards match paths in any case, and an exact path also with a trailing slash.
+        func paths(_ text: String) -> TextPattern {
+            var pattern = Configuration.Conditions.pathPattern(text)
+            pattern.text = pattern.text.lowercased()
+            return pattern
+        }
+        return overlap(in: ["host", "sni"]) { TextPattern(host: $0.lowercased()) }
+            && overlap(in: ["method"]) { TextPattern($0.lowercased()) } && overlap(in: ["path", "pathIs"], as: paths)
     }
 }

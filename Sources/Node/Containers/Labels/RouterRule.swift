@@ -7,6 +7,7 @@
 
 import NodeConfiguration
 import NodeSupport
+import Proxy
 
 struct RouterRule: Sendable, Equatable {
     struct Path: Sendable, Hashable, Comparable {
@@ -14,7 +15,9 @@ struct RouterRule: Sendable, Equatable {
         var text = "/"
         var isExact = false
 
-        func covers(_ other: Path) -> Bool { isExact ? self == other : other.text.hasPrefix(text) }
+        private var pattern: TextPattern { TextPattern(text, isExact ? .exact : .beginning) }
+
+        func covers(_ other: Path) -> Bool { pattern.covers(other.pattern) }
 
         /// A path is less than the others that it covers.
         static func < (left: Path, right: Path) -> Bool {

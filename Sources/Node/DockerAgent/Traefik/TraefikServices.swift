@@ -6,28 +6,17 @@ import NodeContainers
 import NodeSupport
 import Proxy
 
-/// A server's address or name, with its port.
-enum ServerTarget: Hashable {
-    case address(SocketAddress)
-    case name(String, port: UInt16?)
-
-    init(_ host: HostName) { self = .name(String(host.name.withoutFinalDot), port: host.port) }
-
+extension ServerTarget {
     /// - Parameter text: a URL, or `HOST:PORT`.
     init?(_ text: String) {
         let written = text.lowercased().replacing("h2c://", with: "http://")
         let target = ServerURL(written)?.target ?? written
         if let address = SocketAddress(target) {
-            self = .address(address)
+            self.init(address)
         } else {
             guard let colon = target.lastIndex(of: ":") else { return nil }
             self.init(HostName(name: String(target[..<colon]), port: UInt16(target[colon...].dropFirst())))
         }
-    }
-
-    static func all(of backend: Configuration.Backend) -> Set<ServerTarget> {
-        let listed = backend.servers.map { server in server.hostName.map { Self($0) } ?? .address(server.address) }
-        return Set(listed + (backend.discovery.map { [Self($0)] } ?? []))
     }
 }
 

@@ -148,7 +148,7 @@ extension Configuration.Conditions {
             !left.isEmpty && !right.isEmpty && !left.contains { one in right.contains { meet(one, $0) } }
         }
         if differ(methods, other.methods, ==) { return true }
-        if differ(hosts, other.hosts, { Self.covers($0, $1) || Self.covers($1, $0) }) { return true }
+        if differ(hosts, other.hosts, { TextPattern(host: $0).overlaps(TextPattern(host: $1)) }) { return true }
         let (starts, otherStarts) = (Self.starts(paths), Self.starts(other.paths))
         let (wholes, otherWholes) = (Self.starts(exactPaths), Self.starts(other.exactPaths))
         return differ(wholes, otherWholes) { $0 == $1 }
@@ -158,7 +158,7 @@ extension Configuration.Conditions {
     }
 
     private static func covers(_ wide: String, _ host: String) -> Bool {
-        wide == host || wide.hasPrefix("*") && host.hasSuffix(wide.dropFirst()) && host.count > wide.count -| 1
+        TextPattern(host: wide).covers(TextPattern(host: host))
     }
 
     /// Each path's prefix up to the first `*`, in lower case because deny rules match case-insensitively.

@@ -53,53 +53,98 @@ extension Comparison {
     /// New ways to servers that only clients with a certificate of certain CAs reach today.
     private var uncertifiedClients: [String] {
         let (before, after) = (old.entrances, new.entrances)
-        let uses = before.filter { !$0.frontend.answersAll() }.flatMap { entrance in
-            entrance.backend.targets.map { ($0, [entrance.frontend]) }
+        let uses = before.filter { !$0.entrance.answersAll() }.flatMap { route in
+            route.servers.map { ($0, [route.entrance]) }
         }
         let certified = Dictionary(uses, uniquingKeysWith: +).filter { $0.value.allSatisfy { $0.requiredCAs != nil } }
-        let texts = after.filter { entrance in
-            !entrance.frontend.answersAll()
-                && entrance.backend.targets.compactMap { certified[$0] }.contains { frontends in
-                    guard let own = entrance.frontend.requiredCAs else { return true }
+        let texts = after.filter { route in
+            !route.entrance.answersAll()
+                && route.servers.compactMap { certified[$0] }.contains { frontends in
+                    guard let own = route.entrance.requiredCAs else { return true }
                     // The key `clientCA` reports its own change.
-                    return !frontends.contains { $0.name == entrance.frontend.name }
+                    return !frontends.contains { $0.name == route.frontend }
                         && !Set(own).isSubset(of: frontends.flatMap { $0.requiredCAs ?? [] })
                 }
         }
-        .map { "frontend \($0.frontend.name) would reach servers of backend \($0.backend.name) without their clientCA" }
+        .map { "frontend \($0.frontend) would reach servers of backend \($0.backend.name) without their clientCA" }
         return texts.sorted()
     }
 
     /// New ways to servers that clients reach today only through guards.
     private var exposedServers: [String] {
-        let (before, after) = (old.entrances, new.entrances)
-        let open = Set(before.filter { !$0.isGuarded }.flatMap(\.backend.targets))
-        let unruled = Set(before.filter { $0.isTCP || $0.backend.guards.isEmpty }.flatMap(\.backend.targets))
-        let known = Dictionary(before.map { ($0.backend.name, $0.backend.targets) }) { first, _ in first }
+        let before = old.entrances
+        let open = Set(before.filter { !$0.isGuarded }.flatMap(\.servers))
+        let unruled = Set(before.filter { $0.isTCP || $0.backend.guards.isEmpty }.flatMap(\.servers))
+        let known = Dictionary(before.map { ($0.backend.name, $0.servers) }) { first, _ in first }
         let heirs = Dictionary(grouping: successors, by: \.new).mapValues { $0.map(\.old) }
-        var owners: [String: Configuration.Backend] = [:]
-        for entrance in before where entrance.isGuarded {
-            for target in entrance.backend.targets { owners[target] = entrance.backend }
+        let routes = Dictionary(grouping: new.routes, by: \.backend.name)
+        var owners: [ServerTarget: Configuration.Backend] = [:]
+        var users: [ServerTarget: Set<String>] = [:]
+        for route in before {
+            for target in route.servers {
+                if route.isGuarded { owners[target] = route.backend }
+                users[target, default: []].insert(route.backend.name)
+            }
         }
-        let texts = after.flatMap { entrance in
+        let texts = new.entrances.flatMap { entrance in
             let backend = entrance.backend
-            return backend.targets.compactMap { target -> String? in
-                guard let owner = owners[target], !open.contains(target) else { return nil }
+            return entrance.servers.compactMap { target -> String? in
+                guard let owner = owners[target] else { return nil }
                 let servers = "servers of backend \(owner.name) without its guards"
-                if entrance.isTCP { return "TCP frontend \(entrance.frontend.name) would reach \(servers)" }
-                // The rules of a successor are compared key by key, and those of frontends by `newBypasses`.
-                if unruled.contains(target) || known[backend.name]?.contains(target) == true { return nil }
+                if entrance.isTCP {
+                    return open.contains(target) ? nil : "TCP frontend \(entrance.frontend) would reach \(servers)"
+                }
+                // The rules of a successor are compared key by key, and a new way to the same backend by `newBypasses`.
+                if known[backend.name]?.contains(target) == true { return nil }
                 if heirs[backend.name]?.contains(owner.name) == true { return nil }
-                let guards = (new.backend(named: owner.name) ?? owner).guards
-                return guards.allSatisfy(backend.guards.contains) ? nil : "backend \(backend.name) would use \(servers)"
+                let own = unruled.contains(target) ? [] : (new.backend(named: owner.name) ?? owner).guards
+                let shared = FileRoute.frontendGuards(onAll: users[target, default: []].flatMap { routes[$0] ?? [] })
+                let ways = routes[backend.name, default: []].filter { !$0.isTCP && !$0.entrance.answersAll() }
+                let keepsGuards =
+                    own.allSatisfy(backend.guards.contains) && ways.allSatisfy { shared.allSatisfy($0.isCovered) }
+                return keepsGuards ? nil : "backend \(backend.name) would use \(servers)"
             }
         }
         return Set(texts).sorted()
     }
 }
 
-extension Routing.Entrance {
-    fileprivate var isGuarded: Bool { rules.contains(where: \.protects) }
+extension FileRoute {
+    fileprivate var isGuarded: Bool {
+        !isTCP && (entrance.settings.requestRules.contains(where: \.protects) || !backend.guards.isEmpty)
+    }
+
+    /// The guards of frontends that requests meet on each of these ways, without their conditions on the host.
+    fileprivate static func frontendGuards(onAll routes: [FileRoute]) -> [RequestRule] {
+        var common: [RequestRule]?
+        for route in routes where !route.entrance.answersAll() && common != [] {
+            let met = route.passedGuards.filter {
+                $0.patterns(for: .host, relateTo: route.requests.hosts, by: TextPattern.overlaps)
+                    && route.mayMatchPath(of: $0)
+            }
+            let general = met.map(\.forAnyHost)
+            common = common?.filter(general.contains) ?? general
+        }
+        return common ?? []
+    }
+
+    /// Whether the frontend or the backend applies this guard to all hosts of the way, or the way has none of its paths.
+    fileprivate func isCovered(by wanted: RequestRule) -> Bool {
+        !mayMatchPath(of: wanted)
+            || (passedGuards + backend.guards).contains {
+                $0.forAnyHost == wanted && $0.patterns(for: .host, relateTo: requests.hosts, by: TextPattern.covers)
+            }
+    }
+
+    private var passedGuards: [RequestRule] {
+        isTCP ? [] : entrance.settings.requestRules.prefix(passedCount).filter(\.protects)
+    }
+
+    /// A rewrite may produce any path.
+    private func mayMatchPath(of rule: RequestRule) -> Bool {
+        rule.patterns(for: .path, relateTo: requests.path, by: TextPattern.overlaps)
+            || (changingRules + backend[dynamicMember: \.requestRules]).contains { $0.path != nil }
+    }
 }
 
 extension Configuration.Frontend {
@@ -114,8 +159,21 @@ extension Configuration.Backend {
 }
 
 extension RequestRule {
-    /// 410 retires a page, and 5xx announces maintenance.
-    fileprivate var protects: Bool {
-        if case .status(let status) = answer, status == 410 || status >= 500 { false } else { isGuard }
+    /// The rule as a guard: without its conditions on the host, and without the backend that it chooses.
+    fileprivate var forAnyHost: RequestRule {
+        var rule = self
+        rule.conditions.removeAll { if case .text(.host, _) = $0 { true } else { false } }
+        rule.backend = nil
+        return rule
+    }
+
+    /// Whether each of the rule's conditions on this part has a pattern with the relation to `other`.
+    fileprivate func patterns(
+        for part: RequestPart, relateTo other: TextPattern, by relation: (TextPattern) -> (TextPattern) -> Bool
+    ) -> Bool {
+        conditions.allSatisfy { condition in
+            guard case .text(part, let patterns) = condition else { return true }
+            return patterns.contains { relation($0)(other) }
+        }
     }
 }

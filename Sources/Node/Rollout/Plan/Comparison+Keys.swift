@@ -35,7 +35,7 @@ extension Comparison {
         if entrances.allSatisfy(\.isTCP) { return [""] }
         let http = Set(entrances.filter { !$0.isTCP }.map(\.backend.name))
         return entrances.filter(\.isTCP).flatMap {
-            ["frontends[\($0.frontend.name)]."]
+            ["frontends[\($0.frontend)]."]
                 + (http.contains($0.backend.name) ? [] : ["backends[\($0.backend.name)]."])
         }
     }

@@ -18,7 +18,7 @@ extension Comparison {
         if outdated.isEmpty { return [] }
         let services = new.loginServices.map { "backends[\($0.name)]." }
         let users = new.entrances.filter { $0.rules.contains { $0.forwardAuth != nil } }.flatMap {
-            ["frontends[\($0.frontend.name)].", "backends[\($0.backend.name)]."]
+            ["frontends[\($0.frontend)].", "backends[\($0.backend.name)]."]
         }
         // These keys shape the request that the login service gets.
         let words = ["forwardAuth", "RequestHeaders", "forwarded", "clientScheme"]
@@ -43,7 +43,7 @@ extension Comparison {
 
     /// Identity headers that no client can send to a server today, and that a frontend would pass on.
     private var unfilteredIdentities: [String] {
-        var trusted: [String: Set<String>] = [:]
+        var trusted: [ServerTarget: Set<String>] = [:]
         for entrance in old.entrances {
             let names = entrance.identityHeaders
             for target in entrance.backend.targets { trusted[target] = trusted[target]?.intersection(names) ?? names }
@@ -55,7 +55,7 @@ extension Comparison {
                 !entrance.discardedFields.contains { $0.covers(name) }
             }
             if passed.isEmpty { return nil }
-            return "frontend \(entrance.frontend.name) would pass a client's own \(passed.sorted().listed) header "
+            return "frontend \(entrance.frontend) would pass a client's own \(passed.sorted().listed) header "
                 + "to backend \(entrance.backend.name)"
         }
     }
@@ -101,7 +101,7 @@ extension Routing {
     }
 }
 
-extension Routing.Entrance {
+extension FileRoute {
     /// The folded names of the headers that describe the user, and whose value from the client never arrives.
     fileprivate var identityHeaders: Set<String> {
         let discarded = discardedFields.filter { !$0.hasWildcard }.map(\.name).filter(RequestRule.namesUser)

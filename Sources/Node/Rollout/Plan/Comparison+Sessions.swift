@@ -48,7 +48,7 @@ extension Comparison {
     /// knows whether their clients just read.
     private var poolsBesideSelections: [String] {
         func pairs(_ side: Routing) -> Set<[String]> {
-            let entrances = side.entrances.filter { !$0.frontend.isUDP }
+            let entrances = side.entrances.filter { !$0.entrance.isUDP }
             let pools = entrances.filter { $0.isTCP && $0.backend.balance != .single }.map(\.backend)
             return Set(
                 entrances.map(\.backend).filter { $0.balance == .single }.flatMap { single in
@@ -65,7 +65,7 @@ extension Comparison {
     /// sessions to lose.
     private func unsentCookies(_ pairs: [(was: Configuration.Backend, will: Configuration.Backend)]) -> [Plan.Change] {
         func backends(_ side: Routing) -> Set<String> {
-            let plain = side.entrances.filter(\.frontend.servesPlainHTTP).map(\.backend)
+            let plain = side.entrances.filter(\.entrance.servesPlainHTTP).map(\.backend)
             return Set(plain.filter { $0.stickCookie?.needsTLS == true && $0.hasChoice }.map(\.name))
         }
         return backends(new).subtracting(backends(old)).sorted().map { name in

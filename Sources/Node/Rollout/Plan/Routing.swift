@@ -15,6 +15,9 @@ struct Routing {
     let servers: ServerList
     /// The backends that have no server that could get a request, whatever the health checks say.
     let emptyBackends: Set<String>
+    let routes: [FileRoute]
+    /// One of `routes` for each pair of frontend and backend.
+    let entrances: [FileRoute]
     private let backendsByName: [String: Configuration.Backend]
 
     init(_ configuration: Configuration, table: BackendTable?) {
@@ -29,6 +32,8 @@ struct Routing {
             return !isPending && backend.discovery == nil && backend.autoscale == nil
                 && !servers.contains { $0.weight > 0 && $0.admin == .ready }
         }
+        routes = configuration.fileRoutes
+        entrances = routes.distinctEnds
         emptyBackends = Set(empty.map(\.0.name))
         backendsByName = Dictionary(configuration.backends.map { ($0.name, $0) }) { first, _ in first }
     }
@@ -145,40 +150,7 @@ struct Routing {
     }
 }
 
-extension Routing {
-    /// A backend to which a frontend sends clients.
-    struct Entrance {
-        let frontend: Configuration.Frontend
-        let backend: Configuration.Backend
-        /// The request rules of both. A TCP frontend applies none.
-        let rules: [RequestRule]
-        /// The folded names of the headers that only a login or a client certificate supplies.
-        let verifiedHeaders: Set<String>
-
-        var isTCP: Bool { frontend.mode != .http }
-    }
-
-    var entrances: [Entrance] {
-        configuration.frontends.flatMap { frontend in
-            let isHTTP = frontend.mode == .http
-            let indexes = frontend.backendIndexes
-            let own = frontend.settings.requestRules
-            let lists = indexes.map { isHTTP ? configuration.backends[$0][dynamicMember: \.requestRules] : [] }
-            // Clients do send the other two, and the login service gets them.
-            let verified = Set((own + lists.joined()).flatMap(\.identityHeaders).map(RequestRule.folded))
-                .subtracting(["authorization", "cookie"])
-            return zip(indexes, lists).map {
-                Entrance(
-                    frontend: frontend, backend: configuration.backends[$0], rules: own + $1, verifiedHeaders: verified)
-            }
-        }
-    }
-}
-
 extension Configuration.Frontend {
-    /// The backends to which it sends clients.
-    var backendIndexes: [Int] { Set(settings.reachedBackends + routes.map(\.backend)).sorted() }
-
     /// Whether it terminates TLS, or a proxy in front may.
     var mayServeHTTPS: Bool {
         tlsOptions != nil || settings.isClientSecure || !settings.trustedProxies.isEmpty
@@ -193,16 +165,6 @@ extension Configuration.Frontend {
                 && rule.conditions.allSatisfy { $0 == .isSecure(false) && !mayServeHTTPS }
         }
     }
-}
-
-extension Configuration.Backend {
-    /// The addresses and host names of the servers, as configured.
-    var targets: Set<String> { Set(servers.map(\.location) + [discovery?.description].compactMap(\.self)) }
-}
-
-extension Configuration.Server {
-    /// The address or host name, as configured. An IPv4-mapped address counts as its IPv4 address.
-    var location: String { hostName?.description ?? address.unmapped.description }
 }
 
 extension DryRun.Rejection {

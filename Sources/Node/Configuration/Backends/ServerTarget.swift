@@ -1,0 +1,27 @@
+// ServerTarget: identifies a server across backends. Servers are compared as they are written, so no name is resolved.
+// Pure.
+
+package import NodeSupport
+package import Proxy
+
+/// A server's address or name, with its port.
+package enum ServerTarget: Hashable, Sendable {
+    case address(SocketAddress)
+    case name(String, port: UInt16?)
+
+    package init(_ host: HostName) { self = .name(host.name.withoutFinalDot, port: host.port) }
+
+    /// An IPv4-mapped address counts as its IPv4 address.
+    package init(_ address: SocketAddress) { self = .address(address.unmapped) }
+}
+
+extension Configuration.Server {
+    package var location: ServerTarget { hostName.map { ServerTarget($0) } ?? ServerTarget(address) }
+}
+
+extension Configuration.Backend {
+    /// The servers as they are configured.
+    package var targets: Set<ServerTarget> {
+        Set(servers.map(\.location) + (discovery.map { [ServerTarget($0)] } ?? []))
+    }
+}
