@@ -115,6 +115,8 @@ public struct FrontendRules: Sendable, Equatable, BitwiseCopyable {
     public var forwarded = ForwardedStyle.x
     /// The forwarding headers that the trusted proxies write themselves; nil: detected by `ProxyFields.init(of:)`.
     public var proxyFields: ProxyFields?
+    /// Rules test and count the connection's address, whichever client a trusted proxy names.
+    public var rulesTestPeer = false
     /// Response fields that clients don't get.
     public var hides = HiddenFields.all
     /// The connection limit across all workers; nil: unlimited. At the limit, accepting pauses and clients wait in the

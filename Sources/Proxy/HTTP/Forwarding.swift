@@ -74,6 +74,8 @@ struct FieldPolicy: BitwiseCopyable {
     var trustsSender = false
     /// The forwarding headers that are trusted for this request.
     var believed: ProxyFields = []
+    /// Rules test the connection's address, whichever client a trusted proxy names.
+    var rulesTestPeer = false
     /// The client came over TLS, as far as the connection or the configuration says.
     var isSecure = false
     /// Write a new X-Request-Id, because the request has no acceptable one.

@@ -82,9 +82,9 @@ extension RuleTable {
     ) -> Bool {
         switch condition.part {
         case .scheme: return request.isSecure == condition.isSecure
-        case .listed: return lists.contain(request.client, condition.choices)
+        case .listed: return lists.contain(request.source, condition.choices)
         case .source:
-            for index in condition.choices where networks[index].contains(request.client) { return true }
+            for index in condition.choices where networks[index].contains(request.source) { return true }
             return false
         case .path: return holds(path: condition, by: readers, request, pool)
         case .method: return holds(method: condition, by: readers, request, fields, pool)

@@ -245,6 +245,8 @@ struct RuleRequest {
     var path = BufferRange()
     var pathNameEnd = Int.max
     var client: SocketAddress
+    /// The connection's address, if rules test it in place of the client's.
+    var peer: SocketAddress?
     var isSecure = false
     var id = RequestID()
     /// The server gets the request's X-Forwarded-Host.
@@ -260,6 +262,9 @@ struct RuleRequest {
     var firstLogin = Int.max
     /// For a backend's rules: the client's hop-by-hop lines, which `head` lacks, as `HeaderEdits`.
     var withheld = BufferRange()
+
+    /// The address that conditions test, and that rate limits count.
+    var source: SocketAddress { peer ?? client }
 }
 
 extension RuleRequest {
@@ -267,6 +272,7 @@ extension RuleRequest {
         _ request: IncomingRequest, client: SocketAddress, _ fields: FieldTable, _ pool: borrowing BufferPool
     ) {
         self.init(client: client)
+        if request.policy.rulesTestPeer { peer = request.peer }
         let parsed = request.head
         (head, method) = (request.from, 0..<parsed.methodEnd)
         authority = parsed.authority.isEmpty ? parsed.host : parsed.authority
@@ -304,6 +310,7 @@ extension RuleRequest {
             var request = RuleRequest(
                 IncomingRequest(head: head, from: sent, peer: client), client: client, fields, pool)
             (request.isSecure, request.id, request.believesHost) = (isSecure, id, believesHost)
+            request.peer = peer
             return .success(request)
         }
     }

@@ -215,6 +215,7 @@ public final class DryRun {
         if incoming.policy.trustsPeer || incoming.policy.trustsSender {
             trace.client = incoming.policy.believe(
                 text.span, head, fields, peer: request.peer, written: frontend.proxyFields, isTrusted: isTrusted)
+            incoming.policy.rulesTestPeer = frontend.rulesTestPeer
         }
         trace.isBehindProxy =
             incoming.policy.trustsPeer || frontend.isClientSecure || request.traits.contains(.proxyHeader)

@@ -95,7 +95,7 @@ extension Worker {
             if let waitNs = counts.charge(key, .requests, limit.rate, nowNs: nowNs) { return waitNs }
         }
         if hasHeader { return nil }
-        let key = hash.source(exchanges[slot].client, prefixV6: sourceLimits[frontend].prefixV6, realm: realm)
+        let key = hash.source(asked.source, prefixV6: sourceLimits[frontend].prefixV6, realm: realm)
         return counts.charge(key, .requests, limit.rate, nowNs: nowNs)
     }
 }

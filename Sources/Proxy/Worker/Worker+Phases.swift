@@ -134,7 +134,9 @@ extension Worker {
 
     /// Takes the client's address from a trusted proxy, and records which forwarding headers that proxy wrote itself.
     private mutating func believeProxy(_ slot: ExchangeSlot, _ request: inout IncomingRequest) {
-        exchanges[slot].client = client(of: &request, at: Int(exchanges[slot].frontend))
+        let frontend = Int(exchanges[slot].frontend)
+        exchanges[slot].client = client(of: &request, at: frontend)
+        request.policy.rulesTestPeer = frontends[frontend].rules.rulesTestPeer
     }
 
     /// WHY not mutating: a closure that could change the worker would make the compiler retain `fields`.

@@ -88,7 +88,7 @@ SECTIONS: dict[str, tuple[str, dict[str, Any], dict[str, Any]]] = {
         "notify": {"command": TRUE}, "docker": {"names": ["a.example"]}}),
     "docker": ("docker", {"/docker": {"names": ["a.example"]}}, {
         "names": ["b.example"], "shared": ["a.example"], "entrypoints": {"web": "http"}, "acme": True, "relayClients": OWN,
-        "defaultEntrypoints": ["web"], "tlsOptions": ["modern"],
+        "defaultEntrypoints": ["web"], "tlsOptions": ["modern"], "tlsEntrypoints": ["web"], "loginServices": ["sso:80"],
         "frontendPolicies": With({"http": ["zip"]}, {"policies": {"zip": {"compress": "true"}}}),
         "policies": {"lan": [{"notFrom": OWN, "answer": 403}]}, "relayPorts": "21000-21999", "defaultHost": "{service}.example"}),
     "nodes[]": ("nodes/0", {}, {

@@ -8,6 +8,8 @@ package struct LabelDefaults: Sendable, Equatable {
     package var requiresEnable = true
     /// With the placeholders of `host(service:project:container:)`.
     package var host: String?
+    /// The containers that are login services without labels, as `NAME:PORT`.
+    package var loginServices: [String] = []
 
     package init() {}
 
@@ -15,6 +17,18 @@ package struct LabelDefaults: Sendable, Equatable {
         [("{service}", service), ("{project}", project), ("{container}", container)].reduce(host) {
             $0?.replacing($1.0, with: Self.normalized($1.1))
         }
+    }
+
+    /// The ports on which a container with one of these names is a login service.
+    package func loginPorts(ofNames names: [String]) -> [UInt16] {
+        loginServices.compactMap(Self.loginService).filter { names.contains($0.name) }.map(\.port)
+    }
+
+    /// nil unless the text is `NAME:PORT`.
+    static func loginService(_ text: String) -> (name: String, port: UInt16)? {
+        let parts = text.split(separator: ":", omittingEmptySubsequences: false)
+        guard parts.count == 2, !parts[0].isEmpty, let port = UInt16(parts[1]), port != 0 else { return nil }
+        return (String(parts[0]), port)
     }
 
     /// Traefik's form of a name: letters and digits, with hyphens between them.
@@ -43,6 +57,8 @@ extension Configuration {
         /// A frontend's name for each of Traefik's entry points.
         package var entrypoints: [String: String] = [:]
         package var defaultEntrypoints: [String] = []
+        /// The entry points that give TLS to routers without `tls`; nil if the labels decide.
+        package var tlsEntrypoints: [String]?
         package var policies: [String: Policy] = [:]
         /// By the frontend's name.
         package var frontendPolicies: [String: [String]] = [:]
@@ -53,6 +69,7 @@ extension Configuration {
         package var relayPorts: ClosedRange<UInt16> = 20_000...20_999
         package var relayClients: [Network] = []
         package var usesPublishedPorts = false
+        package var avoidsLoopback = false
         package var defaults = LabelDefaults()
 
         package init() {}
@@ -76,6 +93,10 @@ extension Configuration {
             Key(
                 "defaultEntrypoints", \.defaultEntrypoints, .names(of: "entry points"),
                 "The entry points of a router that names none. An empty list means all.",
+                onChange: .sample.consent(if: .changed, "publish or withdraw sites"))
+            Key(
+                "tlsEntrypoints", optional: \.tlsEntrypoints, .names(of: "entry points"),
+                "The entry points on which a router without `tls` serves HTTPS, like those with `http.tls` in Traefik. `[]` means none. By default it does on all, unless another router of its container has `tls`.",
                 onChange: .sample.consent(if: .changed, "publish or withdraw sites"))
             Key(
                 "policies", \.policies,
@@ -104,6 +125,10 @@ extension Configuration {
                 "The host name of a router without a rule, such as `{service}.example.com`. It may also use `{project}` and `{container}`. By default such a router is refused.",
                 onChange: .trial.consent(if: .changed, "publish or withdraw sites"))
             Key(
+                "loginServices", \.defaults.loginServices, .loginServices,
+                "Containers or Compose services without Traefik labels that a `forwardauth` middleware may query, such as `bouncer:8080`. They get no site.",
+                onChange: .trial.consent(if: .gainsEntry, Impact.altersGuard))
+            Key(
                 "acme", optional: \.acme, .acme,
                 "Orders a certificate for each name that a container serves over HTTPS, unless another certificate covers it. Off by default.",
                 onChange: .sample)
@@ -122,6 +147,10 @@ extension Configuration {
                 "publishedPorts", \.usesPublishedPorts, .flag,
                 "Connects directly to a container's fixed published port instead of the relay, which saves CPU. While its agent can't report, the port's next owner may get its requests.",
                 onChange: .trial.consent(if: .enabled, "send requests to the next owner of a port"))
+            Key(
+                "avoidLoopback", \.avoidsLoopback, .flag,
+                "Connects to a container on the host's network from the address of Docker's bridge, never from loopback, which some applications trust without a password.",
+                onChange: .trial.consent(if: .changed, "change the address that containers see"))
         }
 
         private static func digested(_ policies: [String: Policy]) -> DigestValue {
@@ -152,6 +181,16 @@ extension Form where Value == String {
 extension Form where Value == [String] {
     fileprivate static func names(of what: String) -> Form {
         list("NAME", "a list of the names of \(what)", \.self) { $0.name(what, &$1.report) }
+    }
+
+    fileprivate static var loginServices: Form {
+        list("\"NAME:PORT\"", "a list of containers, such as [\"bouncer:8080\"]", \.self) { setting, reader in
+            let expected = "a container's name and port, such as \"bouncer:8080\""
+            guard let text = setting.string(expected, &reader.report) else { return nil }
+            if LabelDefaults.loginService(text) != nil { return text }
+            reader.report.add(setting, "\(setting.shown) isn't \(expected)")
+            return nil
+        }
     }
 }
 
@@ -202,6 +241,10 @@ extension ConfigurationReader {
         for name in docker.defaultEntrypoints {
             require(
                 name, among: docker.entrypoints.keys, "entry point", setting.member("defaultEntrypoints") ?? setting)
+        }
+        docker.tlsEntrypoints = docker.tlsEntrypoints?.map { $0.lowercased() }
+        for name in docker.tlsEntrypoints ?? [] {
+            require(name, among: docker.entrypoints.keys, "entry point", setting.member("tlsEntrypoints") ?? setting)
         }
         for (frontend, list) in members(setting.member("frontendPolicies"), "{ https: [\"lan-only\"] }") {
             require(frontend, among: docker.entrypoints.values, "frontend of an entry point", list)

@@ -126,6 +126,11 @@ extension Configuration {
                 "The forwarding headers that `trustedProxies` set themselves. Other forwarding headers aren't trusted. By default, all are trusted, but `X-Forwarded-Host` only if `Host` is an address or has no dot. If a request has both `X-Forwarded-For` and `Forwarded`, the key `forwarded` chooses.",
                 onChange: .sample.consent(if: .changed, "let clients forge their address")
             ).unless(needsHTTP)
+            Key(
+                "ruleAddress", \.settings.rulesTestPeer, .words("client", "connection", "value of ruleAddress"),
+                "The address that rules and labels test (`from`, `notFrom`) and count (`rateLimit`). `client` is the one that `trustedProxies` name. With `connection`, they can't choose it, but servers and logs still get the client's.",
+                onChange: .sample.consent(if: .changed, Impact.altersGuard)
+            ).unless(needsHTTP)
             Key("hideHeaders", \.settings.hides, .hiddenHeaders, "Headers to remove from responses.", onChange: .canary)
                 .unless(needsHTTP)
             Key(

@@ -45,11 +45,7 @@ extension Configuration {
         var isFromLabels = false
 
         /// The container or Compose service that a policy names in place of a backend.
-        package var container: (name: String, port: UInt16)? {
-            let parts = backendName.split(separator: ":", omittingEmptySubsequences: false)
-            guard parts.count == 2, !parts[0].isEmpty, let port = UInt16(parts[1]), port != 0 else { return nil }
-            return (String(parts[0]), port)
-        }
+        package var container: (name: String, port: UInt16)? { LabelDefaults.loginService(backendName) }
 
         static let keyTable = KeyTable(
             "frontends[].rules[].forwardAuth",
