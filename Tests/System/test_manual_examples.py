@@ -14,7 +14,7 @@ from harness.schema import schema_errors
 pytestmark = pytest.mark.needs("openssl")
 PAGES = [ROOT / "README.md", *sorted(set(DOCS.glob("*.md")) - {DOCS / "admin-api.md"})]
 # Fields of the status and the access log, and other programs' settings.
-NOT_CONFIGURATION = ("evacuated:", "end:", "bin_path:", "network_mode:", "strategy:")
+NOT_CONFIGURATION = ("evacuated:", "end:", "bin_path:", "network_mode:", "extra_hosts:", "strategy:")
 ADDRESS, NODE = "10.0.0.21:8080", {"id": "n1", "address": "10.0.0.11"}
 FIRST_VIP = {"address": "10.0.0.100/24", "interface": "eth0"}
 
@@ -32,7 +32,7 @@ def backend(keys):
 # Where a fragment may stand, by its first key. Any other key belongs to the top level.
 PLACES = {
     "name mode forward tls http2 redirect routes rules compress errorPages hideHeaders": frontend,
-    "trustedProxies forwarded perSource minimumRate": frontend,
+    "address trustedProxies ruleAddress forwarded perSource minimumRate": frontend,
     "balance backups stickCookie reuse onDown discover autoscale sendProxy check tls timeouts minServers retries": backend,
     "id spare weight": lambda keys: backend({"servers": [{"id": "a", "address": ADDRESS} | keys]}),
     "trustedHeaders": lambda keys: frontend({"trustedProxies": ["10.0.0.0/24"]} | keys),

@@ -11,7 +11,7 @@ from contextlib import closing
 import pytest
 
 from harness import VIP, wait
-from harness.docker import RealEngine, StandIn, fetch, labels
+from harness.docker import SERVER, RealEngine, StandIn, fetch, labels
 from harness.manual import parse
 
 USERS = "basicauth.users=ann:$apr1$r31.....$HqJZimcKQFAMYayBlzkrA/,bob:{SHA}W6ph5Mm5Pz8GgiULbPgzG37mj9g="
@@ -252,6 +252,42 @@ def test_one_machine_starts_from_the_printed_file_and_keeps_its_guards(cluster):
             engine.start_agent("--url", "127.0.0.1:8085", "--token-file", file.parent / "admin.token")
             wait("the site", lambda: fetch(cluster.client, "https://shop.apps.test", at=engine.host.address).outcome == "shop")
             assert fetch(cluster.client, "shop.apps.test", at=engine.host.address).status == 403
+
+
+def test_the_printed_file_admits_the_same_clients(cluster):
+    """The client is in a trusted network, the login service has no labels, and one site is on the host's network."""
+    file = cluster.folder / "etc/triad.json5"
+    file.parent.mkdir()
+    guards = {"panel": "ipallowlist.sourcerange=192.0.2.1", "slow": "ratelimit.average=1\nratelimit.period=1h", "sso": LOGIN}
+    with closing(StandIn(cluster, cluster.servers)) as engine:
+        host = engine.host
+        host.ip("link add docker0 type bridge", "address add 172.17.0.1/32 dev docker0", "link set docker0 up")
+        engine.start("login", {})
+        for name, middleware in guards.items():
+            found = labels(name, *(line.replace("NAME", name) for line in chain(middleware)))
+            engine.start(name, {key.replace(".web.", f".{name}."): value for key, value in found.items()})
+        home = host.spawn("home", *SERVER, "home", "0.0.0.0:7000")
+        home.wait_for("ready")
+        engine.api.add("home", labels("home"), "", [7000], pid=home.popen.pid, network="host")
+        engine.api.add("edge", {}, "172.17.1.1", [80], image={"org.opencontainers.image.title": "Traefik"})
+        options = ["providers.docker", "entrypoints.web.address=:80", "entrypoints.web.forwardedHeaders.trustedIPs=10.0.0.0/8"]
+        engine.api.containers["edge"] |= {"Path": "traefik", "Args": [f"--{option}" for option in options]}
+        engine.api.containers["edge"]["HostConfig"]["PortBindings"] = {"80/tcp": [{"HostPort": "80"}]}
+        file.write_text(print_file(cluster, engine))
+        engine.check("--config", file).expect("No guard would be lost")
+        engine.api.remove("edge")
+        host.spawn("node", cluster.binary, "init", "--run", "--directory", file.parent).wait_for("this machine is node n1")
+        engine.start_agent("--url", "127.0.0.1:8084", "--token-file", file.parent / "admin.token")
+
+        def get(name, client="192.0.2.1", **fields):
+            return fetch(cluster.client, f"{name}.apps.test", {"X-Forwarded-For": client} | fields, at=host.address)
+
+        wait("the sites", lambda: get("home").outcome == "home" and get("sso", Cookie="a=b").outcome == "sso")
+        assert [get("sso").status, get("panel").status] == [401, 403]
+        assert [get("slow", client).status for client in ("192.0.2.1", "192.0.2.2")] == [200, 429]
+        assert get("home").seen["headers"]["x-real-ip"] == "192.0.2.1"
+        connections = host.run("ss", "-Htn", "state", "established", "sport = :7000").expect()
+        assert "172.17.0.1" in connections and "127.0.0.1" not in connections
 
 
 @pytest.mark.slow

@@ -223,6 +223,7 @@ final class Agent {
             log("cluster", "reporting to cluster \(reply.cluster) as \(reply.host.host)")
             if reply.clients != settings?.clients { relay?.link.send(.allow(reply.clients)) }
             if reply.usesPublishedPorts != settings?.usesPublishedPorts { host.distrustTargets() }
+            if reply.avoidsLoopback != settings?.avoidsLoopback { host.distrustTargets() }
             if reply.defaults != settings?.defaults { schedule.list = now }
             host.adopt(reply)
             settings = reply

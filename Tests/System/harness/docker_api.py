@@ -144,5 +144,6 @@ def summary(container: dict[str, Any]) -> dict[str, Any]:
         "Ports": [{"PrivatePort": int(port.partition("/")[0]), "Type": "tcp"} for port in container["Config"]["ExposedPorts"]],
         "State": container["State"]["Status"],
         "Status": "Up 1 second" + (f" ({health['Status']})" if health else ""),
+        "HostConfig": {"NetworkMode": container["HostConfig"]["NetworkMode"]},
         "NetworkSettings": {"Networks": container["NetworkSettings"]["Networks"]},
     }

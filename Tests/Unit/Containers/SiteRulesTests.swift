@@ -53,6 +53,28 @@ import Testing
         #expect(bench.states == "front refused")
     }
 
+    @Test(arguments: [("[]", "/ n1.front"), ("['websecure']", "/a n1.plain, / n1.front")])
+    mutating func aRouterWithoutTLSServesHTTPSOnlyWhereTheFileSays(list: String, expected: String) throws {
+        bench = try InventoryBench("tlsEntrypoints: \(list)")
+        try bench.report([service("front", "routers.web.tls=true"), service("plain", at: "/a")])
+        #expect(routes() == expected)
+    }
+
+    @Test mutating func withTLSFromTheEntryPointThePriorityDecides() throws {
+        bench = try InventoryBench("tlsEntrypoints: ['websecure']")
+        let strong = "routers.x.rule=Host(`shop.test`);routers.x.priority=99;routers.x.middlewares=lan@file"
+        try bench.report([
+            service("guarded", "\(strong);routers.web.tls=true"), service("open", "routers.web.tls=true", created: 2),
+        ])
+        #expect(routes() == "/ n1.guarded")
+    }
+
+    @Test mutating func aRouterWithoutTLSOnAnHTTPSPortIsRefused() throws {
+        bench = try InventoryBench("tlsEntrypoints: []")
+        try bench.report([service("plain", "routers.web.entrypoints=websecure")])
+        #expect(bench.states == "plain refused" && routes().isEmpty)
+    }
+
     @Test mutating func queuedRequestsDontPassARefusedGuard() throws {
         try bench.report([Container("a")])
         let before = bench.served.discovery.sites.backends.map(\.name)

@@ -2,6 +2,7 @@
 
 import Gossip
 import NodeAdminAPI
+import NodeConfiguration
 import NodeContainers
 import NodeSupport
 import Proxy
@@ -55,6 +56,29 @@ import Testing
             best == [
                 "172.18.0.2:80", "172.19.0.2:80", "10.0.0.1:8001", "172.18.0.2:80", "172.18.0.2:80", "10.0.0.1:80",
             ])
+    }
+
+    @Test(arguments: [["172.17.0.1:0"], []])
+    func aContainerOnTheHostsNetworkNeedNotSeeLoopback(bridges: [String]) throws {
+        var settings = settings
+        settings.host = try #require(SocketAddress("127.0.0.1:0"))
+        settings.avoidsLoopback = true
+        let targets = try inspect(host: "NetworkMode: 'host'").targets(
+            of: 80, try #require(AgentReply(settings.bytes)), bound: { _ in [settings.host] },
+            bridges: { bridges.compactMap { SocketAddress($0) } })
+        #expect(targets.map(\.address.description) == bridges.map { $0.replacing(":0", with: ":80") })
+    }
+
+    @Test(arguments: ["", "'traefik.enable': 'false', 'traefik.http.routers.r.rule': 'Host(`a.test`)'"])
+    func aListedLoginServiceIsReportedWithoutASite(labels: String) throws {
+        let entry = json("{ Id: 'a', Names: ['/a-1'], Labels: { 'com.docker.compose.service': 'sso', \(labels) } }")
+        var defaults = LabelDefaults()
+        defaults.host = "{service}.test"
+        #expect(!Inspection.isRelevant(entry, defaults))
+        defaults.loginServices = ["sso:9091", "other:80"]
+        #expect(Inspection.isRelevant(entry, defaults))
+        let found = try #require(Inspection(listed: entry, image: .hidden, defaults))
+        #expect(found.ports == [9_091] && found.container.finding == .usable && found.container.labels.names.isEmpty)
     }
 
     @Test func anImagesLabelNeitherCountsNorRemovesAGuard() throws {

@@ -24,7 +24,7 @@ struct TraefikConversionTests {
     @Test(arguments: ["nas.local", "nas", "192.0.2.1"]) func aNameThatGetsNoCertificateIsALoss(name: String) throws {
         var host = TraefikHost()
         host.labels["traefik.http.routers.shop.rule"] = "Host(`\(name)`)"
-        #expect(try host.convert().losses.map(\.kind) == [.certificate])
+        #expect(try host.convert().losses.map(\.kind) == [.outage])
         host.arguments.append("--certificatesresolvers.le.acme.caserver=https://ca.example.com/directory")
         #expect(try host.convert().losses.isEmpty)
     }
@@ -50,7 +50,7 @@ struct TraefikConversionTests {
         var host = TraefikHost()
         func ports() throws -> [Int] { try host.convert().file["frontends"].elements.map { $0["port"].integer } }
         host.environment = ["TRAEFIK_PROVIDERS_DOCKER=true", "TRAEFIK_ENTRYPOINTS_A_ADDRESS=:81"]
-        host.files["/etc/traefik/traefik.yml"] = "providers:\n  docker:\nentrypoints: { b: { address: ':82' } }"
+        host.files["/etc/traefik/traefik.yml"] = "providers:\n  docker: {}\nentrypoints: { b: { address: ':82' } }"
         #expect(try ports() == [82])
         host.files = [:]
         #expect(try ports() == [80, 443])
@@ -80,6 +80,12 @@ struct TraefikConversionTests {
         ("--log", "http: { routers: { a: { rule: Host(`shop.example.com`) && Path(`/a`), middlewares: [b] } } }"),
         ("--log", "http: { routers: { a: { rule: Host(`shop.example.com`) && Path(`/a`), service: noop@internal } } }"),
         ("--providers.docker.constraints=Label(`public`, `yes`)", ""), ("--providers.redis", ""),
+        ("--novelty=s3cret", ""), ("--providers.docker.novelty", ""), ("--providers.file.novelty", ""),
+        ("--log", "http: { models: { a: { middlewares: [b] } } }"), ("--entrypoints.lan.address=:unheard", ""),
+        ("--log", "tls: { options: { default: { novelty: s3cret } } }"), ("--ping.entrypoint=web", ""),
+        ("--metrics.prometheus.entrypoint=websecure", ""),
+        ("--log", "http: { routers: { a: { rule: 'Host(`*.example.com`) || Host(`b.test`)', service: b } } }"),
+        ("--log", "tcp: { routers: { a: { rule: HostSNI(`*`), service: a } } }"),
     ])
     func aGuardThatIsNotConvertedCloses(argument: String, dynamic: String) throws {
         let result = try TraefikHost(argument, dynamic: dynamic).convert()
@@ -91,7 +97,7 @@ struct TraefikConversionTests {
         let dynamic = "{ http: { routers: { nas: { rule: 'Header(`Key`, `s3cret`)' } } }, tls: { novelty: 1 } }"
         let result = try TraefikHost("--ocsp", dynamic: dynamic).convert()
         #expect(!result.text.contains("s3cret"))
-        #expect(result.losses.map(\.subject) == ["router nas@file", "ocsp", "tls.novelty in /rules/a.yml"])
+        #expect(result.losses.map(\.subject) == ["tls.novelty in /rules/a.yml", "router nas@file", "ocsp"])
     }
 
     @Test func theDNSChallengeIsConvertedWithoutCredentials() throws {
@@ -119,14 +125,14 @@ struct TraefikConversionTests {
     }
 
     @Test func aGuardThatHasItsTLSFromTheEntryPointIsNotLost() throws {
-        var host = TraefikHost("--entrypoints.websecure.http.tls")
+        var host = TraefikHost()
         host.labels["traefik.http.routers.admin.rule"] = "Host(`shop.example.com`) && PathPrefix(`/admin`)"
         host.labels["traefik.http.routers.admin.middlewares"] = "lan"
         host.labels["traefik.http.middlewares.lan.ipallowlist.sourcerange"] = "10.0.0.0/8"
         #expect(try host.convert().losses.isEmpty)
         host.labels["traefik.http.routers.shop.tls"] = "true"
         let result = try host.convert()
-        #expect(result.losses.map(\.kind) == [.guard] && result.text.contains("answer: 503"))
+        #expect(result.losses.isEmpty && result.usual.map(\.kind) == [.guard])
     }
 
     @Test(arguments: [("novelty: 1", ["outage"]), (#"contentSecurityPolicy: "a;\nb\n""#, [])])

@@ -225,7 +225,7 @@ final class TraefikGuardTests {
         #expect(try lostGuards(host, side: keys).map { $0.reason.contains("remove frontend") } == [true])
         host.files["/rules/c.yml"] = """
             tcp:
-              routers: { raw: { rule: "HostSNI(`*`)", service: raw, middlewares: [\(middleware)] } }
+              routers: { raw: { rule: "HostSNI(`*`)", entryPoints: [raw], service: raw, middlewares: [\(middleware)] } }
               services: { raw: { loadBalancer: { servers: [{ address: "10.0.0.5:5000" }] } } }
               middlewares: { office: { ipAllowList: { sourceRange: [10.0.0.7] } } }
             """

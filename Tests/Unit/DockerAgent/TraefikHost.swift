@@ -10,13 +10,19 @@ import NodeSupport
 struct TraefikHost {
     var arguments = [
         "--providers.docker", "--entryPoints.web.address", ":80", "--entrypoints.websecure.address=:443",
-        "--certificatesresolvers.le.acme.tlschallenge",
+        "--entrypoints.websecure.http.tls", "--certificatesresolvers.le.acme.tlschallenge",
     ]
     var environment: [String] = []
     var files: [String: String] = [:]
     var ownLabels: [String: String] = [:]
     var labels = ["traefik.enable": "true", "traefik.http.routers.shop.rule": "Host(`shop.example.com`)"]
     var settings = "{}"
+    /// Further keys of Traefik's description.
+    var description = ""
+    /// Further elements of the engine's list.
+    var others: [String] = []
+    /// The labels of the shop's image.
+    var imageLabels: [String: String] = [:]
     /// The operator's change of the printed file.
     var edit: (String) -> String = { $0 }
     /// The check can read the files that Triad's file names.
@@ -36,13 +42,15 @@ struct TraefikHost {
             "{\(PrintedValue.sorted(labels.mapValues(PrintedValue.text)).body(indent: ""))}"
         }
         let config = "Config: { Env: \(environment), Labels: \(object(ownLabels)) }"
-        let description = json("{ Name: '/edge', Args: \(arguments), HostConfig: \(settings), \(config) }")
-        let container = TraefikContainer(json: description) { path in
+        let edge = json("{ Name: '/edge', Args: \(arguments), HostConfig: \(settings), \(config), \(description) }")
+        let container = TraefikContainer(json: edge) { path in
             if let text = files[path] { return [(path, .file(Array(text.utf8)))] }
             return path == "/rules" ? [(path, .directory)] + files.keys.map { ($0, .file([])) } : nil
         }
         let shop = json("{ Names: ['/shop'], Labels: \(object(labels)) }")
-        let conversion = TraefikConversion(container, others: [shop], file: try SwitchCheck.usualFile())
+        let conversion = TraefikConversion(
+            container, others: [shop] + others.map(json), file: try SwitchCheck.usualFile()
+        ) { _ in imageLabels }
         let text = edit(conversion.text())
         var reader = SwitchCheck.reader(of: "\(folder)/triad.json5")
         let loaded = try reader.read(Array(text.utf8)).get()

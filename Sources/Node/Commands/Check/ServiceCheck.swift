@@ -40,7 +40,7 @@ package struct ServiceCheck {
     private let properties: [String]
 
     /// nil unless this is root on a machine where the service is installed.
-    init?() {
+    package init?() {
         guard geteuid() == 0, access("/run/systemd/system", F_OK) == 0,
             let shown = Subprocess.output(
                 of: "systemctl",

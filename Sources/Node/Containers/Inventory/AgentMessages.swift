@@ -83,6 +83,7 @@ package struct AgentReply: Sendable, Equatable {
     package var clients: [Network] = []
     package var relayPorts: ClosedRange<UInt16> = 0...0
     package var usesPublishedPorts = false
+    package var avoidsLoopback = false
     package var defaults = LabelDefaults()
     /// The relay ports that a node may still use, by `key(_:port:)`.
     package var reserved: [String: RelayPort] = [:]
@@ -94,6 +95,7 @@ package struct AgentReply: Sendable, Equatable {
     package init(_ docker: Configuration.DockerSection, host: SocketAddress) {
         (relayPorts, usesPublishedPorts) = (docker.relayPorts, docker.usesPublishedPorts)
         (defaults, self.host) = (docker.defaults, host)
+        avoidsLoopback = docker.avoidsLoopback
     }
 
     package static func key(_ container: String, port: UInt16) -> String { "\(container):\(port)" }
@@ -107,6 +109,8 @@ package struct AgentReply: Sendable, Equatable {
         nodes = json["nodes"].elements.compactMap(\.text).compactMap { SocketAddress($0) }
         clients = json["clients"].elements.compactMap(\.text).compactMap { Network($0) }
         usesPublishedPorts = json["publishedPorts"].flag
+        avoidsLoopback = json["avoidLoopback"].flag
+        defaults.loginServices = json["loginServices"].elements.compactMap(\.text)
         reserved = json["reserved"].dictionary.compactMapValues { $0.text.flatMap(RelayPort.init) }
         (defaults.requiresEnable, defaults.host) = (!json["enableIsOptional"].flag, json["defaultHost"].text)
         (containers, hasLeader) = (ContainerStatus.all(in: json), json["hasLeader"].flag)
@@ -125,6 +129,8 @@ package struct AgentReply: Sendable, Equatable {
             writer.field("publishedPorts", usesPublishedPorts)
             writer.field("enableIsOptional", !defaults.requiresEnable)
             writer.field("defaultHost", defaults.host)
+            writer.field("avoidLoopback", avoidsLoopback)
+            writer.list("loginServices", defaults.loginServices)
             writer.object("reserved") {
                 for (key, port) in reserved.mapValues(\.text).sorted(by: <) { $0.field(key, port) }
             }

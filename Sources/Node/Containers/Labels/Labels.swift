@@ -85,6 +85,13 @@ package struct Labels: Sendable, Equatable {
         }
     }
 
+    /// For a login service that has no labels of its own: a service for each port, and no router.
+    package init(loginPorts ports: [UInt16]) {
+        var all = ["traefik.enable": "true"]
+        for port in ports { all["traefik.http.services.login-\(port).\(Self.portKey)"] = "\(port)" }
+        self.init(all)
+    }
+
     package static func == (left: Labels, right: Labels) -> Bool { left.all == right.all }
 
     package static func isTraefik(_ key: String) -> Bool { key.prefix(8).lowercased() == "traefik." }

@@ -22,7 +22,9 @@ package struct RuleReview {
             TextPattern(path.text, path.isExact ? .exact : .beginning)
         }
         let parsed = try? RouterRule(text)
-        let rule = parsed ?? RouterRule(covering: text)
+        // With a wildcard or an expression, the names in the text aren't all that it matches.
+        let hasPattern = text.contains("*") || text.lowercased().contains("hostregexp")
+        let rule = parsed ?? RouterRule(covering: hasPattern ? "" : text)
         matches = rule.alternatives.map {
             Match(host: $0.host, path: pattern($0.path), excluded: $0.excluded.map(pattern))
         }

@@ -96,7 +96,8 @@ struct Catalog {
         guard let first = candidates.first else {
             if !namesakes.isEmpty { throw LabelError("\(name) is gone, renamed or refused; see `triad containers`") }
             throw LabelError(
-                "\(name) is neither a backend of Triad's file nor a container with traefik.enable=true")
+                "\(name) is neither a backend of Triad's file nor a container with traefik.enable=true; "
+                    + "if it has no labels, add \"\(name):\(port)\" to docker.loginServices")
         }
         guard namesakes.allSatisfy({ $0.container.project == first.project }) else {
             let meant = namesakes.map(\.container.title).listed(atMost: 3)

@@ -11,6 +11,8 @@ final class Entrypoints {
         let hasTLS: Bool
         /// Clients use HTTPS, to this frontend or to a proxy in front of it.
         let isSecure: Bool
+        /// A router without `tls` is served here, by `docker.tlsEntrypoints`.
+        let takesPlainRouters: Bool
         /// They precede the middlewares of each router.
         let policies: [String]
     }
@@ -21,17 +23,22 @@ final class Entrypoints {
     let names: [String]
     /// For a router that names none.
     let defaults: [String]
+    /// The file says where routers without `tls` serve HTTPS. Otherwise the labels decide.
+    let listsTLS: Bool
     let reader: FragmentReader
     private let certified: Set<String>
     /// By the ports for HTTP and HTTPS.
     private var rules: [[UInt16]: [Configuration.RequestRule]] = [:]
 
     init(_ file: Configuration, _ docker: Configuration.DockerSection) {
+        let securing = (docker.tlsEntrypoints ?? []).compactMap { docker.entrypoints[$0] }
+        listsTLS = docker.tlsEntrypoints != nil
         frontends = docker.entrypoints.compactMapValues { name in
             file.frontends.first { $0.settings.name == name }.map {
                 Frontend(
                     name: name, port: $0.port, hasTLS: $0.tlsOptions != nil,
                     isSecure: $0.tlsOptions != nil || $0.settings.rules.isClientSecure,
+                    takesPlainRouters: $0.tlsOptions == nil || securing.contains(name),
                     policies: docker.frontendPolicies[name] ?? [])
             }
         }

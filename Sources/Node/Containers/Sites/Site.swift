@@ -12,6 +12,8 @@
 //                       5. has more middlewares                  │
 //                       6. comes first by name                   ┘
 //
+// With `docker.tlsEntrypoints`, `tls` gives no precedence.
+//
 // Each path that a host's rules name gets one route, to its winner. The longest path comes first, so the routes need
 // neither priorities nor negations.
 

@@ -73,9 +73,11 @@ final class SiteBuilder {
         let expectsServers = replicas.all.contains { !$0.member.container.hasLapsed }
         let settings = definer.refusal == nil ? definer.definition.backend : nil
         add(settings, as: name, origin: origin, ready, waits: expectsServers)
+        // A router without `tls` may be meant only for HTTP, unless the file says where it serves HTTPS.
+        let outranksPlainRouters = definer.router.usesTLS && !entrypoints.listsTLS
         // The newest replica gives the rank, so that its failure favours no other site.
         let rank = Site.Rank(
-            newest.router, of: newest.member, takesPrecedence: definer.router.usesTLS || definer.isRefusedGuard)
+            newest.router, of: newest.member, takesPrecedence: outranksPlainRouters || definer.isRefusedGuard)
         let isUsable = definer.refusal == nil && definer.member.container.isListed
         let site = Site(
             backend: name, definer.definition, life: definer.life, rank: rank, failure: isUsable ? nil : origin)

@@ -133,7 +133,13 @@ final class SiteMember {
     func define(_ entrypoints: Entrypoints, _ catalog: Catalog) {
         if error == nil { routerRefusal = container.labels.routers.compactMap(\.refusal).first }
         for router in routers(catalog) where !router.alternatives.isEmpty {
-            for group in entrypoints.groups(frontends(of: router, entrypoints)) {
+            let used = frontends(of: router, entrypoints)
+            if used.isEmpty {
+                let text =
+                    "is missing, but its entry points serve only HTTPS; set it, or add one to docker.tlsEntrypoints"
+                routerRefusal = routerRefusal ?? router.error("tls", text)
+            }
+            for group in entrypoints.groups(used) {
                 let definition = Definition(router: router, frontends: group)
                 do {
                     if error == nil { try translate(definition, catalog, entrypoints) }
@@ -163,6 +169,7 @@ final class SiteMember {
         let named = (areKnown ? wanted : entrypoints.names).compactMap { entrypoints.frontends[$0] }
         if router.usesTLS { return named.preferring(\.isSecure) }
         if !areKnown, router.isGuarded { return named }
+        if entrypoints.listsTLS, areKnown, !router.isConfined { return named.filter(\.takesPlainRouters) }
         // Traefik's entry point may add TLS to a router. If the labels do that themselves, this router is for HTTP.
         let isForHTTP = container.labels.usesTLS || router.isConfined
         return isForHTTP ? named.preferring { !$0.isSecure } : named

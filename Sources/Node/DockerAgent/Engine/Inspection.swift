@@ -44,6 +44,7 @@ struct Inspection: Sendable, Equatable {
     }
 
     private static let swarmLabel = "com.docker.swarm.service.name"
+    private static let serviceLabel = "com.docker.compose.service"
     private static let lostNetwork =
         "the container whose network it uses has stopped or restarted; restart this one after it"
     private static let loopback = ["127.0.0.1", "::1"].compactMap { SocketAddress(address: $0, port: 0) }
@@ -65,9 +66,12 @@ struct Inspection: Sendable, Equatable {
     /// Why the latest inspection failed. The rest is then from an earlier one, or from the engine's list.
     var failure: String?
 
-    /// Whether users would expect a container with these labels to be served.
-    static func isRelevant(_ labels: JSONValue) -> Bool {
-        labels.members.contains { Labels.isTraefik($0.key) || $0.key == swarmLabel }
+    /// Whether users would expect this element of the engine's list to be served, or to be a login service.
+    static func isRelevant(_ entry: JSONValue, _ defaults: LabelDefaults) -> Bool {
+        let labels = entry["Labels"]
+        let names = [entry.containerName, labels[serviceLabel].text ?? ""]
+        if !defaults.loginPorts(ofNames: names).isEmpty { return true }
+        return labels.members.contains { Labels.isTraefik($0.key) || $0.key == swarmLabel }
             && labels["traefik.enable"].text?.lowercased() != "false"
     }
 
@@ -101,8 +105,8 @@ struct Inspection: Sendable, Equatable {
     /// A container that can't be inspected, from its entry in the engine's list. It has its names and guards, but no address.
     init?(listed entry: JSONValue, image: Image, _ defaults: LabelDefaults) {
         guard let id = entry["Id"].text, Limits.isName(id) else { return nil }
-        let name = (entry["Names"].elements.first?.text ?? "").trimmingPrefix("/")
-        container = Container(id: id, name: name.isEmpty ? id : String(name))
+        let name = entry.containerName
+        container = Container(id: id, name: name.isEmpty ? id : name)
         stopSignal = nil
         stopTimeout = .zero
         container.createdMs = entry["Created"].integer *| 1_000
@@ -124,8 +128,17 @@ struct Inspection: Sendable, Equatable {
         var labels = Labels(all.filter { Labels.isTraefik($0.key) && imageLabels[$0.key] != $0.value })
         let inherited = all.keys.filter { Labels.isTraefik($0) && labels.all[$0] == nil }.sorted()
         let isEnabled = labels.isEnabled ?? (!defaults.requiresEnable && labels.firstRouter != nil)
-        let (project, service) = (all["com.docker.compose.project"], all["com.docker.compose.service"])
+        let (project, service) = (all["com.docker.compose.project"], all[Self.serviceLabel])
         let name = container.name
+        let loginPorts = defaults.loginPorts(ofNames: [name, service ?? name])
+        if !isEnabled, !loginPorts.isEmpty {
+            container.project = project ?? name
+            container.service = service ?? name
+            container.labels = Labels(loginPorts: loginPorts)
+            container.hasPresumedLabels = false
+            ports = container.labels.ports(exposed: 0)
+            return
+        }
         if isEnabled, let host = defaults.host(service: service ?? name, project: project ?? name, container: name) {
             labels = labels.completed(host: host, router: LabelDefaults.normalized(service ?? name))
         }
@@ -228,11 +241,19 @@ struct Inspection: Sendable, Equatable {
     }
 
     /// The ways to a port, the best first.
-    /// - Parameter bound: the host's addresses at which a port has listeners.
-    func targets(of port: UInt16, _ settings: AgentReply, bound: (UInt16) -> [SocketAddress] = { _ in [] }) -> [Target]
-    {
+    /// - Parameters:
+    ///   - bound: the host's addresses at which a port has listeners.
+    ///   - bridges: the host's addresses on Docker's networks.
+    func targets(
+        of port: UInt16, _ settings: AgentReply, bound: (UInt16) -> [SocketAddress] = { _ in [] },
+        bridges: () -> [SocketAddress] = { [] }
+    ) -> [Target] {
         let host = settings.host
-        let own = container.usesHostNetwork ? Array([[host], Self.loopback, bound(port)].joined()) : run.addresses
+        var own = container.usesHostNetwork ? Array([[host], Self.loopback, bound(port)].joined()) : run.addresses
+        // A connection to one of the host's own addresses also comes from that address.
+        if container.usesHostNetwork, settings.avoidsLoopback {
+            own = Array([bridges(), own].joined()).filter { !$0.isLoopback }
+        }
         func forwarded(_ address: SocketAddress) -> Target {
             let outer = address.isAny && address.isIPv6 == host.isIPv6 ? host.at(address.port) : address
             return Target(address: outer, server: own.first?.at(port) ?? outer)

@@ -72,11 +72,12 @@ struct Survey: Sendable {
         inspector.beginSurvey()
         let json = try engine.get("/containers/json")
         guard json.members.isEmpty else { throw HTTPError(description: "its list of containers is malformed") }
+        let isRelevant = { [defaults] (entry: JSONValue) in Inspection.isRelevant(entry, defaults) }
         // This list comes second, so it has the replacement of a container that the first one lacks.
         existing = (try? engine.get("/containers/json?all=1")).map { all in
-            StoppedContainers(entries: all.elements.filter { Inspection.isRelevant($0["Labels"]) })
+            StoppedContainers(entries: all.elements.filter(isRelevant))
         }
-        let listed = json.elements.filter { Inspection.isRelevant($0["Labels"]) }
+        let listed = json.elements.filter(isRelevant)
             .map { (created: $0["Created"].integer, id: $0["Id"].text ?? "", json: $0) }
             .sorted { ($0.created, $0.id) < ($1.created, $1.id) }
         var (found, former) = ([String: Inspection](), exchange(&summaries, with: [:]))
@@ -166,7 +167,9 @@ struct Survey: Sendable {
     private mutating func connect(_ settings: AgentReply) throws {
         let waiting = containers.filter { !$1.awaitedPorts.isEmpty }
         let targets = waiting.mapValues { known in
-            known.awaitedPorts.map { (port: $0, all: known.targets(of: $0, settings, bound: SocketInodes.addresses)) }
+            known.awaitedPorts.map {
+                (port: $0, all: known.targets(of: $0, settings, bound: SocketInodes.addresses, bridges: Self.bridges))
+            }
         }
         // The best target is tried last, so that it is chosen if the server starts in between.
         let open = Self.accepting(targets.values.joined().flatMap(\.all).reversed().map(\.address))
@@ -192,6 +195,16 @@ struct Survey: Sendable {
             containers[id]?.accepted = accepted
             containers[id]?.doubt = doubts.values.min()
         }
+    }
+
+    /// The host's IPv4 addresses on Docker's default bridge, or else on those of its other networks.
+    private static func bridges() -> [SocketAddress] {
+        guard var watch = try? AddressWatch(), let entries = try? watch.listAddresses() else { return [] }
+        let named = entries.filter { !$0.address.isIPv6 }.map {
+            (interface: Subprocess.interfaceName($0.interfaceIndex) ?? "", address: $0.address)
+        }
+        let usual = named.filter { $0.interface == "docker0" }
+        return (usual.isEmpty ? named.filter { $0.interface.hasPrefix("br-") } : usual).map(\.address)
     }
 
     private static func accepting(_ addresses: [SocketAddress]) -> Set<SocketAddress> {

@@ -15,7 +15,12 @@ extension Engine {
         let container = TraefikContainer(json: try get("\(place)/json")) { [self] in
             try archive("\(place)/archive?path=\(Self.escaped($0))")
         }
-        return (id, TraefikConversion(container, others: all.filter { $0["Id"].text != id }, file: file))
+        // The agent refuses a container whose image it can't inspect.
+        let conversion = TraefikConversion(container, others: all.filter { $0["Id"].text != id }, file: file) {
+            let image = try? get("/images/\(Self.escaped($0["ImageID"].text ?? ""))/json")
+            return image?["Config"]["Labels"].dictionary.compactMapValues(\.text) ?? [:]
+        }
+        return (id, conversion)
     }
 
     private func archive(_ target: String) throws(HTTPError) -> [TarArchive.Entry]? {
@@ -30,7 +35,7 @@ extension Engine {
     private static func escaped(_ text: String) -> String {
         text.utf8.map { byte in
             let character = Character(Unicode.Scalar(byte))
-            let isPlain = character.isASCII && (character.isLetter || character.isNumber || "/.-_".contains(character))
+            let isPlain = character.isASCII && (character.isLetter || character.isNumber || "/.-_:".contains(character))
             return isPlain ? "\(character)" : "%\(byte < 16 ? "0" : "")\(String(byte, radix: 16))"
         }.joined()
     }

@@ -51,6 +51,12 @@ final class OptionTree {
         return texts.flatMap { $0.split(separator: ",") }.map { String($0.trimmed) }.filter { !$0.isEmpty }
     }
 
+    /// The keys directly below this option that aren't among these.
+    func keys(besides known: [String]) -> [String] {
+        let folded = known.map { $0.lowercased() }
+        return children.map(\.key).filter { !folded.contains($0.lowercased()) }
+    }
+
     /// Marks these options and all below them.
     func ignore(_ paths: String...) {
         for option in paths.compactMap({ self[$0] }) {

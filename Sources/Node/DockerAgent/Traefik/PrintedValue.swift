@@ -26,6 +26,9 @@ enum PrintedValue {
     /// nil for an empty list.
     static func texts(_ texts: [String]) -> PrintedValue? { list(texts.map(text)).nonEmpty }
 
+    /// Empty unless it is an object.
+    var members: [(key: String, value: PrintedValue)] { if case .object(let members) = self { members } else { [] } }
+
     var nonEmpty: PrintedValue? { lines(indent: "").isEmpty ? nil : self }
 
     func matches(_ json: JSONValue) -> Bool {

@@ -18,6 +18,8 @@ struct UnconvertedRouter {
     /// Its guards that aren't middlewares.
     let otherGuards: [String]
     let servers: Set<ServerTarget>
+    /// The entry points on which containers would get some of its requests.
+    let contested: Set<String>
 }
 
 struct RouteComparison {
@@ -120,11 +122,17 @@ struct RouteComparison {
     /// Only a frontend's rules can guard the requests that would fall to a container.
     private func unguardedContainers(of router: UnconvertedRouter, _ match: RuleReview.Match) -> [SwitchLoss] {
         var found: [SwitchLoss] = []
-        for frontend in file.frontends where frontends(of: router).contains(frontend.settings.name) {
+        let contested = entrances.filter { router.contested.contains($0.entrypoint.name) }.map(\.frontend)
+        for frontend in file.frontends where contested.contains(frontend.settings.name) {
             let name = frontend.settings.name
             // These rules precede the entry point's policies, so its allow lists must be repeated above a password.
-            let hasOnlyAllowLists = guards(of: router, match, on: name) { _ in false }.allSatisfy(\.isAllowList)
-            for wanted in guards(of: router, match, on: name, including: { $0.isAllowList && !hasOnlyAllowLists }) {
+            let own = guards(of: router, match, on: name) { _ in false }
+            let hasOnlyAllowLists = own.allSatisfy(\.isAllowList)
+            var all = guards(of: router, match, on: name) { $0.isAllowList && !hasOnlyAllowLists }
+            if own.isEmpty || policies.redirects(router.source.middlewares) {
+                all.append(TraefikGuard(name: "this router in front", kind: .diversion))
+            }
+            for wanted in all {
                 let isGuarded = wanted.hasCounterpart(
                     in: frontend.requestRules, for: match.requests, isExempt: match.excludes)
                 if isGuarded { continue }
@@ -197,7 +205,7 @@ struct RouteComparison {
             let source = other.source
             let skipsRedirects = source.usesTLS && policies.otherRedirects(among: source.middlewares).isEmpty
             let leadsElsewhere = !other.servers.isEmpty && !other.servers.isSuperset(of: reached)
-            let forwards = (other.loss.kind != .redirect || skipsRedirects) && !leadsElsewhere
+            let forwards = (policies.kind(of: source.middlewares) != .redirect || skipsRedirects) && !leadsElsewhere
             let wins = !isContested || source.priority > router.source.priority
             let isOnFrontend = entrances.contains { entrypoint, name in
                 name == frontend && entrypoint.serves(source)
@@ -218,6 +226,11 @@ extension RuleReview.Match {
     }
 
     fileprivate func excludes(_ other: RequestSet) -> Bool { excluded.contains { RequestSet(path: $0).covers(other) } }
+
+    /// Whether a request may match both.
+    func overlaps(_ other: RuleReview.Match) -> Bool {
+        requests.intersection(other.requests).map { !excludes($0) && !other.excludes($0) } ?? false
+    }
 
     fileprivate func covers(_ other: RequestSet) -> Bool {
         requests.covers(other) && !excluded.contains { RequestSet(path: $0).overlaps(other) }

@@ -1,7 +1,10 @@
 // SwitchCheck: `triad docker --check` and `--print`. Both judge the host as it will be without Traefik's container, and
 // change nothing.
 
+import Glibc
 import NodeAdminAPI
+import NodeCertificates
+import NodeCommands
 import NodeConfiguration
 import NodeContainers
 import NodeHTTPClient
@@ -76,8 +79,9 @@ struct SwitchCheck {
         if let path = arguments["config"] {
             var reader = Self.reader(of: path)
             let file = try reader.read().get()
-            let credentials = file.acme.dns?.credentials.problem.map { [SwitchLoss(.note, "acme.dns", $0)] } ?? []
-            return (try statuses(with: file), losses(with: CheckedFile(file)) + credentials)
+            let found = losses(with: CheckedFile(file))
+            let ordered = found.filter(\.isDangerous) + obstacles(to: file) + found.filter { !$0.isDangerous }
+            return (try statuses(with: file), ordered)
         }
         var report = AgentReport()
         report.isCheck = true
@@ -93,6 +97,29 @@ struct SwitchCheck {
         report.host = settings.host
         report.containers = try containers(settings)
         return (try cluster.send(report).containers, try losses(on: cluster))
+    }
+
+    /// What would keep a node on this machine from starting with the file, or from ordering its certificates.
+    private func obstacles(to file: Configuration) -> [SwitchLoss] {
+        var found: [SwitchLoss] = []
+        if let dns = file.acme.dns, let problem = dns.credentials.problem ?? Lexicon.problem(with: dns) {
+            found.append(SwitchLoss(.outage, "acme.dns", problem))
+        }
+        guard let conversion = traefik?.conversion else { return found }
+        // `triad init` has yet to create or take over the files beside the configuration.
+        var borrowed = file
+        borrowed.source.namedFiles.removeAll { !$0.name.hasPrefix("/") }
+        let unreadable = NodeCommands.ServiceCheck()?.problems(of: borrowed).errors ?? []
+        found += unreadable.map { SwitchLoss(.outage, $0.path, $0.text) }
+        // A node that runs already has its ports itself.
+        guard NodeFolder(nil).node == nil else { return found }
+        for frontend in file.frontends where conversion.newPorts.contains(frontend.port) {
+            let address = SocketAddress(address: frontend.address ?? "::", port: frontend.port)
+            guard address.flatMap({ OwnPorts.refusal(SOCK_STREAM, at: $0) })?.code == EADDRINUSE else { continue }
+            let reason = "another program listens on \(frontend.endpoint); stop it, or change the frontend's port"
+            found.append(SwitchLoss(.outage, "frontend \(frontend.settings.name)", reason))
+        }
+        return found
     }
 
     private func losses(with file: CheckedFile) -> [SwitchLoss] { traefik?.conversion.losses(with: file) ?? [] }

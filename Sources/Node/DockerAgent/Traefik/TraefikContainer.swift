@@ -31,6 +31,17 @@ struct TraefikContainer {
 
     var name: String { String((json["Name"].text ?? "").trimmingPrefix("/")) }
 
+    var usesHostNetwork: Bool { json["HostConfig"]["NetworkMode"].text == "host" }
+
+    /// The names that the operator has given it on Docker's networks, sorted.
+    var aliases: [String] {
+        let networks = json["NetworkSettings"]["Networks"].dictionary.values
+        let all = networks.flatMap { $0["Aliases"].listedTexts + $0["DNSNames"].listedTexts }
+        let id = String((json["Id"].text ?? "").prefix(12))
+        let automatic = [name, id, "traefik", json["Config"]["Labels"]["com.docker.compose.service"].text ?? ""]
+        return Set(all).subtracting(automatic).sorted()
+    }
+
     var environment: [String: String] {
         let pairs = json["Config"]["Env"].elements.compactMap(\.text).map { line in
             (String(line.prefix { $0 != "=" }), String(line.drop { $0 != "=" }.dropFirst()))
@@ -51,7 +62,7 @@ struct TraefikContainer {
     func bindings(of port: UInt16) -> [(address: String, port: UInt16)]? {
         let settings = json["HostConfig"]
         let hasBindings = settings.members.contains { $0.key == "PortBindings" }
-        guard settings["NetworkMode"].text != "host", hasBindings else { return nil }
+        guard !usesHostNetwork, hasBindings else { return nil }
         let actual = json["NetworkSettings"]["Ports"]["\(port)/tcp"].elements
         return (actual.isEmpty ? settings["PortBindings"]["\(port)/tcp"].elements : actual).compactMap { binding in
             UInt16(binding["HostPort"].text ?? "").map { (binding["HostIp"].text ?? "", $0) }
@@ -108,4 +119,9 @@ struct TraefikContainer {
             throw UnreadableOptions("the engine sends an empty archive or a loop of links; check the path")
         }
     }
+}
+
+extension JSONValue {
+    /// Of an element of the engine's list of containers.
+    var containerName: String { String((self["Names"].elements.first?.text ?? "").trimmingPrefix("/")) }
 }

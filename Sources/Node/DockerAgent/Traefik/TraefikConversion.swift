@@ -1,5 +1,7 @@
 // TraefikConversion: the configuration that does what one Traefik does, and what any configuration would lose. Each of
-// Traefik's options is converted, ignored by name because it changes nothing for clients, or listed.
+// Traefik's options is converted, is on a list of harmless ones, or is a lost guard.
+//
+// The steps only record losses. The last one derives from those what the printed file closes.
 
 import NodeConfiguration
 import NodeContainers
@@ -23,13 +25,20 @@ struct TraefikConversion {
     /// - Parameters:
     ///   - others: the engine's list of containers, without Traefik's.
     ///   - file: has the limits of the printed file.
-    init(_ container: TraefikContainer, others: [JSONValue], file: Configuration) {
-        setup = TraefikSetup(container, others: others)
+    ///   - imageLabels: gives the labels of a listed container's image.
+    init(
+        _ container: TraefikContainer, others: [JSONValue], file: Configuration,
+        imageLabels: (JSONValue) -> [String: String] = { _ in [:] }
+    ) {
+        setup = TraefikSetup(container, others: others, imageLabels: imageLabels)
         policies = TraefikPolicies(setup, file: file)
         entrypoints = TraefikEntrypoint.all(in: setup)
+        TraefikDependents.review(setup, others: others)
         sections = convert().body(indent: "  ")
-        nameOtherOptions()
     }
+
+    /// The ports of frontends that Docker doesn't publish for Traefik, so that any program may have them.
+    var newPorts: [UInt16] { entrypoints.filter { !$0.isPublished }.map(\.port) }
 
     /// Whether all of Traefik's configuration could be read. Otherwise all frontends are closed.
     var isComplete: Bool { !setup.losses.contains { $0.kind == .unread } }
@@ -48,7 +57,8 @@ struct TraefikConversion {
     func losses(with file: CheckedFile) -> [SwitchLoss] {
         var lines: Set<String> = []
         let proxies = entrypoints.flatMap { $0.untrustedProxies(in: file) }
-        let losses = (setup.losses + proxies + lossesByEdits(of: file)).filter {
+        let certificates = CertificateReview(secureNames, with: file).losses
+        let losses = (setup.losses + proxies + certificates + lossesByEdits(of: file)).filter {
             !$0.isPrevented(file) && lines.insert($0.line).inserted
         }
         return SwitchLoss.Kind.allCases.flatMap { kind in losses.filter { $0.kind == kind } }
@@ -74,19 +84,19 @@ struct TraefikConversion {
         let resolvers = TraefikResolvers(setup, entrypoints)
         var order = resolvers.order
         if order == nil, tls.certificates.isEmpty { order = replaceSelfSigned() }
-        if order != nil { warnOfOrders() }
-        if resolvers.order != nil { warnOfPrivateNames() }
-        for router in setup.routers { review(router, tls) }
-        for site in setup.sites where !site.usesTLS { reviewImpliedTLS(of: site) }
+        unconverted = TraefikRouters(setup, entrypoints, policies, tls).unconverted
         let securePorts = entrypoints.filter(\.usesTLS).map(\.port)
         let docker = docker(order: order, tlsOptions: tls.openOptions)
+        let used = entrypoints.flatMap(\.middlewares) + setup.routers.flatMap(\.middlewares)
         let frontends = entrypoints.map { entrypoint in
-            if !isComplete { entrypoint.isClosed = true }
-            let settings = entrypoint.usesTLS ? tls.settings(of: entrypoint) : nil
-            return entrypoint.frontend(tls: settings, securePorts: securePorts)
+            entrypoint.frontend(
+                tls: entrypoint.usesTLS ? tls.settings(of: entrypoint) : nil, securePorts: securePorts,
+                hasGuards: policies.kind(of: used) == .guard, testsAddresses: policies.testsAddresses(used))
         }
+        OtherOptions.review(setup)
+        let losses = setup.losses + unconverted.map(\.loss)
         return .keys([
-            "frontends": .list(frontends),
+            "frontends": .list(frontends.map { $0.value(closing: losses) }),
             "certificates": PrintedValue.list(tls.certificates + resolvers.certificates).nonEmpty,
             "acme": resolvers.section, "docker": docker,
         ])
@@ -113,121 +123,49 @@ struct TraefikConversion {
     }
 
     private var secureNames: Set<String> {
-        let secure = setup.sites.filter { site in entrypoints.contains { $0.usesTLS && $0.serves(site) } }
-        return Set(secure.flatMap { $0.hosts ?? [] })
+        Set(entrypoints.filter(\.usesTLS).flatMap(\.carriedSites).flatMap { $0.hosts ?? [] })
     }
 
-    /// When an order fails, Traefik falls back to its self-signed certificate, whereas Triad refuses the handshake.
-    private func warnOfPrivateNames() {
-        let names = secureNames.filter { name in
-            let isAddress = SocketAddress(address: name, port: 0) != nil
-            let isPrivate = Configuration.ACMESection.privateSuffixes.contains(where: name.hasSuffix)
-            return isAddress || !name.contains(".") || isPrivate
+    /// `docker.tlsEntrypoints`. Without it, the labels decide whether a router without `tls` serves HTTPS.
+    private func tlsEntrypoints() -> PrintedValue? {
+        let secure = entrypoints.filter(\.usesTLS)
+        if secure.isEmpty { return nil }
+        let names = secure.filter(\.addsTLS).map(\.name)
+        let plain = setup.sites.filter { !$0.usesTLS }
+        let labelled = Set(setup.sites.filter(\.usesTLS).flatMap { $0.hosts ?? [] })
+        let needsKey = plain.contains { site in
+            let meetsTLSLabels = site.hasSecureSibling || !labelled.isDisjoint(with: site.hosts ?? [])
+            return secure.contains { $0.serves(site) && (!$0.addsTLS || meetsTLSLabels) }
         }
-        if names.isEmpty { return }
-        let reason =
-            "Let's Encrypt won't issue this order, and Triad has no self-signed certificate; add one to certificates (https.md)"
-        setup.lose(.certificate, "HTTPS for \(names.sorted().listed(atMost: 3))", reason) { file in
-            let hasOwnCA = file["acme"]["directory"].text?.contains("letsencrypt.org") == false
-            return hasOwnCA || file["certificates"].elements.contains { !$0["file"].isMissing }
+        let securing = secure.filter { plain.contains(where: $0.serves) }.map(\.name)
+        setup.keep(.guard, "the scheme of routers without tls (docker.tlsEntrypoints)") { file in
+            let listed = file["docker"]["tlsEntrypoints"]
+            if listed.isMissing { return !needsKey }
+            let own = listed.listedTexts.map { $0.lowercased() }
+            return securing.allSatisfy { own.contains($0) == names.contains($0) }
         }
+        return .list(names.map(PrintedValue.text))
     }
 
-    private func warnOfOrders() {
-        let names = secureNames
-        let reason = "those beyond docker.ordersPerHour wait for their certificates; add a wildcard (wildcards.md)"
-        setup.lose(.certificate, "\(names.count) names with HTTPS", reason) { file in
-            let listed = Set(file["certificates"].elements.flatMap { $0["names"].listedTexts })
-            let limit = file["docker"]["ordersPerHour"]
-            let orders = names.count { listed.isDisjoint(with: [$0, $0.wildcard]) }
-            return orders <= (limit.isMissing ? Configuration.DockerSection().ordersPerHour : limit.integer)
-        }
-    }
-
-    /// In a container whose other routers have `tls`, Triad keeps this one off HTTPS, where they may get its requests.
-    private func reviewImpliedTLS(of site: TraefikSetup.Router) {
-        let used = entrypoints.filter { $0.serves(site) }
-        let servesBoth = used.contains(where: \.addsTLS) && used.contains { !$0.usesTLS }
-        guard servesBoth, !site.secureRules.isEmpty else { return }
-        let kind = policies.kind(of: site.middlewares)
-        let hasSecureTwin = site.secureRules.contains(site.rule) && site.options["priority"] == nil
-        if hasSecureTwin, kind != .guard { return }
-        let reason = "it would serve only HTTP, because another router of its container has tls"
-        let remedy = "give it tls=true, or only the entry point for HTTP"
-        guard kind == .guard else {
-            return setup.lose(kind == .redirect ? .redirect : .route, site.title, "\(reason); \(remedy)")
-        }
-        setup.closedHosts.formUnion(site.hosts ?? [])
-        setup.lose(.guard, site.title, "\(reason), so the printed file closes its names; \(remedy)")
-    }
-
-    /// Converts a redirect of all requests, and names any other router that Triad won't have.
-    private mutating func review(_ router: TraefikSetup.Router, _ tls: TraefikTLS) {
-        let used = entrypoints.filter { $0.serves(router) }
-        let kind = policies.kind(of: router.middlewares)
-        let redirectsAll = Labels.isCatchAll(rule: router.rule) && !router.usesTLS && kind == .redirect
-        if redirectsAll, let options = policies.redirect(among: router.middlewares) {
-            for entrypoint in used where !entrypoint.usesTLS && entrypoint.redirect == nil {
-                entrypoint.redirect = TraefikEntrypoint.Redirect(
-                    subject: "the redirect of \(router.title)", scheme: "https",
-                    port: UInt16(options.text("port") ?? "") ?? 443, isPermanent: options.flag("permanent") == true,
-                    priority: router.priority)
+    /// `docker.avoidLoopback`. From its own network, Traefik reaches the host's through Docker's bridge.
+    private func avoidLoopback() -> PrintedValue? {
+        if setup.container.usesHostNetwork { return nil }
+        for name in setup.applications.filter(\.isHostNetworkSite).map(\.name) {
+            setup.keep(.guard, "the address that container \(name) sees (docker.avoidLoopback)") {
+                $0["docker"]["avoidLoopback"].flag
             }
-            for name in policies.otherRedirects(among: router.middlewares) {
-                setup.lose(.redirect, router.title, "\(name) isn't converted; add it to a router with a Host rule")
-            }
-            return
         }
-        // An application's router without a host is refused, which closes what it guards. Its redirect may reach further.
-        if router.survives, router.hosts != nil || kind != .redirect { return }
-        let shared = router.hosts.map(setup.names.intersection) ?? setup.names
-        // A router that only redirects often names Traefik's API, because it needs some service.
-        let dashboards = setup.routers.filter { $0.isInternal && policies.kind(of: $0.middlewares) != .redirect }
-        let isDashboard = router.isInternal && kind != .redirect
-        let accompaniesDashboard = shared.isEmpty && dashboards.contains { $0.rule == router.rule }
-        let isOnlyForTraefik = router.provider == "docker" && shared.isEmpty && pointsAtDashboard(router)
-        if isDashboard || accompaniesDashboard || isOnlyForTraefik {
-            return setup.lose(.note, router.title, "Traefik's own pages end with it; Triad has a status page")
-        }
-        let rule = RuleReview(router.rule)
-        let blocks = kind != .redirect && router.options.text("service") == "noop@internal"
-        var otherGuards = kind == .redirect ? [] : rule.restrictions.map { "the matcher \($0)" }
-        if blocks { otherGuards.append("the service noop@internal") }
-        if tls.hasOwnClients(router) { otherGuards.append("the router's client certificates") }
-        let loss = leaveOut(router, sharing: shared, blocks: blocks)
-        unconverted.append(
-            UnconvertedRouter(
-                source: router, rule: rule, loss: loss, otherGuards: otherGuards,
-                servers: setup.services.servers(of: router)))
+        return .flag(true)
     }
 
-    /// Closes the containers' names that an unconverted router may guard.
-    /// - Parameter blocks: the router has no service.
-    private func leaveOut(_ router: TraefikSetup.Router, sharing shared: Set<String>, blocks: Bool) -> SwitchLoss {
-        let used = entrypoints.filter { $0.serves(router) }
-        let kind = policies.kind(of: router.middlewares)
-        let remedy = "write it as labels with a Host rule, or as a route or rule (routing.md)"
-        let outranksSite = setup.sites.contains { $0.hosts != nil && $0.priority <= router.priority }
-        guard kind == .guard || blocks, !shared.isEmpty, outranksSite else {
-            let chain = Set(used.flatMap(\.middlewares)).sorted() + router.middlewares
-            let middlewares = chain.isEmpty ? "" : ", with \(chain.listed)"
-            // The rule itself may compare a header or query with a secret.
-            let hosts = router.hosts.flatMap { $0.isEmpty ? nil : " for \($0.listed(atMost: 3))" } ?? ""
-            let reason = "its rule\(hosts) isn't converted\(middlewares); \(remedy)"
-            return SwitchLoss(kind == .redirect ? .redirect : .route, router.title, reason)
+    /// `docker.loginServices`: the containers that `forwardauth` queries, and that the agent wouldn't report.
+    private func loginServices() -> PrintedValue? {
+        let used = entrypoints.flatMap(\.middlewares) + setup.sites.flatMap(\.middlewares)
+        let unlabelled = policies.loginServices(of: used).filter { login in
+            let namesakes = setup.applications.filter { [$0.name, $0.service].contains(login.name) }
+            return !namesakes.isEmpty && !namesakes.contains(where: \.isEnabled)
         }
-        if router.hosts == nil {
-            for entrypoint in used { entrypoint.isClosed = true }
-        } else {
-            setup.closedHosts.formUnion(shared)
-        }
-        let effect = "\(blocks ? "it" : router.middlewares.listed) may guard \(shared.sorted().listed(atMost: 3))"
-        return SwitchLoss(.guard, router.title, "\(effect), which the printed file closes; \(remedy)")
-    }
-
-    /// A router on Traefik's own container leads to that container, unless it only redirects or names a service.
-    private func pointsAtDashboard(_ router: TraefikSetup.Router) -> Bool {
-        router.options["service"] == nil && policies.kind(of: router.middlewares) != .redirect
+        return .texts(Set(unlabelled.map { "\($0.name):\($0.port)" }).sorted())
     }
 
     private func docker(order: PrintedValue?, tlsOptions: [String]) -> PrintedValue {
@@ -257,6 +195,7 @@ struct TraefikConversion {
         return .keys([
             "names": .texts(names.isEmpty ? ["*.example.com"] : names.sorted()), "shared": .texts(contested.sorted()),
             "entrypoints": .sorted(frontends), "defaultEntrypoints": defaults,
+            "tlsEntrypoints": tlsEntrypoints(), "avoidLoopback": avoidLoopback(), "loginServices": loginServices(),
             "requireEnable": setup.defaults.requiresEnable ? nil : .flag(false),
             "defaultHost": setup.defaults.host.map(PrintedValue.text), "acme": order,
             "ordersPerHour": order == nil ? nil : .number(FirstFile.ordersPerHour), "tlsOptions": .texts(tlsOptions),
@@ -280,31 +219,5 @@ struct TraefikConversion {
         let isBelowRegistry = labels.count == 3 && labels[2].count == 2 && registryLabels.contains(labels[1])
         let isSubdomain = labels.count > 2 && !isBelowRegistry || name.hasSuffix(".localhost")
         return isSubdomain && SocketAddress(address: name, port: 0) == nil ? name.wildcard : name
-    }
-
-    private func nameOtherOptions() {
-        let options = setup.options
-        // A plugin acts only through a middleware, and Traefik ignores dynamic sections in its static file.
-        options.ignore("log", "global.checkNewVersion", "global.sendAnonymousUsage", "core.defaultRuleSyntax", "pilot")
-        options.ignore("experimental.plugins", "experimental.localPlugins", "serversTransport.insecureSkipVerify")
-        options.ignore("http", "tcp", "udp", "tls")
-        let replacements = [
-            "api": "Triad has a status page instead (monitoring.md)", "ping": "use /health on the status port",
-            "metrics": "use /metrics on the status port", "accessLog": "not converted; see logging.md",
-            "tracing": "Triad has no tracing",
-        ]
-        for (key, reason) in replacements.sorted(by: <) {
-            if options.isEnabled(key) { setup.lose(.option, key, reason) }
-            options.ignore(key)
-        }
-        let reason = "not converted; Triad uses its own defaults"
-        for key in options.takeUnread() { setup.lose(.option, key, reason) }
-        for (path, tree) in setup.files {
-            for section in ["http", "tls"] {
-                for key in tree[section]?.takeUnread() ?? [] {
-                    setup.lose(.option, "\(section).\(key) in \(path)", reason)
-                }
-            }
-        }
     }
 }

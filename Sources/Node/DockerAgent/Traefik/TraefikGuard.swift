@@ -17,6 +17,8 @@ struct TraefikGuard {
         case rateLimit(RateLimit)
         /// Triad can't tell whom it admits, so only a denial of all requests is as strict.
         case unknown
+        /// A router that keeps requests from a container by responding itself, or through another service.
+        case diversion
 
         /// - Parameter rule: a guard from `MiddlewareReview`.
         init(_ rule: Rule) {
@@ -70,6 +72,7 @@ struct TraefikGuard {
         if (400..<500).contains(status) { return true }
         switch kind {
         case .allowList, .unknown: return false
+        case .diversion: return rule.redirection != nil || rule.backend != nil || (200..<400).contains(status)
         case .password(let users): return !rule.users.isEmpty && rule.users.hashes.allSatisfy { users.hashes[$0] == $1 }
         case .login(let service, let port, let path, let headers):
             guard let login = rule.settings.forwardAuth, let backend = rule.forwardAuth?.backendName else {
@@ -101,6 +104,7 @@ struct TraefikGuard {
         let addition = "put \(PrintedValue.object(keys + action).line) first in \(list)\(order)"
         return switch kind {
         case .allowList, .rateLimit: addition
+        case .diversion: "\(addition), or a rule that redirects these requests"
         case .password: "\(addition); that file must have only the users' lines from Traefik"
         case .login(let service, _, _, _): "\(addition), with a backend \(service) for the login service"
         case .unknown:
@@ -117,7 +121,7 @@ struct TraefikGuard {
             return "put \(rule.line) first in the rules of frontend \(frontend)"
         case .unknown:
             return "Triad can't tell whom that admits, so replace it in Traefik with ipAllowList, or \(removal)"
-        case .password, .login, .rateLimit:
+        case .password, .login, .rateLimit, .diversion:
             return "mode \"tcp\" can't enforce it, so \(removal), or serve that port in mode \"http\""
         }
     }
@@ -130,7 +134,7 @@ struct TraefikGuard {
         case .login(let service, _, let path, let headers):
             [("forwardAuth", .keys(["backend": .text(service), "path": .text(path), "copyHeaders": .texts(headers)]))]
         case .rateLimit(let limit): [("rateLimit", Self.printed(limit))]
-        case .unknown: [("answer", .number(403))]
+        case .unknown, .diversion: [("answer", .number(403))]
         }
     }
 

@@ -66,7 +66,8 @@ struct TraefikPolicies {
                 let cause = reviewed[name]?.review.refusal ?? "its definition wasn't found"
                 let effect = used.contains(name) ? "Its sites answer 503 until you write its policy" : "No site uses it"
                 let lost: SwitchLoss.Kind = kind(of: [name]) == .guard ? .guard : .outage
-                setup.lose(used.contains(name) ? lost : .note, subject, "\(cause). \(effect)") {
+                // The policy itself answers 503.
+                setup.lose(used.contains(name) ? lost : .note, subject, "\(cause). \(effect)", closes: .nothing) {
                     let policy = Self.policy(name, in: $0)
                     return !policy.isMissing && !PrintedValue.closed.matches(policy)
                 }
@@ -120,6 +121,18 @@ struct TraefikPolicies {
         reached(from: names).allSatisfy { checksClients($0) || !members(of: $0).isEmpty }
     }
 
+    /// Whether one of these middlewares tests or counts the address of the connection.
+    func testsAddresses(_ names: [String]) -> Bool {
+        reached(from: names).flatMap(types).contains(where: ["ipallowlist", "ipwhitelist", "ratelimit"].contains)
+    }
+
+    func redirects(_ names: [String]) -> Bool { reached(from: names).contains(where: isRedirect) }
+
+    /// The addresses that the `forwardauth` middlewares among these query.
+    func loginServices(of names: [String]) -> [(name: String, port: UInt16)] {
+        reached(from: names).flatMap { reviewed[$0]?.review.rules ?? [] }.compactMap { $0.forwardAuth?.container }
+    }
+
     func changesPath(_ names: [String]) -> Bool {
         !Self.pathKinds.isDisjoint(with: reached(from: names).flatMap(types))
     }
@@ -153,7 +166,8 @@ struct TraefikPolicies {
         return wanted.filter { !$0.hasCounterpart(in: rules, for: RequestSet()) }.map {
             let remedy = $0.remedy(in: "the policy, written as a list of rules") + restoration
             return SwitchLoss(
-                .guard, "middleware \(name)", "its policy may admit more clients than \($0.name); \(remedy)")
+                .guard, "middleware \(name)", "its policy may admit more clients than \($0.name); \(remedy)",
+                closes: .nothing)
         }
     }
 

@@ -44,9 +44,12 @@ struct TraefikResolvers {
         guard let main, let acme = main["acme"] else { return }
         let email = acme.text("email").flatMap { $0.contains("@") ? PrintedValue.text($0) : nil }
         func settings(_ resolver: OptionTree) -> PrintedValue {
-            let avoidsDNS = publisher != nil && Self.provider(of: resolver) == nil
-            let challenge = PrintedValue.text(resolver.isEnabled("acme.tlsChallenge") ? "tls" : "http")
-            return PrintedValue.keys(["email": email, "challenge": avoidsDNS ? challenge : nil]).nonEmpty ?? .flag(true)
+            let usesTLS = resolver.isEnabled("acme.tlsChallenge")
+            // Triad would try the challenge tls first, which can't pass a CDN.
+            let needsHTTP = !usesTLS && resolver.isEnabled("acme.httpChallenge")
+            let namesChallenge = Self.provider(of: resolver) == nil && (publisher != nil || needsHTTP)
+            let challenge = namesChallenge ? PrintedValue.text(usesTLS ? "tls" : "http") : nil
+            return PrintedValue.keys(["email": email, "challenge": challenge]).nonEmpty ?? .flag(true)
         }
         order = settings(main)
         section = authority(of: main, dns: publisher.flatMap(dns))
@@ -70,17 +73,30 @@ struct TraefikResolvers {
 
     private func compare(_ resolver: OptionTree, main: OptionTree?) {
         let subject = "resolver \(resolver.key)"
+        let users = setup.sites.filter {
+            $0.options.text("tls.certResolver")?.lowercased() == resolver.key.lowercased()
+        }
+        let names = users.flatMap { $0.hosts ?? [] }
+        // A resolver that only entry points name may serve any site.
+        let lost: SwitchLoss.Kind = names.isEmpty ? .certificate : .outage
+        let hasOwnCertificates = { (file: CheckedFile) -> Bool in
+            !names.isEmpty && names.allSatisfy { file.hasCertificateFile(for: $0) || file.listsOrder(for: $0) }
+        }
         guard let main, resolver["acme"] != nil else {
-            return setup.lose(.certificate, subject, "Triad orders only by ACME; add its certificates as files")
+            let reason = "Triad orders only by ACME; add its certificates as files"
+            return setup.lose(lost, subject, reason, unless: hasOwnCertificates)
         }
         if let name = resolver.text("acme.dnsChallenge.provider"), Self.provider(of: resolver) == nil {
-            let reason = "Triad has no provider \(name) for the DNS challenge; set acme.dns.command (wildcards.md)"
-            setup.lose(.certificate, subject, reason) { !$0["acme"]["dns"]["command"].isMissing }
+            let remedy = "set acme.dns.command (wildcards.md), or another docker.acme.challenge"
+            setup.lose(.outage, subject, "Triad has no provider \(name) for the DNS challenge; \(remedy)") {
+                let hasOtherChallenge = ["http", "tls"].contains($0["docker"]["acme"]["challenge"].text)
+                return !$0["acme"]["dns"].isMissing || hasOtherChallenge || !$0.ordersForContainers
+            }
         } else if Self.directory(of: resolver) != Self.directory(of: main) {
             setup.lose(.certificate, subject, "Triad has one CA, that of \(main.key); add other certificates as files")
         } else if Self.provider(of: resolver) != Self.provider(of: main) {
             let reason = "sites get the challenge of \(main.key); list its names in certificates, with their challenge"
-            setup.lose(.certificate, subject, reason)
+            setup.lose(lost, subject, reason, unless: hasOwnCertificates)
         }
     }
 
@@ -90,8 +106,7 @@ struct TraefikResolvers {
         resolver["acme"]?.ignore("storage", "keyType", "httpChallenge", "tlsChallenge", "dnsChallenge", "eab")
         resolver["acme"]?.ignore("certificatesDuration", "certificateTimeout", "clientTimeout")
         setup.keep(.certificate, subject) {
-            let orders = $0["docker"]["acme"].flag || !$0["docker"]["acme"].members.isEmpty
-            return orders && ($0["acme"]["directory"].text ?? Self.letsEncrypt) == directory
+            $0.ordersForContainers && ($0["acme"]["directory"].text ?? Self.letsEncrypt) == directory
         }
         let account = resolver.text("acme.eab.kid").map { id -> PrintedValue in
             setup.lose(.note, subject, "write its eab.hmacEncoded into eab.key, beside Triad's file") {

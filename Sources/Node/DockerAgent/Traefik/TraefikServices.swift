@@ -29,6 +29,14 @@ struct TraefikServices {
 
     private typealias Definition = (options: OptionTree, provider: String)
 
+    private static let serviceKeys = [
+        "failover", "highestRandomWeight", "loadBalancer", "middlewares", "mirroring", "weighted",
+    ]
+    private static let balancerKeys = [
+        "healthCheck", "passHostHeader", "passiveHealthCheck", "responseForwarding", "server", "servers",
+        "serversTransport", "sticky", "strategy",
+    ]
+
     /// The dynamic configuration of each file and container.
     private var trees: [Definition] = []
 
@@ -36,6 +44,30 @@ struct TraefikServices {
 
     func servers(of router: TraefikSetup.Router) -> Set<ServerTarget> {
         servers(of: (router.options, router.provider), in: "http.services")
+    }
+
+    /// The middlewares of the services behind a router.
+    func middlewares(of router: TraefikSetup.Router) -> [String] {
+        services(of: (router.options, router.provider), in: "http.services").flatMap { service, provider in
+            service.list("middlewares").map { TraefikSetup.qualified($0, by: provider) }
+        }
+    }
+
+    /// The options of the services behind a router that may restrict its clients in ways that Triad doesn't know.
+    func unknownOptions(of router: TraefikSetup.Router) -> [String] {
+        services(of: (router.options, router.provider), in: "http.services").flatMap { service, _ -> [String] in
+            let own = service.keys(besides: Self.serviceKeys)
+            let ofBalancer = service["loadBalancer"]?.keys(besides: Self.balancerKeys) ?? []
+            let ofServers = service.members("loadBalancer.servers").flatMap { $0.keys(besides: ["url", "weight"]) }
+            return (own + ofBalancer + ofServers).map { "\($0) of service \(service.key)" }
+        }
+    }
+
+    /// The TCP routers without TLS.
+    var plainTCPRouters: [(title: String, entrypoints: [String])] {
+        definitions(in: "tcp.routers").filter { !$0.options.isEnabled("tls") }.map { router, provider in
+            ("TCP router \(router.key)@\(provider)", router.list("entrypoints").map { $0.lowercased() })
+        }
     }
 
     var tcpRouters: [TCPRouter] {
@@ -54,7 +86,8 @@ struct TraefikServices {
         definitions(in: section).first { TraefikSetup.qualified($0.options.key, by: $0.provider) == name }
     }
 
-    private func servers(of router: Definition, in section: String) -> Set<ServerTarget> {
+    /// The router's service, and those to which that one delegates.
+    private func services(of router: Definition, in section: String) -> [Definition] {
         let own = router.options.list("service").map { TraefikSetup.qualified($0, by: router.provider) }
         let names = TraefikSetup.reached(from: own) { name in
             guard let (service, provider) = definition(of: name, in: section) else { return [] }
@@ -63,7 +96,11 @@ struct TraefikServices {
             let single = ["mirroring.service", "failover.service", "failover.fallback"].compactMap(service.text)
             return (listed + single).map { TraefikSetup.qualified($0, by: provider) }
         }
-        let texts = names.compactMap { definition(of: $0, in: section)?.options }.flatMap { service in
+        return names.compactMap { definition(of: $0, in: section) }
+    }
+
+    private func servers(of router: Definition, in section: String) -> Set<ServerTarget> {
+        let texts = services(of: router, in: section).map(\.options).flatMap { service in
             service.members("loadBalancer.servers").compactMap { $0.text("url") ?? $0.text("address") }
                 + service.list("loadBalancer.server.url")
         }

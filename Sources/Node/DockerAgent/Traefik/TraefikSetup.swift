@@ -8,22 +8,43 @@ import NodeSupport
 final class TraefikSetup {
     struct Router {
         let options: OptionTree
-        /// `docker` or `file`.
+        /// `docker`, `file` or `internal`.
         let provider: String
         /// nil for a router that ends with Traefik, because it is in a file or on Traefik's own container.
         let project: String?
         let rule: String
         /// nil if it might match any host.
         let hosts: [String]?
-        /// The rules of the routers with `tls` in its container or file.
-        let secureRules: [String]
+        /// A router in its container or file has `tls`.
+        let hasSecureSibling: Bool
+        /// Those of the services behind it, which follow its own.
+        var serviceMiddlewares: [String] = []
 
         var title: String { "router \(options.key)@\(provider)" }
         var survives: Bool { project != nil }
         var entrypoints: [String] { options.list("entrypoints").map { $0.lowercased() } }
-        var middlewares: [String] { options.list("middlewares").map { qualified($0, by: provider) } }
+        var middlewares: [String] {
+            options.list("middlewares").map { qualified($0, by: provider) } + serviceMiddlewares
+        }
         var usesTLS: Bool { options.isEnabled("tls") }
-        var priority: Int { Int(options.text("priority") ?? "").flatMap { $0 == 0 ? nil : $0 } ?? rule.utf8.count }
+
+        /// By default the length of its rule, with any white space around it.
+        var priority: Int {
+            let given = Int(options.text("priority") ?? "") ?? 0
+            return given != 0 ? given : options["rule"]?.value?.utf8.count ?? 0
+        }
+
+        /// Traefik creates it for an option such as `ping`.
+        var isBuiltIn: Bool { provider == "internal" }
+
+        /// The options that may restrict its clients in ways that Triad doesn't know, such as `parentRefs`.
+        var unknownOptions: [String] {
+            let known = [
+                "entryPoints", "middlewares", "observability", "priority", "rule", "ruleSyntax", "service", "tls",
+            ]
+            let ofTLS = options["tls"]?.keys(besides: ["certResolver", "domains", "options"]) ?? []
+            return options.keys(besides: known) + ofTLS.map { "tls.\($0)" }
+        }
 
         /// It leads to Traefik's dashboard, ping or metrics.
         var isInternal: Bool {
@@ -37,6 +58,15 @@ final class TraefikSetup {
         let survives: Bool
     }
 
+    /// A container other than Traefik's.
+    struct Application {
+        let name: String
+        let service: String
+        /// The agent reports it by its labels.
+        let isEnabled: Bool
+        let isHostNetworkSite: Bool
+    }
+
     private static let serviceLabel = "com.docker.compose.service"
     private static let projectLabel = "com.docker.compose.project"
 
@@ -48,14 +78,15 @@ final class TraefikSetup {
     /// By `NAME@PROVIDER`.
     private(set) var middlewares: [String: Middleware] = [:]
     private(set) var services = TraefikServices()
+    private(set) var applications: [Application] = []
     /// The entry points of TCP routers.
     private(set) var streamEntrypoints: Set<String> = []
     private(set) var losses: [SwitchLoss]
-    /// The names that answer 503, because one of their guards can't be converted.
-    var closedHosts: Set<String> = []
 
-    /// - Parameter others: the engine's list of containers, without this one.
-    init(_ container: TraefikContainer, others: [JSONValue]) {
+    /// - Parameters:
+    ///   - others: the engine's list of containers, without this one.
+    ///   - imageLabels: gives the labels of a listed container's image.
+    init(_ container: TraefikContainer, others: [JSONValue], imageLabels: (JSONValue) -> [String: String]) {
         let sources = TraefikSources(container)
         self.container = container
         options = sources.options ?? Self.usualOptions
@@ -63,15 +94,23 @@ final class TraefikSetup {
         losses = sources.losses
         readProviders()
         for file in files { add(file.options, provider: "file", project: nil) }
-        add(container: container.name, container.json["Config"]["Labels"], survives: false)
+        addBuiltInRouters()
+        var labelled = [add(container: container.name, container.json["Config"]["Labels"], survives: false)]
         for other in others {
-            let name = String((other["Names"].elements.first?.text ?? "").trimmingPrefix("/"))
             if TraefikContainer.isTraefik(other) {
-                lose(.unread, "container \(name)", "it is a second Traefik; stop one, and convert each alone")
+                lose(
+                    .unread, "container \(other.containerName)",
+                    "it is a second Traefik; stop one, and convert each alone")
             } else {
-                add(container: name, other["Labels"], survives: true)
+                labelled.append(add(application: other, imageLabels: imageLabels))
             }
         }
+        routers = routers.map { router in
+            var completed = router
+            completed.serviceMiddlewares = services.middlewares(of: router)
+            return completed
+        }
+        reviewConflicts(among: labelled.compactMap(\.self))
     }
 
     /// The routers that Triad will serve.
@@ -96,15 +135,15 @@ final class TraefikSetup {
     }
 
     func lose(
-        _ kind: SwitchLoss.Kind, _ subject: String, _ reason: String,
+        _ kind: SwitchLoss.Kind, _ subject: String, _ reason: String, closes: SwitchLoss.Closure? = nil,
         unless isPrevented: @escaping (CheckedFile) -> Bool = { _ in false }
     ) {
-        losses.append(SwitchLoss(kind, subject, reason, unless: isPrevented))
+        losses.append(SwitchLoss(kind, subject, reason, closes: closes, unless: isPrevented))
     }
 
     /// Records something that the printed file keeps, and that another file may lose.
     func keep(_ kind: SwitchLoss.Kind, _ subject: String, if isKept: @escaping (CheckedFile) -> Bool) {
-        lose(kind, subject, SwitchLoss.converted, unless: isKept)
+        lose(kind, subject, SwitchLoss.converted, closes: .nothing, unless: isKept)
     }
 
     /// The name of one of Traefik's files in Triad's configuration; nil if the option has the content instead of a path.
@@ -134,10 +173,12 @@ final class TraefikSetup {
     }
 
     private func readProviders() {
-        options.ignore("providers.providersThrottleDuration", "providers.precedence", "providers.file")
-        for provider in options.members("providers") where provider.key.lowercased() != "docker" {
-            let isKnown = ["file", "providersthrottleduration", "precedence"].contains(provider.key.lowercased())
-            if !isKnown, provider.isEnabled("") {
+        options.ignore("providers.providersThrottleDuration", "providers.precedence")
+        _ = options.members("providers.file")
+        options["providers.file"]?.ignore("directory", "filename", "watch", "debugLogGeneratedTemplate")
+        let known = ["docker", "file", "providersthrottleduration", "precedence"]
+        for provider in options.members("providers") where !known.contains(provider.key.lowercased()) {
+            if provider.isEnabled("") {
                 lose(.unread, "providers.\(provider.key)", "Triad reads only Docker and files; convert it by hand")
             }
             provider.ignore("")
@@ -185,22 +226,90 @@ final class TraefikSetup {
         return parts.count == 3 && parts[0] == "Host(" && parts[1].contains("{") ? String(parts[1]) : nil
     }
 
-    private func add(container name: String, _ json: JSONValue, survives: Bool) {
+    /// These outrank all other routers of their entry point.
+    private func addBuiltInRouters() {
+        let tree = OptionTree()
+        let pages = [
+            (name: "api", section: "api.insecure", path: "/"), (name: "ping", section: "ping", path: "/ping"),
+            (name: "prometheus", section: "metrics.prometheus", path: "/metrics"),
+        ]
+        for (name, section, path) in pages
+        where options.isEnabled(section) && options.flag("\(section).manualRouting") != true {
+            let router = tree.insert("http.routers.\(name)")
+            router.insert("rule").value = "PathPrefix(`\(path)`)"
+            router.insert("entryPoints").value = options.text("\(section).entryPoint") ?? "traefik"
+            router.insert("service").value = "\(name)@internal"
+            router.insert("priority").value = "\(Int.max)"
+        }
+        add(tree, provider: "internal", project: nil)
+    }
+
+    /// - Returns: its labels; nil if Traefik ignores them.
+    private func add(application summary: JSONValue, imageLabels: (JSONValue) -> [String: String]) -> OptionTree? {
+        let name = summary.containerName
+        let labels = summary["Labels"].dictionary.compactMapValues(\.text)
+        let tree = add(container: name, summary["Labels"], survives: true)
+        let hasRouters = tree?.members("http.routers").isEmpty == false
+        applications.append(
+            Application(
+                name: name, service: labels[Self.serviceLabel] ?? name,
+                isEnabled: hasRouters || tree?["enable"] != nil,
+                isHostNetworkSite: hasRouters && summary["HostConfig"]["NetworkMode"].text == "host"))
+        guard let tree, hasRouters else { return tree }
+        let inherited = imageLabels(summary).filter {
+            $0.key.lowercased().hasPrefix("traefik.http.routers.") && labels[$0.key] == $0.value
+        }
+        if let key = inherited.keys.min() {
+            let reason = "Triad ignores the labels of its image, such as \(key), so the printed file closes its names"
+            let remedy = "set them on the container, with another name for the router, and remove them from the image"
+            lose(.guard, "container \(name)", "\(reason); \(remedy)", closes: .names(Self.hosts(in: tree)))
+        }
+        return tree
+    }
+
+    private static func hosts(in labels: OptionTree) -> Set<String> {
+        Set(labels.members("http.routers").compactMap { $0.text("rule") }.flatMap { Labels.hosts(ofRule: $0) ?? [] })
+    }
+
+    /// Traefik drops a router or middleware that containers define differently, but Triad would use each definition.
+    private func reviewConflicts(among labelled: [OptionTree]) {
+        let chained = middlewares.values.flatMap { $0.options.list("chain.middlewares") }
+        let shared = options.members("entryPoints").flatMap { $0.list("http.middlewares") }
+        let used = Set((routers.flatMap(\.middlewares) + chained + shared).map { Self.qualified($0, by: "docker") })
+        for kind in ["router", "middleware"] {
+            let definitions = labelled.flatMap { labels in labels.members("http.\(kind)s").map { (labels, $0) } }
+            let byName = Dictionary(grouping: definitions) { Self.qualified($0.1.key, by: "docker") }
+            for (name, all) in byName.sorted(by: { $0.key < $1.key }) where kind == "router" || used.contains(name) {
+                let versions = all.map { _, definition in
+                    Set(definition.flattened.map { "\($0.key.lowercased())=\($0.value.filter { !$0.isWhitespace })" })
+                }
+                guard Set(versions).count > 1 else { continue }
+                let reason =
+                    "Traefik drops it, because containers define it differently; Triad wouldn't, so the printed file "
+                    + "closes their names; rename one"
+                lose(.guard, "\(kind) \(name)", reason, closes: .names(Set(all.flatMap { Self.hosts(in: $0.0) })))
+            }
+        }
+    }
+
+    /// - Returns: its labels; nil if Traefik ignores them.
+    private func add(container name: String, _ json: JSONValue, survives: Bool) -> OptionTree? {
         let labels = json.dictionary.compactMapValues(\.text)
         let tree = OptionTree()
         for (key, value) in labels.sorted(by: <) where Labels.isTraefik(key) {
             tree.insert(key.dropFirst("traefik.".count)).value = value
         }
-        guard tree.flag("enable") ?? !defaults.requiresEnable else { return }
+        guard tree.flag("enable") ?? !defaults.requiresEnable else { return nil }
         let project = labels[Self.projectLabel]
         let host = defaults.host(service: labels[Self.serviceLabel] ?? name, project: project ?? name, container: name)
         let own = tree.members("http.routers")
         if let constraint, labels[constraint.key] != constraint.value {
-            let rules = own.compactMap { $0.text("rule") }
-            let hosts = rules.flatMap { Labels.hosts(ofRule: $0) ?? [] } + [host].compactMap(\.self)
-            guard survives, !hosts.isEmpty else { return }
-            closedHosts.formUnion(hosts)
-            return lose(.guard, "container \(name)", "only Traefik's constraints hide it; set traefik.enable=false")
+            let hosts = Self.hosts(in: tree).union([host].compactMap(\.self))
+            if survives, !hosts.isEmpty {
+                let reason = "only Traefik's constraints hide it; set traefik.enable=false"
+                lose(.guard, "container \(name)", reason, closes: .names(hosts))
+            }
+            return nil
         }
         let usesDefaultRule = own.isEmpty || own.contains { $0["rule"] == nil }
         if survives, usesDefaultRule, options["providers.docker.defaultRule"] != nil {
@@ -209,30 +318,34 @@ final class TraefikSetup {
             if host == nil || isUnlabelled || getsOtherName {
                 lose(.route, "container \(name)", "it has its name from defaultRule; if it is a site, give it a rule")
             } else if let host {
-                for router in own.isEmpty ? [tree.insert("http.routers.default")] : own where router["rule"] == nil {
+                let all = own.isEmpty ? [tree.insert("http.routers.\(LabelDefaults.normalized(name))")] : own
+                for router in all where router["rule"] == nil {
                     router.insert("rule").value = "Host(`\(host)`)"
                 }
             }
         }
         if survives, !own.isEmpty, tree["enable"] == nil {
-            keep(.route, "providers.docker.exposedByDefault") {
+            // Another container could get the guarded requests of one that the agent ignores.
+            let isGuarded = own.contains { $0["middlewares"] != nil }
+            keep(isGuarded ? .guard : .route, "providers.docker.exposedByDefault") {
                 PrintedValue.flag(false).matches($0["docker"]["requireEnable"])
             }
         }
         add(tree, provider: "docker", project: survives ? project ?? own.first?.key ?? name : nil)
+        return tree
     }
 
     private func add(_ tree: OptionTree, provider: String, project: String?) {
         let own = tree.members("http.routers")
         services.add(tree, provider: provider)
-        let secureRules = own.filter { $0.isEnabled("tls") }.map { $0.text("rule") ?? "" }
+        let hasSecureRouter = own.contains { $0.isEnabled("tls") }
         for router in own {
             let rule = router.text("rule") ?? ""
             let hosts = rule.isEmpty ? [] : Labels.hosts(ofRule: rule)
             routers.append(
                 Router(
                     options: router, provider: provider, project: project, rule: rule, hosts: hosts,
-                    secureRules: secureRules))
+                    hasSecureSibling: hasSecureRouter))
         }
         for middleware in tree.members("http.middlewares") {
             // Traefik keeps the first of several files' definitions.
@@ -246,7 +359,7 @@ final class TraefikSetup {
                 lose(.route, "\(mode.uppercased()) router \(router.key)@\(provider)", "not converted; \(remedy)")
             }
         }
-        // A service has an effect only through a router, and that is named or refused.
+        // These have an effect only through a router, and each router is reviewed or refused.
         tree.ignore("http.routers", "http.middlewares", "http.services", "tcp", "udp")
         for transport in tree.members("http.serversTransports") { transport.ignore("insecureSkipVerify") }
     }

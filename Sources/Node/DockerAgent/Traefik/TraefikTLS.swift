@@ -25,8 +25,9 @@ struct TraefikTLS {
     init(_ setup: TraefikSetup) {
         self.setup = setup
         for (path, tree) in setup.files {
-            for named in tree.members("tls.options") where options[named.key] == nil {
-                options[named.key] = read(named)
+            for named in tree.members("tls.options") {
+                let found = read(named)
+                options[named.key] = options[named.key] ?? found
             }
             for certificate in tree.members("tls.certificates") { _ = add(certificate, in: path) }
             if let certificate = tree["tls.stores.default.defaultCertificate"] {
@@ -62,10 +63,9 @@ struct TraefikTLS {
                 !$0["tls"]["clientCA"].isMissing && (isOptional || $0["tls"]["clientCertificate"].text != "optional")
             }
         } else if !demands.isEmpty {
-            entrypoint.isClosed = true
             let reason =
                 "its TLS options are missing or need more than one CA file, so the printed frontend answers 503"
-            setup.lose(.guard, subject, "\(reason); set tls.clientCA")
+            setup.lose(.guard, subject, "\(reason); set tls.clientCA", closes: .entrypoints([entrypoint.name]))
         }
         let needsVersion13 = both.contains(where: \.needsVersion13)
         if needsVersion13 {
@@ -95,9 +95,8 @@ struct TraefikTLS {
         else { return }
         let subject = "TLS options \(name) of \(router.title)"
         if options(named: name).clients != .anybody {
-            setup.closedHosts.formUnion(hosts)
             let reason = "they are missing or ask for client certificates, so the printed file closes its names"
-            setup.lose(.guard, subject, "\(reason); give them a frontend with tls.clientCA")
+            setup.lose(.guard, subject, "\(reason); give them a frontend with tls.clientCA", closes: .names(hosts))
         } else if options(named: name).needsVersion13, !options(named: "default").needsVersion13 {
             setup.lose(.option, subject, "minVersion can't differ by site; set tls.minVersion on the frontend")
         }
@@ -110,6 +109,8 @@ struct TraefikTLS {
         if ["VersionTLS10", "VersionTLS11"].contains(tree.text("minVersion")) {
             setup.lose(.option, "minVersion of TLS options \(tree.key)", "Triad needs TLS 1.2 or later")
         }
+        // Empty options are valid.
+        _ = tree.members("")
         tree.ignore("preferServerCipherSuites")
         let files = tree.list("clientAuth.caFiles")
         let implied = files.isEmpty ? "NoClientCert" : "RequireAndVerifyClientCert"

@@ -1,5 +1,5 @@
 // YAMLDocument: reads YAML into an OptionTree with the system's libyaml, which is loaded at run time. Like Traefik, it
-// reads only a file's first document.
+// reads only a file's first document, and skips the keys that have no value.
 
 import Glibc
 
@@ -12,6 +12,7 @@ struct YAMLDocument {
     private typealias Delete = @convention(c) (Pointer) -> Void
 
     private enum Node {
+        case null
         case scalar(String)
         case sequence([Int32])
         /// Keys and values alternate.
@@ -55,7 +56,7 @@ struct YAMLDocument {
         }
         let option = OptionTree(key: key)
         switch nodes[id] {
-        case nil: break
+        case nil, .null: break
         case .scalar(let text): option.value = text
         case .sequence(let elements):
             option.isList = true
@@ -64,12 +65,14 @@ struct YAMLDocument {
             }
         case .mapping(let ids):
             var merged: [OptionTree] = []
+            var empty: Set<String> = []
             var rest = ids[...]
             while let name = rest.popFirst(), let value = rest.popFirst() {
                 guard case .scalar(let key) = nodes[name] else {
                     throw UnreadableOptions("it has a key that isn't text; correct it")
                 }
                 let child = try tree(value, key: key, depth: depth + 1)
+                if case .null = nodes[value] { empty.insert(key) }
                 if key == "<<" {
                     merged.append(contentsOf: child.isList ? child.children.flatMap(\.children) : child.children)
                 } else {
@@ -79,6 +82,7 @@ struct YAMLDocument {
             var keys = Set(option.children.map(\.key))
             if keys.count < option.children.count { throw UnreadableOptions("it has a key twice; remove one") }
             option.children.append(contentsOf: merged.filter { keys.insert($0.key).inserted })
+            option.children.removeAll { empty.contains($0.key) }
         }
         return option
     }
@@ -119,7 +123,7 @@ struct YAMLDocument {
             let length = node.load(fromByteOffset: Layout.lengthOffset, as: Int.self)
             let text = String(decoding: UnsafeBufferPointer(start: start, count: length), as: UTF8.self)
             let isPlain = node.load(fromByteOffset: Layout.styleOffset, as: Int32.self) == Layout.plainStyle
-            return .scalar(isPlain && ["~", "null", "Null", "NULL"].contains(text) ? "" : text)
+            return isPlain && ["", "~", "null", "Null", "NULL"].contains(text) ? .null : .scalar(text)
         }
         let start = node.load(fromByteOffset: Layout.startOffset, as: UnsafePointer<Int32>.self)
         let top = node.load(fromByteOffset: Layout.topOffset, as: UnsafePointer<Int32>.self)
