@@ -22,7 +22,8 @@ final class Counters: @unchecked Sendable {
     fileprivate static let perServer = aligned(latencyAt + 1 + LatencyMetrics.bucketCount)
     private static let frontendsAt = serversAt + perServer * ProxyLimits.serversMax
     private static let backendsAt = frontendsAt + FrontendMetric.allCases.count * ProxyLimits.frontendsMax
-    private static let count = backendsAt + BackendMetric.allCases.count * ProxyLimits.backendsMax
+    private static let clientGroupsAt = backendsAt + BackendMetric.allCases.count * ProxyLimits.backendsMax
+    private static let count = clientGroupsAt + 2 * ClientGroups.count * ProxyLimits.frontendsMax
 
     private let block: UnsafeMutableRawPointer
     private let words: UnsafeMutablePointer<Atomic<Int>>
@@ -63,6 +64,11 @@ final class Counters: @unchecked Sendable {
 
     fileprivate static func index(_ metric: BackendMetric, _ slot: Int) -> Int {
         backendsAt + slot * BackendMetric.allCases.count + metric.rawValue
+    }
+
+    /// A frontend has the groups' 3xx, and then their 4xx.
+    fileprivate static func index(clientGroup: Int, isRefusal: Bool, frontend slot: Int) -> Int {
+        clientGroupsAt + (2 * slot + (isRefusal ? 1 : 0)) * ClientGroups.count + clientGroup
     }
 
     // WHY acquire and release: a reader that sees a new `generation` must also see everything that the worker counted
@@ -123,6 +129,17 @@ final class Counters: @unchecked Sendable {
     /// Adds a frontend's metrics to `counted`.
     func add(to counted: inout Tally<FrontendMetric>, frontend slot: Int) {
         for metric in FrontendMetric.allCases { counted[metric] += read(metric, frontend: slot) }
+    }
+
+    /// Adds a frontend's responses to `groups`.
+    func add(to groups: inout ClientGroups, frontend slot: Int) {
+        func load(_ group: Int, isRefusal: Bool) -> Int {
+            words[Self.index(clientGroup: group, isRefusal: isRefusal, frontend: slot)].load(ordering: .relaxed)
+        }
+        for group in 0..<ClientGroups.count {
+            groups.redirected[group] += load(group, isRefusal: false)
+            groups.refused[group] += load(group, isRefusal: true)
+        }
     }
 
     /// Adds a backend's metrics to `counted`.
@@ -223,6 +240,12 @@ struct CounterWriter {
         let kind = Self.kind(of: status)
         add(WorkerMetric.responses0.rawValue + kind, 1)
         add(Counters.index(FrontendMetric.responses1, Int(frontend)) + kind - 1, 1)
+    }
+
+    /// Counts a 3xx or 4xx in `ClientGroups`.
+    func response(status: Int, toClient hash: UInt64, frontend: Int32) {
+        let group = Int(hash % UInt64(ClientGroups.count))
+        add(Counters.index(clientGroup: group, isRefusal: status >= 400, frontend: Int(frontend)), 1)
     }
 
     @inline(__always) func response(status: Int, backend: Int) {

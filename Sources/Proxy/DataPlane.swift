@@ -351,6 +351,9 @@ public final class DataPlane: Sendable {
             var counted = Tally<FrontendMetric>()
             for block in counters { block.add(to: &counted, frontend: slot) }
             metrics.frontends[frontend.name] = counted
+            var groups = ClientGroups()
+            for block in counters { block.add(to: &groups, frontend: slot) }
+            metrics.clientGroups[frontend.name] = groups
         }
         for backend in backends { metrics.backends[backend.name] = self.metrics(ofBackend: backend.slot) }
         let nowMs = System.bootNanoseconds() / 1_000_000

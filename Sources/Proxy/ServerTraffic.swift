@@ -17,7 +17,7 @@ public struct ServerTraffic: Sendable, Equatable {
     public var responses = 0
     /// Responses with a status below 400.
     public var goodResponses = 0
-    /// For servers of the new cohort: 404s for clients other than the last one that the backend has served.
+    /// For servers of the new cohort: the 4xx that the old servers may have sent too (`ServedRequests`).
     public var strayResponses = 0
     /// Set by `since`, and also covers the time before `before`.
     public var history = History.unused

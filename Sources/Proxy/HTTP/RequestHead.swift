@@ -35,6 +35,8 @@ struct RequestHead {
     var maxForwards = -1
     /// The credentials authenticate the connection rather than the request: see `Authentication`.
     var signsIn = false
+    /// The request has an Authorization or a Cookie header.
+    var hasCredentials = false
     /// The value of X-Request-Id, and that of traceparent; empty when there is none.
     var id = 0..<0
     var trace = 0..<0
@@ -224,7 +226,10 @@ struct RequestHead {
             case .requestID where id.isEmpty: id = value
             case .trace: trace = value
             case .other: noteForLogs(bytes, table[index])
-            case .credentials: signsIn = signsIn || Authentication.isOfConnection(bytes, value)
+            case .cookie: hasCredentials = true
+            case .credentials:
+                hasCredentials = true
+                signsIn = signsIn || Authentication.isOfConnection(bytes, value)
             case .expect where minorVersion == 1:
                 expectsContinue = expectsContinue || Bytes.hasElement(bytes, value, "100-continue")
             case .te where minorVersion == 1:

@@ -68,6 +68,8 @@ struct Exchange: BitwiseCopyable {
     var upgrades = false
     /// The request ID for logs; empty if there is none.
     var id = RequestID()
+    /// A hash of what the request asks for: see `Worker.noteResource`.
+    var resource: UInt64 = 0
     var rules = RuleProgress()
     var login = LoginState()
     /// The password check is pending. The head is still in the connection's `input`.

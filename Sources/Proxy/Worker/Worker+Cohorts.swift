@@ -22,14 +22,35 @@ extension Worker {
         counters.mark(client: StableHash.of(exchanges[slot].client), hasFailed: hasFailed, slot: server)
     }
 
-    /// Tells a scanner's 404 from one for a site's only client, such as a proxy.
-    @inline(__always) mutating func countStray(_ slot: ExchangeSlot, _ server: Int, status: Int) {
-        let backend = Int(exchanges[slot].backend)
-        let client = exchanges[slot].client.high ^ exchanges[slot].client.low
-        if status < 400 {
-            backends[backend].lastServedClient = client
-        } else if status == 404, servers[server].cohort == .new, client != backends[backend].lastServedClient {
+    /// Identifies what the request asks for. A server may refuse the same URL without credentials, or with another method.
+    @inline(__always) mutating func noteResource(_ slot: ExchangeSlot, _ request: IncomingRequest) {
+        let head = request.head
+        exchanges[slot].resource = buffers.bytes(request.from) { bytes in
+            let path = head.path.lowerBound..<(Bytes.find(UInt8(ascii: "?"), bytes, head.path) ?? head.path.upperBound)
+            let method = Bytes.hash(bytes, 0..<head.methodEnd, seed: head.hasCredentials ? 1 : 2)
+            let host = Bytes.hash(bytes, head.authority.isEmpty ? head.host : head.authority, seed: method)
+            return Bytes.hash(bytes, path, seed: host)
+        }
+    }
+
+    /// Remembers what the established servers serve, and counts the new servers' 4xx that are no change from that.
+    @inline(__always) mutating func compareWithServed(_ slot: ExchangeSlot, _ server: Int, status: Int) {
+        guard status < 500 else { return }
+        let backend = UInt64(truncatingIfNeeded: exchanges[slot].backend)
+        let client = StableHash.mix(StableHash.of(exchanges[slot].client) &+ backend)
+        let resource = StableHash.mix(exchanges[slot].resource &+ backend)
+        if servers[server].cohort != .new {
+            // A rejected version is unusable while it finishes its last requests.
+            if servers[server].isUsable { served.record(client: client, resource: resource, wasServed: status < 400) }
+        } else if status >= 400, !served.wouldServe(client: client, resource: resource) {
             counters.add(attempts: .strayResponses, slot: server)
         }
+    }
+
+    /// Lets a canary tell the 3xx and 4xx of a few busy clients from those of many.
+    @inline(__always) mutating func countByClient(_ slot: ExchangeSlot, status: Int) {
+        guard 300..<500 ~= status, !exchanges[slot].login.isPending else { return }
+        counters.response(
+            status: status, toClient: StableHash.of(exchanges[slot].client), frontend: exchanges[slot].frontend)
     }
 }

@@ -113,6 +113,7 @@ extension Worker {
     mutating func refuse(_ slot: ExchangeSlot, _ refusal: Refusal) {
         let connection = exchanges[slot].connection
         counters.add(.refused)
+        countByClient(slot, status: refusal.status)
         // A head that failed to parse is still in `input`.
         notice(slot, .request(refusal), line: exchanges[slot].isBusy ? nil : connections[connection].input)
         exchanges[slot].isHeadMethod = false

@@ -227,6 +227,7 @@ extension Worker {
 
     private mutating func beginBody(_ slot: ExchangeSlot, _ request: IncomingRequest) -> Bool {
         sampleRequest(slot, request, status: 0)
+        noteResource(slot, request)
         finishHead(slot, request)
         findKey(slot, request)
         findStick(slot, request.from)

@@ -86,7 +86,8 @@ extension Worker {
     @inline(__always) private mutating func recordResponse(_ slot: ExchangeSlot, _ response: IncomingResponse) {
         let status = response.head.status
         let server = Int(links[exchanges[slot].link].server)
-        countStray(slot, server, status: status)
+        compareWithServed(slot, server, status: status)
+        countByClient(slot, status: status)
         counters.answered(slot: server, status: status, us: nowUs &- exchanges[slot].chosenUs)
         endWait(slot, exchanges[slot].link, hasFailed: status >= 500)
         recordStatus(server, status)

@@ -171,6 +171,9 @@ struct Worker: ~Copyable {
     let sampleStore: SampleStore
     let sample: SampleTable
     var sampleGate: SampleGate
+    /// Owns the memory behind `served`, which all workers share.
+    let servedTable: ServedRequestsTable
+    let served: ServedRequests
     var log: RequestLog
     var history: RequestHistory
     /// The eventfd that wakes the access log thread.
@@ -220,6 +223,8 @@ struct Worker: ~Copyable {
         sourceTable = shared.sources
         sourceCounts = shared.sources.counts
         sourceHash = shared.hash
+        servedTable = shared.served
+        served = shared.served.requests
         concurrencyTable = shared.concurrency
         passwordThread = shared.passwords
         concurrency = shared.concurrency.limits

@@ -27,6 +27,7 @@ struct WorkerShares: Sendable {
     let adaptive: AdaptiveTables
     let passwords: Passwords
     let sample: SampleStore
+    let served = ServedRequestsTable()
     /// By worker.
     let histories: [HistoryStore]
     /// The eventfds of the workers' mailboxes.
@@ -137,8 +138,6 @@ struct BackendState {
     var isSecure = false
     var stickKeys: ContiguousArray<StickKey> = []
     var stick = StickTable()
-    /// The folded address of the last client that got a status below 400.
-    var lastServedClient: UInt64 = 0
     /// Requests may have to wait: a server has a connection limit, or `isSingle`.
     var isLimited = false
     /// The backend uses one server at a time, and no connection to it is opened before `reconnectAtMs`.

@@ -110,6 +110,36 @@ import Testing
         #expect(result(baseline, Counts(requests: 5, failed: 5), seconds: 2)?.name == "skipped")
     }
 
+    @Test func requestsWithoutARouteCanOnlyGain() {
+        for canary in [Counts(requests: 500, redirected: 140), Counts(requests: 500, failed: 150)] {
+            var analysis = CanaryAnalysis(
+                baseline: TrafficStats(ports: [Self.http: Counts(requests: 1_000, configured: 300)]),
+                canary: TrafficStats(ports: [Self.http: canary]))
+            #expect(analysis.result(on: "n2", after: .seconds(1))?.name == "failed")
+            analysis.opensRoutes = true
+            #expect(analysis.result(on: "n2", after: .seconds(1))?.name == "passed")
+        }
+    }
+
+    @Test func aRepairDoesNotHideMoreHarmThanItEnds() {
+        let outage = Counts(requests: 1_000, failed: 200)
+        #expect(result(outage, Counts(requests: 500, refused: 100))?.name == "passed")
+        #expect(result(outage, Counts(requests: 500, refused: 200))?.name == "failed")
+    }
+
+    @Test func aFewClientsFailACanaryOnlyIfNobodyIsServed() {
+        var canary = Counts(requests: 600, refused: 600)
+        canary.byClient.refused[7] = 600
+        var writer = ByteWriter()
+        TrafficStats(ports: [Self.http: canary]).write(to: &writer)
+        var reader = ByteReader(writer.bytes)
+        #expect(TrafficStats(from: &reader).ports[Self.http] == canary)
+        #expect(result(Counts(requests: 9_000), canary) == nil)
+        #expect(result(Counts(requests: 9_000), canary, seconds: 60)?.name == "failed")
+        canary.requests += 60
+        #expect(result(Counts(requests: 9_000), canary, seconds: 60) == .passed(node: "n2", requests: 60))
+    }
+
     @Test func onlyANoticeableSlowdownOfWarmConnectionsFails() {
         func counts(_ requests: Int, us: UInt64, cold: Int = 0) -> Counts {
             var counts = Counts(requests: requests, coldConnections: cold)

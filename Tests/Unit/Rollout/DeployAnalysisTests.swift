@@ -62,13 +62,40 @@ import Testing
         }
         #expect(fails() && fails(old: .unused))
         #expect(fails { $0.failures = 2 })
-        #expect(fails { ($0.strayResponses, $0.clients) = (2, 3) })
+        #expect(fails { $0.strayResponses = 1 })
         #expect(fails(isOver: false) { ($0.requests, $0.responses, $0.clients) = (50, 50, 0xff) })
         #expect(!fails(isOver: false) && !fails(old: .onlyErrors))
         #expect(!fails { $0.goodResponses = 1 })
-        #expect(!fails { $0.strayResponses = 2 }, "a scanner")
+        #expect(!fails { ($0.strayResponses, $0.clients) = (2, 3) }, "strangers")
         #expect(!fails { ($0.responses, $0.failures) = (0, 1) }, "one TCP connection of two")
         #expect(!fails { $0 = ServerTraffic() })
+    }
+
+    @Test func aRepairMayHaveErrorsAndLongPolls() {
+        var new = ServerTraffic()
+        (new.requests, new.responses, new.goodResponses, new.failures, new.waiting) = (100, 80, 50, 30, 20)
+        for old in [ServerTraffic.History.succeeded, .onlyErrors] {
+            let analysis = DeployAnalysis(old: Deploy.Baseline(), new: new, oldHistory: old)
+            #expect((analysis.regression == nil) == (old == .onlyErrors))
+            #expect((analysis.stall(isOver: false) == nil) == (old == .onlyErrors))
+        }
+    }
+
+    @Test func a4xxIsNewsOnlyWhereTheOldVersionServed() {
+        let table = ServedRequestsTable()
+        func key(_ name: String) -> UInt64 { StableHash.mix(StableHash.of(name.utf8)) }
+        for (client, path, status) in [
+            ("regular", "/", 200), ("regular", "/api", 200), ("regular", "/cart", 200), ("stranger", "/api", 401),
+            ("stranger", "/missing", 404), ("scanner", "/", 200),
+        ] {
+            table.requests.record(client: key(client), resource: key(path), wasServed: status < 400)
+        }
+        let news = ["regular", "stranger", "scanner", "new"].map { client in
+            ["/", "/api", "/missing", "/new"].filter {
+                table.requests.wouldServe(client: key(client), resource: key($0))
+            }
+        }
+        #expect(news == [["/", "/api", "/new"], [], ["/", "/api"], ["/"]])
     }
 
     @Test func aQuietSiteNoticesAHang() {

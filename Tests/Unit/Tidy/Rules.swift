@@ -97,6 +97,7 @@ enum Rules {
         "Sources/Proxy/Protection/ConcurrencyLimits.swift",  // a table of atomic words that workers share
         "Sources/Proxy/Balancing/PaceTable.swift",  // a table of atomic words that workers share
         "Sources/Proxy/Balancing/RatingTable.swift",  // a table of atomic words that workers share
+        "Sources/Proxy/Balancing/ServedRequests.swift",  // a table of atomic words that workers share
         "Sources/Proxy/Protection/SourceTable.swift",  // a table of atomic words that workers share
         "Sources/Proxy/Protection/AddressSet.swift",  // mapped tables that workers share
         "Sources/Proxy/Sample/SampleTable.swift",  // fixed tables, so that sampling a request allocates nothing

@@ -25,6 +25,8 @@ struct CanaryAnalysis {
         static let latencySecondsMin = 0.01
         /// If half of the owner's requests fail, this many show that the site is already broken.
         static let brokenRequests = 10
+        /// The 3xx and 4xx of this many clients don't count. One scanner or browser can get hundreds of them.
+        static let busiestClients = 4
     }
 
     /// Both count from the start of the canary.
@@ -35,6 +37,8 @@ struct CanaryAnalysis {
     var comparesRefusals = true
     /// Whether the denials of login services count. They don't if more requests need a login on purpose.
     var comparesLogins = true
+    /// The plan sends requests to servers that Triad refuses today, for example for lack of a route.
+    var opensRoutes = false
     /// Those of the two nodes whose version doesn't count logins.
     var outdated: [String] = []
 
@@ -72,8 +76,12 @@ struct CanaryAnalysis {
         if usual >= Limit.brokenRequests, failed *| 2 >= usual, elapsed >= .seconds(2) {
             return .skipped(because: "most requests already fail without the change")
         }
-        let requests = canary.sum(\.requests) -| canary.sum(\.configured)
-        let isOver = elapsed >= (requests +| canary.sum(\.unanswered) == 0 ? Limit.firstRequest : Limit.duration)
+        let forwarded = canary.sum(\.requests) -| canary.sum(\.configured)
+        let requests = forwarded -| canary.sum(\.busiestClientsRefusals)
+        let isOver = elapsed >= (forwarded +| canary.sum(\.unanswered) == 0 ? Limit.firstRequest : Limit.duration)
+        if isOver, forwarded >= Limit.requestsMin, canary.sum(\.served) == 0, baseline.sum(\.served) *| 2 > usual {
+            return .failed("none of \(forwarded) requests succeeded on \(node), but most do without the change")
+        }
         // One busy client can supply the canary node's requests before the owner has served enough for a comparison.
         guard isOver || (requests >= Limit.requestsMax && usual >= Limit.requestsMin) else { return nil }
         if comparesLogins, !outdated.isEmpty, outdated.count > 1 || baseline.sum(\.logins) +| canary.sum(\.logins) > 0 {
@@ -91,55 +99,106 @@ struct CanaryAnalysis {
     private typealias Count = KeyPath<TrafficStats.Counts, Int>
 
     /// Describes the cases if their share has at least doubled, or has grown to all requests.
+    /// - Parameter gained: the requests that would have failed without the change, and so may have any result.
     private static func increase(
-        of cases: Count, among all: Count, _ text: String, from usual: TrafficStats.Counts, to seen: TrafficStats.Counts
+        of cases: Count, among all: Count, _ text: String, from usual: TrafficStats.Counts,
+        to seen: TrafficStats.Counts, gained: Double
     ) -> String? {
         guard usual[keyPath: all] > 0 else { return nil }
         let share = Double(usual[keyPath: cases]) / Double(usual[keyPath: all])
         let expected = share * Double(seen[keyPath: all])
         // Beyond chance: equal rates reach this bound in less than one canary of a hundred.
-        let chance = max(Limit.regressionsMin, 2.5 + 4 * expected.squareRoot())
+        let chance = max(Limit.regressionsMin, 2.5 + 4 * (expected + gained).squareRoot())
         // A share above a half can't double. It is a regression then if no request is spared.
         let bound = seen[keyPath: cases] >= seen[keyPath: all] ? chance : max(expected, chance)
-        guard Double(seen[keyPath: cases]) - expected >= bound else { return nil }
+        guard Double(seen[keyPath: cases]) - expected - gained >= bound else { return nil }
         return
             "\(seen[keyPath: cases]) of \(seen[keyPath: all]) \(text), against \(StatusText.share(share)) without the change"
+    }
+
+    /// How many fewer of the canary's requests got these errors than on the owner, or got no route.
+    private func gained(_ errors: Count..., from usual: TrafficStats.Counts, to seen: TrafficStats.Counts) -> Double {
+        func count(_ counts: TrafficStats.Counts) -> Double {
+            (errors + (opensRoutes ? [\.configured] : [])).reduce(0) { $0 + Double(counts[keyPath: $1]) }
+        }
+        let share = count(usual) / Double(max(1, usual.requests +| usual.abandoned))
+        return max(0, share * Double(seen.received) - count(seen))
     }
 
     /// A server that hangs causes no error until a timeout expires, which may be after the canary's end.
     private func stall(from usual: TrafficStats.Counts, to seen: TrafficStats.Counts) -> String? {
         guard Double(seen.unanswered) >= Limit.unansweredShareMin * Double(seen.received) else { return nil }
-        return Self.increase(of: \.unanswered, among: \.received, "requests got no response", from: usual, to: seen)
+        return Self.increase(
+            of: \.unanswered, among: \.received, "requests got no response", from: usual, to: seen,
+            gained: gained(\.failed, from: usual, to: seen))
     }
 
-    private func regression(from usual: TrafficStats.Counts, to seen: TrafficStats.Counts) -> String? {
-        var metrics: [(text: String, cases: Count, all: Count)] = [
-            ("requests got status 500 or above", \.failed, \.requests),
-            ("requests got status 400 to 499", \.refused, \.requests),
+    private func regression(from usual: TrafficStats.Counts, to all: TrafficStats.Counts) -> String? {
+        let seen = all.withoutBusiestClientsRefusals
+        func increase(of cases: Count, among total: Count, _ text: String, gained: Double) -> String? {
+            Self.increase(of: cases, among: total, text, from: usual, to: seen, gained: gained)
+        }
+        let routed = gained(from: usual, to: seen)
+        let answered = gained(\.failed, \.abandoned, from: usual, to: seen)
+        let repaired = gained(\.failed, \.abandoned, \.refused, from: usual, to: seen)
+        var findings = [
+            increase(of: \.failed, among: \.notRefused, "requests got status 500 or above", gained: routed),
+            increase(of: \.refused, among: \.requests, "requests got status 400 to 499", gained: answered),
         ]
-        if comparesLogins { metrics.append(("requests were denied by a login service", \.deniedLogins, \.logins)) }
-        if comparesRefusals {
-            metrics.append(("requests got status 300 to 399", \.redirected, \.requests))
-            metrics.append(("TLS handshakes failed", \.failedHandshakes, \.handshakes))
-        }
-        for (text, cases, all) in metrics {
-            if let found = Self.increase(of: cases, among: all, text, from: usual, to: seen) { return found }
-        }
-        if comparesLogins, !outdated.isEmpty {
+        if comparesLogins {
+            let text = "requests were denied by a login service"
+            findings.append(increase(of: \.deniedLogins, among: \.logins, text, gained: answered))
             // An owner that doesn't count denials has at most as many as it has responses of these kinds.
             var most = usual
             most.deniedLogins = usual.configured +| usual.redirected +| usual.refused
-            let text = "requests were denied by a login service"
-            if let found = Self.increase(of: \.deniedLogins, among: \.requests, text, from: most, to: seen) {
-                return found
+            if !outdated.isEmpty {
+                findings.append(
+                    Self.increase(of: \.deniedLogins, among: \.requests, text, from: most, to: seen, gained: answered))
             }
         }
+        if comparesRefusals {
+            findings += [
+                increase(of: \.commonRedirects, among: \.requests, "requests got status 300 to 399", gained: repaired),
+                increase(of: \.failedHandshakes, among: \.handshakes, "TLS handshakes failed", gained: 0),
+            ]
+        }
+        return findings.compactMap(\.self).first ?? Self.slowdown(from: usual, to: seen, gained: repaired)
+    }
+
+    /// Compares the medians as if the gained requests were the fastest without the change, and the slowest with it.
+    private static func slowdown(from usual: TrafficStats.Counts, to seen: TrafficStats.Counts, gained: Double)
+        -> String?
+    {
         // The first requests wait for connections to servers, which the owner already has.
-        guard seen.latency.count >= max(Limit.requestsMin, 3 *| seen.coldConnections),
-            let median = seen.latency.percentile(0.5),
-            let before = usual.latency.percentile(0.5), median >= 2 * before, median - before >= Limit.latencySecondsMin
+        guard seen.latency.count >= max(Limit.requestsMin, 3 *| seen.coldConnections) else { return nil }
+        let count = Double(seen.latency.count)
+        let shift = gained / count / 2
+        // On a site with fast files and slow pages, chance decides which kind has the median.
+        let chance = 2 / count.squareRoot()
+        guard let before = usual.latency.percentile(0.5 + shift), let median = seen.latency.percentile(0.5 - shift),
+            let certain = seen.latency.percentile(0.5 - shift - chance), median >= 2 * before,
+            certain - before >= Limit.latencySecondsMin
         else { return nil }
         return
             "the median response time was \(StatusText.latency(median)), against \(StatusText.latency(before)) without the change"
+    }
+}
+
+extension TrafficStats.Counts {
+    /// The responses below 400.
+    fileprivate var served: Int { max(0, notRefused -| failed -| configured) }
+    fileprivate var busiestClientsRefusals: Int { min(refused, Self.busiest(of: byClient.refused)) }
+    /// The 3xx beyond those of the clients that got the most.
+    fileprivate var commonRedirects: Int { max(0, redirected -| Self.busiest(of: byClient.redirected)) }
+
+    fileprivate var withoutBusiestClientsRefusals: Self {
+        var rest = self
+        rest.requests = max(0, requests -| busiestClientsRefusals)
+        rest.refused = refused -| busiestClientsRefusals
+        return rest
+    }
+
+    private static func busiest(of groups: [Int]) -> Int {
+        groups.sorted(by: >).prefix(CanaryAnalysis.Limit.busiestClients).reduce(0) { $0 +| $1 }
     }
 }

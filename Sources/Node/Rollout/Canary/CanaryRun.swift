@@ -58,6 +58,7 @@ struct CanaryRun: ChangeProcedure {
     private let chosenNode: String?
     private let comparesRefusals: Bool
     private let comparesLogins: Bool
+    private let opensRoutes: Bool
     private let outdated: [String]
     private var startedAt: Instant?
     private var owner: Side?
@@ -78,6 +79,7 @@ struct CanaryRun: ChangeProcedure {
         let accepted = plan?.changes.filter(\.isDisruptive).map(\.kind) ?? []
         comparesRefusals = accepted.isEmpty
         comparesLogins = !accepted.contains(.loginRequired)
+        opensRoutes = plan?.changes.contains { $0.kind == .allowed } ?? false
     }
 
     static func reasonToSkip(_ revision: Revision, _ plan: Plan?) -> String? {
@@ -142,7 +144,7 @@ struct CanaryRun: ChangeProcedure {
         guard let divertedAt else { return nil }
         let analysis = CanaryAnalysis(
             baseline: owner.stats, canary: canary.latest.begun(after: canary.first ?? canary.latest),
-            comparesRefusals: comparesRefusals, comparesLogins: comparesLogins,
+            comparesRefusals: comparesRefusals, comparesLogins: comparesLogins, opensRoutes: opensRoutes,
             outdated: outdated.filter { $0 == owner.node || $0 == canary.node })
         if view.breaks(.noDataPasses), elapsed > Timeout.response { return .passed(node: canary.node, requests: 0) }
         return analysis.result(on: canary.node, after: divertedAt.duration(to: now))

@@ -37,6 +37,8 @@ package struct TrafficStats: Sendable, Equatable {
         /// The decisions of login services, and the denials among them. Both are 0 from older versions.
         var logins = 0
         var deniedLogins = 0
+        /// All 0 from older versions.
+        var byClient = ClientGroups()
 
         package init(
             requests: Int = 0, configured: Int = 0, redirected: Int = 0, refused: Int = 0, failed: Int = 0,
@@ -51,6 +53,7 @@ package struct TrafficStats: Sendable, Equatable {
 
         var unanswered: Int { abandoned +| waiting }
         var received: Int { requests +| unanswered }
+        var notRefused: Int { max(0, requests -| refused) }
     }
 
     var ports: [Port: Counts] = [:]
@@ -95,6 +98,7 @@ extension TrafficStats {
         for frontend in configuration.frontends where !tcp.contains(frontend.port) && !frontend.isUDP {
             guard let counted = metrics.frontends[frontend.name] else { continue }
             var counts = Counts(counted)
+            counts.byClient = metrics.clientGroups[frontend.name] ?? ClientGroups()
             var backends = Set(frontend.routes.map(\.backend))
             backends.formUnion(frontend.settings.requestRules.flatMap(\.backends))
             if !frontend.backendName.isEmpty { backends.insert(frontend.settings.backend) }
@@ -124,6 +128,11 @@ extension TrafficStats.Counts {
     /// Sent after all ports, where older versions ignore them.
     fileprivate static var loginCounters: [WritableKeyPath<Self, Int>] { [\.logins, \.deniedLogins] }
 
+    /// Sent after the logins of all ports.
+    fileprivate static var groupCounters: [WritableKeyPath<Self, [Int]>] {
+        [\.byClient.redirected, \.byClient.refused]
+    }
+
     /// The counters and the gauges, in the order in which they are sent.
     fileprivate static var wireFields: [WritableKeyPath<Self, Int>] { counters + [\.coldConnections, \.waiting] }
 
@@ -144,6 +153,9 @@ extension TrafficStats.Counts {
         var grown = self
         for counter in [Self.counters, Self.loginCounters].joined() {
             grown[keyPath: counter] = max(0, self[keyPath: counter] -| before[keyPath: counter])
+        }
+        for groups in Self.groupCounters {
+            grown[keyPath: groups] = zip(self[keyPath: groups], before[keyPath: groups]).map { max(0, $0 -| $1) }
         }
         grown.latency.counts = zip(latency.counts, before.latency.counts).map { $0 -| $1 }
         return grown
@@ -166,6 +178,9 @@ extension TrafficStats {
         for (_, counts) in ports {
             for counter in Counts.loginCounters { writer.varint(counts[keyPath: counter]) }
         }
+        for (_, counts) in ports {
+            for count in Counts.groupCounters.flatMap({ counts[keyPath: $0] }) { writer.varint(count) }
+        }
     }
 
     init(from reader: inout ByteReader) {
@@ -185,6 +200,13 @@ extension TrafficStats {
         guard reader.remaining > 0 else { return }
         for port in order {
             for counter in Counts.loginCounters { ports[port]?[keyPath: counter] = reader.count(limit: 1 << 62) }
+        }
+        guard reader.remaining > 0 else { return }
+        for port in order {
+            for groups in Counts.groupCounters {
+                let counts = (0..<ClientGroups.count).map { _ in reader.count(limit: 1 << 62) }
+                ports[port]?[keyPath: groups] = counts
+            }
         }
     }
 }

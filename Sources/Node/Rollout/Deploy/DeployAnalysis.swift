@@ -18,7 +18,7 @@ struct DeployAnalysis {
     let new: ServerTraffic
     var oldHistory = ServerTraffic.History.unused
 
-    var regression: String? { isWorse && isWidespread ? failures : nil }
+    var regression: String? { isWorse && isWidespread && !isRepair ? failures : nil }
 
     /// Finds a version that serves nobody, even if it has too few requests for a comparison or responds with 4xx.
     /// - Parameter elapsed: the time since the phase began.
@@ -26,17 +26,21 @@ struct DeployAnalysis {
         let isEvident =
             elapsed >= Self.crowdTime && new.requests >= Limit.requestsMin
             && new.clients.nonzeroBitCount >= Self.crowdMin
-        guard isOver || isEvident, new.bestResult == .onlyErrors, !isScanner, !wasBrokenBefore else { return nil }
+        guard isOver || isEvident, new.bestResult == .onlyErrors, !hasOnlyStrayResponses, !wasBrokenBefore else {
+            return nil
+        }
         let refused = max(0, new.requests - new.waiting - new.failures)
         return
             "no request succeeded on the new servers (\(new.failures) failed, and \(refused) got status 4xx); see their logs, or on a quiet site request a working page during the deploy"
     }
 
-    /// One stranger's 404s say nothing about a version.
-    private var isScanner: Bool {
+    /// A 4xx says nothing about a version unless the old one served that client or resource.
+    private var hasOnlyStrayResponses: Bool {
         new.responses > 0 && new.strayResponses >= new.responses && new.failures == 0
-            && new.clients.nonzeroBitCount <= 1
     }
+
+    /// The new servers serve some requests, and the old ones served none.
+    private var isRepair: Bool { wasBrokenBefore && new.bestResult == .succeeded }
 
     /// Old servers without a known request count as working, because the node that counted them may have failed.
     private var wasBrokenBefore: Bool {
@@ -47,6 +51,7 @@ struct DeployAnalysis {
     /// A server that hangs causes no error until a timeout expires. Long polls wait on the old servers too.
     /// - Parameter isOver: the time is up, so even a few waiting requests count if none has finished.
     func stall(isOver: Bool) -> String? {
+        if isRepair { return nil }
         let excess = Double(new.waiting) - 2 * Double(old.waiting)
         let hasBaseline = old.requests >= Limit.requestsMin || oldHistory == .succeeded
         let isSilent =
@@ -61,11 +66,14 @@ struct DeployAnalysis {
 
     var verdict: String {
         if new.requests == 0 { return "not judged: the new servers got no requests" }
-        if isScanner { return "not judged: the new servers got only one client's requests for missing pages" }
+        if hasOnlyStrayResponses {
+            return "not judged: the new servers got only requests that the old ones may have refused too, "
+                + "such as for missing pages"
+        }
         guard new.requests >= Limit.requestsMin else {
             return "not judged: the new servers got only \(StatusText.count(new.requests, "request"))"
         }
-        if isWorse { return "\(failures), but for too few clients to count" }
+        if isWorse, !isRepair { return "\(failures), but for too few clients to count" }
         guard new.responses > 0, old.meanLatencyUs > 0 else { return failures }
         let (now, before) = (Double(new.latencyUs / new.responses) / 1e6, Double(old.meanLatencyUs) / 1e6)
         return "\(failures); mean response time \(StatusText.latency(now)), against \(StatusText.latency(before))"
