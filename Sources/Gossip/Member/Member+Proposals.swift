@@ -43,6 +43,8 @@ extension Member {
         switch command {
         case .establish, .verdict, .scale, .locate, .enlarge, .select: "only the leader can make this change"
         case .stage(let piece) where piece.name == Roster.document: "only the leader can make this change"
+        // The state of a server outlasts its entry in the file.
+        case .setAdmin(let id, .ready) where table[id]?.admin ?? .ready != .ready: nil
         case .setAdmin(let id, _), .remove(let id): isServer(id) ? nil : unknown(id)
         case .stage, .publish, .discard, .deploy, .evacuation, .endOverride:
             command.wireVersion <= wireVersion

@@ -85,6 +85,11 @@ package struct NodeSnapshot: Sendable {
         }
     }
 
+    /// The proposed configuration as this node would load it.
+    func load(_ text: [UInt8], _ proposal: Proposal) throws -> Configuration {
+        try filePlan(for: proposal, text).plan.net.preview(text, of: file) { try $0.get() }
+    }
+
     /// - Returns: all that this node would write, and the part of it that the proposal causes.
     func filePlan(for proposal: Proposal, _ text: [UInt8]) throws -> (plan: FilePlan, changes: FileChanges) {
         let (log, record) = (log ?? RevisionLog(), file.record(of: id))

@@ -146,6 +146,7 @@ extension ChangeSimulation {
             next.add(
                 Revision(number: last + 1, text: target.text, node: node.name, from: from, origin: target.textNumber))
             write(next, ifVersion: version, from: node, for: id)
+        case .reset: later(.wasReset(problem: number(1...10) == 1 ? "not acknowledged" : nil))
         case .finish(let outcome): finish(id, with: outcome, on: node)
         }
     }
@@ -183,7 +184,8 @@ extension ChangeSimulation {
                 number: (next.last?.number ?? 0) + 1, text: proposal.text, atMs: Int64(nowMs), node: node.name,
                 from: order.from, sections: ["backends"], confirmSeconds: order.confirmSeconds,
                 origin: proposal.rollbackTarget.flatMap { log[$0]?.textNumber } ?? 0))
-        return .success(ChangeDraft(revision: RevisionDraft(log: next)))
+        let resets = order.isRollback || nowMs % 4 != 0 ? [] : [Command.establish]
+        return .success(ChangeDraft(revision: RevisionDraft(log: next, resets: resets)))
     }
 
     func respond(to request: PeerRequest, on node: ModelNode, for id: UInt64) -> PeerResponse {

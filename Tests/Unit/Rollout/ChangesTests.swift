@@ -150,7 +150,7 @@ import Testing
         var checked = try preview(#"{ id: "api_1", address: "127.0.0.1:9003" }"#, answering: [9003])
         #expect(checked.untested.isEmpty)
         checked.record([:])
-        #expect(checked.untested.count == 1 && checked.omitted.isEmpty && checked.losses.isEmpty)
+        #expect(checked.untested.count == 1 && checked.omitted.isEmpty && checked.harms.flatMap(\.reasons).isEmpty)
     }
 
     @Test func aServerThatWorksIsNotLostToAWrongPort() throws {
@@ -158,27 +158,35 @@ import Testing
             #"{ id: "api_1", address: "127.0.0.1:9001" }"#, #"{ id: "api_2", address: "127.0.0.1:9002" }"#
         )
         let same = try preview("\(first), \(second)", answering: [])
-        #expect(same.candidates.isEmpty && same.losses.isEmpty && same.waiting.isEmpty)
+        #expect(same.candidates.isEmpty && same.harms.flatMap(\.reasons).isEmpty && same.waiting.isEmpty)
         let moved = first.replacing("9001", with: "9009")
-        #expect(try preview(moved, answering: [9009]).losses == [])
+        #expect(try preview(moved, answering: [9009]).harms.flatMap(\.reasons) == [])
         #expect(
-            try preview("\(moved), \(second)", answering: []).losses
+            try preview("\(moved), \(second)", answering: []).harms.flatMap(\.reasons)
                 == ["api/api_1 (127.0.0.1:9009) fails its check: refused"])
         // A correction isn't held against what was wrong before, and neither is what nobody misses.
-        #expect(try preview("\(first), \(second.replacing("9002", with: "9003"))", answering: [9003]).losses == [])
+        #expect(
+            try preview("\(first), \(second.replacing("9002", with: "9003"))", answering: [9003]).harms.flatMap(
+                \.reasons) == [])
         let added = try preview(#"\#(first), { id: "new", address: "127.0.0.1:9004" }"#, answering: [])
-        #expect(added.losses == [] && added.waiting == ["api/new (127.0.0.1:9004: refused)"])
+        #expect(added.harms.flatMap(\.reasons) == [] && added.waiting == ["api/new (127.0.0.1:9004: refused)"])
+    }
+
+    @Test(arguments: [false, true]) func aMaintenancePageDoesNotPreventAnOutage(isBackup: Bool) throws {
+        let servers =
+            #"{ id: "api_1", address: "127.0.0.1:9009" }, { address: "127.0.0.1:9004", backup: \#(isBackup) }"#
+        #expect(try preview(servers, answering: [9004]).harms.map(\.isOutage) == [isBackup])
     }
 
     @Test func aBackendIsNotLeftWithoutServers() throws {
         let other = #"{ id: "other", address: "127.0.0.1:9004" }"#
-        #expect(try preview(other, answering: [9004]).losses == [])
+        #expect(try preview(other, answering: [9004]).harms.flatMap(\.reasons) == [])
         #expect(
-            try preview(other, answering: []).losses == [
+            try preview(other, answering: []).harms.flatMap(\.reasons) == [
                 "backend api would have no server that works: api/other (127.0.0.1:9004) fails its check: refused"
             ])
         #expect(
-            try preview(#"{ id: "api_2", address: "127.0.0.1:9002" }"#, answering: []).losses
+            try preview(#"{ id: "api_2", address: "127.0.0.1:9002" }"#, answering: []).harms.flatMap(\.reasons)
                 == ["backend api would have no server that works"])
     }
 

@@ -38,6 +38,12 @@ import Testing
         #expect(outcome?.text == "cancelled the change by anna on n1; nothing changed: no revision")
     }
 
+    @Test func theAdviceToUndoARollbackNamesTheRevision() {
+        var log = RevisionLog()
+        for number in 1...4 { log.add(Revision(number: number, text: "", origin: number == 4 ? 2 : 0)) }
+        #expect(log.revisions.suffix(2).map(log.command(undoing:)) == ["triad rollback", "triad rollback 3"])
+    }
+
     @Test func withATarget() {
         let (outcome, view) = rollBack(to: nil, .success(Proposal(text: "old", coordinator: "n1", name: "", known: [])))
         #expect(view.pending == nil && outcome?.text.hasSuffix("\ncancelled the change by anna on n1") == true)

@@ -46,8 +46,8 @@ struct ServerModel {
         }
     }
 
-    /// - Parameter relisted: a new entry's server, which may have kept an operator's settings since the file dropped it.
-    mutating func edit(_ new: File, relisted: (Address) -> Server) {
+    /// - Parameter relisted: a new entry's server. In a rollback, it has the operator's settings from before.
+    mutating func edit(_ new: File, relisted: (Entry) -> Server) {
         let old = file
         let editsUnused = old.contains { used[$1.address] == nil && new[$0]?.address != $1.address }
         file = new
@@ -61,7 +61,7 @@ struct ServerModel {
                 used[entry.address] = former
                 if entry.weight != old[host]?.weight { used[entry.address]?.weight = entry.weight }
             } else if entry.address != old[host]?.address {
-                used[entry.address] = old[host] == nil ? relisted(entry.address) : Server(weight: entry.weight)
+                used[entry.address] = old[host] == nil ? relisted(entry) : Server(weight: entry.weight)
             }
         }
         guard editsUnused, used.values.contains(where: { $0.origin == .deploy }) else { return }
@@ -69,7 +69,7 @@ struct ServerModel {
         for entry in new.values where used[entry.address] == nil { used[entry.address] = Server(weight: entry.weight) }
     }
 
-    /// Whether the change to `next` must be refused.
+    /// Whether the change to `next` must be refused without consent.
     func isHarmed(by next: ServerModel) -> Bool {
         let lost = working.subtracting(next.eligible)
         let gained = next.eligible.subtracting(eligible)

@@ -20,33 +20,39 @@ import Testing
             try run.recordServersInUse()
         }
     }
+
+    @Test func noCommandTakesASiteDownAndNoRepairIsRefused() throws {
+        for seed in Seeds.requested ?? Array(1...200) {
+            let run = try ServerSafetyRun(seed: seed)
+            for _ in 0..<14 { try run.step() }
+        }
+    }
 }
 
 private final class RuleRun {
     private typealias Address = ServerModel.Address
-
-    private struct Violation: Error, CustomStringConvertible { let description: String }
 
     private let seed: UInt64
     private var random: UInt64
     private var trace: [String] = []
     private var model = ServerModel()
     private var revisions: [ServerModel.File] = []
-    private var configuration: Configuration
-    private var table = BackendTable()
-    private var index: UInt64 = 0
-    private var servers: [ActiveServer] = []
+    private var leader: ServerLeader
+
+    private var configuration: Configuration { leader.configuration }
+    private var table: BackendTable { leader.table }
+    private var servers: [ActiveServer] { leader.servers }
 
     init(seed: UInt64, _ base: Configuration) throws {
         self.seed = seed
         random = StableHash.mix(seed)
-        configuration = base
+        leader = ServerLeader(base)
         let file: ServerModel.File = [
             1: .init(address: .init(host: 1, port: 1)), 2: .init(address: .init(host: 2, port: 1)),
         ]
         model.edit(file) { _ in .init() }
         revisions = [file]
-        configuration = configured(file)
+        leader.configuration = configured(file)
         try settle()
     }
 
@@ -56,8 +62,8 @@ private final class RuleRun {
         switch pick(Array(0..<12)) {
         case 0, 1: try deploy(pick([[1], [1, 2], [1, 2], [2, 3]]).map { Address(host: $0, port: address.port) })
         case 2: try add(address)
-        case 3, 4, 5: if !servers.isEmpty { command(pick(servers)) }
-        case 6: evacuateOrRestore(address.host)
+        case 3, 4, 5: if !servers.isEmpty { try command(pick(servers)) }
+        case 6: try evacuateOrRestore(address.host)
         case 7: try edit(pick(revisions), scope: .moved)
         case 8:
             file = [:]
@@ -77,7 +83,7 @@ private final class RuleRun {
     func recordServersInUse() throws {
         trace.append("record")
         let ids = servers.map(\.id)
-        configuration.backends[0].servers = servers.map {
+        leader.configuration.backends[0].servers = servers.map {
             .init(id: $0.id.server, address: $0.address, weight: $0.weight)
         }
         for address in model.used.keys { model.used[address]?.origin = .file }
@@ -95,12 +101,7 @@ private final class RuleRun {
     private func deploy(_ targets: [Address]) throws {
         let end = pick([Deploy.Phase.deployed, .deployed, .deployed, .returned])
         trace.append("deploy \(targets): \(end)")
-        let list = ServerList(configuration: configuration, table: table)
-        begin(DeployPlanner(configuration, backend: 0, list, table).plan(to: targets.map(\.socket), origin: .command))
-        apply(table.commands(storing: FileFollower(configuration, table).baselines))
-        var progress = Deploy.Progress()
-        progress.phase = end
-        apply([try #require(table.deploys["api"]).command(.advance(progress))])
+        try leader.deploy(targets.map(\.socket), until: end)
         model.rejected = end == .returned ? Set(targets).subtracting(model.used.keys) : []
         if end == .deployed, pick([true, true, false]) { model.stopped.formUnion(model.used.keys) }
         if end == .deployed { model.deploy(targets) }
@@ -110,23 +111,23 @@ private final class RuleRun {
     private func add(_ address: Address) throws {
         guard model.used[address] == nil, model.entry(at: address) == nil else { return }
         let joinsFile = model.file[address.host] == nil && pick([true, false])
-        let id = ServerID(backend: "api", server: joinsFile ? "web\(address.host)" : "extra\(index)")
+        let id = ServerID(backend: "api", server: joinsFile ? "web\(address.host)" : "extra\(leader.index)")
         trace.append("add \(id) \(address)")
-        apply([.add(id, address: address.description)])
+        try leader.apply([.add(id, address: address.description)])
         model.used[address] = .init(origin: .added)
         guard joinsFile else { return }
         try settle()
         try edit(model.file.merging([address.host: .init(address: address)]) { $1 })
     }
 
-    private func command(_ server: ActiveServer) {
+    private func command(_ server: ActiveServer) throws {
         let weight = pick([0, 1, 2, 5])
         let admin = pick(AdminState.allCases)
         let command = pick([
             Command.remove(server.id), .setWeight(server.id, weight: weight), .setAdmin(server.id, admin),
         ])
         trace.append("\(command)")
-        apply([command])
+        try leader.apply([command])
         switch command {
         case .setWeight: model.used[server.place]?.weight = weight
         case .setAdmin: model.used[server.place]?.admin = admin
@@ -134,13 +135,13 @@ private final class RuleRun {
         }
     }
 
-    private func evacuateOrRestore(_ host: Int) {
+    private func evacuateOrRestore(_ host: Int) throws {
         var record = Evacuation(machine: "10.0.0.\(host)")
         record.address = record.machine
         model.evacuated.formSymmetricDifference([host])
         let isOut = model.evacuated.contains(host)
         trace.append("\(isOut ? "evacuate" : "restore") \(host)")
-        apply([
+        try leader.apply([
             .evacuation(
                 isOut ? .grant(record, basis: table.evacuationBasis) : .restore(machine: record.machine, token: ""))
         ])
@@ -152,19 +153,23 @@ private final class RuleRun {
             "\(scope == .all ? "apply" : "rollback") \(file.values.map { "\($0.address)*\($0.weight)" }.sorted())")
         let new = configured(file)
         // The rest of a plan is slow, and doesn't concern servers.
+        let kept = scope == .all ? table.withoutStaleState(from: configuration, to: new) : table
         let changes =
-            seed % 50 == 0
+            seed % 50 == 0 && scope == .all
             ? Plan(from: configuration, to: new, samples: [], table: table, replacedFiles: []).servers
-            : ServerChange.all(from: configuration, to: new, table)
+            : ServerChange.all(from: configuration, to: new, kept)
         let planned = changes.first?.after ?? servers
         var next = model
-        next.edit(file) { address in planned.first { $0.place == address }?.modelled ?? .init() }
+        next.edit(file) { entry in
+            scope == .all
+                ? .init(weight: entry.weight) : planned.first { $0.place == entry.address }?.modelled ?? .init()
+        }
         try require(
             Set(changes.flatMap(\.lost).map(\.place)) == model.eligible.subtracting(next.eligible), "planned losses")
         try require(
             Set(changes.flatMap(\.gained).map(\.place)) == next.eligible.subtracting(model.eligible), "planned gains")
 
-        let losses = losses(with: new, scope)
+        let losses = leader.harms(of: new, scope)
         try require(!losses.isEmpty || !model.isHarmed(by: next), "harm was accepted")
         try require(losses.isEmpty || !model.working.isSubset(of: next.working), "refused without harm: \(losses)")
         let isForced = !next.working.isEmpty && pick([true, false, false])
@@ -172,7 +177,8 @@ private final class RuleRun {
 
         let before = servers
         model = next
-        configuration = new
+        if scope == .all { try leader.apply(StaleState(in: table, from: configuration, to: new).commands) }
+        leader.configuration = new
         revisions.append(file)
         try settle()
         try require(
@@ -189,71 +195,14 @@ private final class RuleRun {
         }
     }
 
-    private func losses(with new: Configuration, _ scope: ServerPreview.Scope) -> [String] {
-        var preview = ServerPreview(from: configuration, to: new, table, scope: scope)
-        var views: Prober.Views = [:]
-        for target in preview.candidates {
-            views[target.id] = ProbeView(id: target.id, address: target.address)
-            views[target.id]?.verdict = model.stopped.contains { $0.socket == target.address } ? .down : .up
-        }
-        preview.record(views)
-        return preview.losses
-    }
-
-    // MARK: The leader
-
     /// Takes the leader's steps until none is left, and compares the result with the model.
     private func settle() throws {
-        for round in 0... {
-            try require(round < 10, "the leader doesn't come to rest")
-            checkHealth()
-            let next = FileFollower(configuration, table)
-            apply(next.commands)
-            for plan in next.plans { try run(plan) }
-            guard next.commands.isEmpty, next.plans.isEmpty else { continue }
-            apply(table.commands(storing: next.baselines))
-            break
-        }
+        leader.isStopped = { [stopped = model.stopped] address in stopped.contains { $0.socket == address } }
+        do { try leader.settle() } catch { try require(false, "\(error)") }
+        try require(leader.waits == 0, "the deploy of the file waits")
         model.rejected.subtract(model.used.keys)
         let isEqual = servers.count == model.used.count && servers.allSatisfy { model.used[$0.place] == $0.modelled }
         try require(isEqual, "in use: \(servers.map { "\($0.label) \($0.modelled)" })\nexpected: \(model.used)")
-    }
-
-    private func checkHealth() {
-        servers = ServerList(configuration: configuration, table: table).backends[0]
-        for server in servers {
-            let health: Health = model.stopped.contains(server.place) ? .down : .up
-            if health != server.health { apply([.verdict(server.id, health, reason: "", atMs: 0)]) }
-        }
-    }
-
-    private func run(_ plan: Deploy.Plan) throws {
-        begin(plan)
-        checkHealth()
-        var seen = DeployMachine.Observation()
-        seen.isFileExamined = true
-        for member in plan.servers {
-            guard let server = servers.first(where: { $0.id.server == member.name }) else { continue }
-            let isEnabled = server.operatorState == .ready && server.weight > 0 && server.evacuatedWith == nil
-            let health: DeployMachine.Condition = table[server.id]?.health == .up ? .usable : .down("down")
-            seen.servers.append((member.role, isEnabled ? health : .disabled("disabled")))
-        }
-        var machine = DeployMachine(try #require(table.deploys["api"]), now: Instant(nanoseconds: 0))
-        let progress = machine.step(seen, now: machine.since)
-        try require(progress?.phase == .deployed, "the deploy of the file waits")
-        apply([machine.deploy.command(.advance(try #require(progress)))])
-    }
-
-    private func begin(_ plan: Deploy.Plan) {
-        apply(DeployChange.begin(plan, after: table.deploys["api"], by: MemberID(0), atMs: 0) ?? [])
-    }
-
-    private func apply(_ commands: [Command]) {
-        for command in commands {
-            index += 1
-            let outcome = table.apply(Entry(index: index, term: 1, request: nil, command: command))
-            if outcome != .done { Issue.record("TRIAD_SEED=\(seed): \(command): \(outcome)") }
-        }
     }
 
     private func configured(_ file: ServerModel.File) -> Configuration {
@@ -272,7 +221,7 @@ private final class RuleRun {
     private func require(_ condition: Bool, _ text: @autoclosure () -> String) throws {
         if condition { return }
         let command = "TRIAD_SEED=\(seed) Tests/run --filter ServerRuleTests"
-        throw Violation(description: (trace + [text(), command]).joined(separator: "\n"))
+        throw ServerLeader.Failure(description: (trace + [text(), command]).joined(separator: "\n"))
     }
 }
 

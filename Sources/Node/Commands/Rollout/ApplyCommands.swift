@@ -40,7 +40,10 @@ enum ApplyCommands {
     static let apply = Subcommand(
         name: "apply", summary: "check a configuration file and apply it on all nodes", positionals: file,
         options: options + [
-            withFiles, .flag("yes", "consent to the lines of the plan that can do harm"),
+            withFiles,
+            .flag(
+                "yes",
+                "consent to the lines of the plan that can do harm, and to replacing some servers with stopped ones"),
             .flag("no-canary", "skip the canary"),
             .flag("at-once", "skip the plan, the checks of new servers and VIPs, and the canary"),
         ],
@@ -63,6 +66,7 @@ enum ApplyCommands {
         details: [
             "N is a number from `triad history`; by default the revision before the current one. It becomes a new revision at once,",
             "without a plan or a canary. Files are restored only if a later revision replaced them and nothing changed them since.",
+            "Backends keep the servers from `triad deploy`, unless you pass --overwrite.",
         ],
         run: { (arguments) throws(UsageError) in
             var order = try Order(arguments, "rollback")

@@ -80,7 +80,9 @@ extension ServerRecord {
 }
 
 extension Configuration.Server {
-    package var targetHash: UInt64 { StableHash.of(target.description.utf8) }
+    /// `ADDRESS:PORT` or `NAME:PORT`.
+    package var targetText: String { target.description }
+    package var targetHash: UInt64 { StableHash.of(targetText.utf8) }
 }
 
 extension Configuration.Backend {

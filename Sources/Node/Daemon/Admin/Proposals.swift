@@ -17,7 +17,8 @@ final class Proposals: Component {
             let proposer = waiting.removeValue(forKey: request) ?? .nobody
             switch (proposer, outcome) {
             case (.nobody, _): break
-            case (.deploy, _), (.documents, _), (.overrides, _), (.request, _): announce(.decided(proposer, outcome))
+            case (.deploy, _), (.documents, _), (.overrides, _), (.request, _), (.reset, _):
+                announce(.decided(proposer, outcome))
             case (.client(let ticket, let code, let text), .done): respond(ticket, code, text)
             case (.client(let ticket, _, _), .refused(let reason)): respond(ticket, 409, reason)
             case (.client(let ticket, _, _), .unacknowledged(let reason)): respond(ticket, 503, reason)

@@ -172,6 +172,8 @@ enum Proposer {
     case nobody, documents, overrides
     /// The leader's own steps have no ticket.
     case deploy(backend: String, AdminTicket?)
+    /// An apply that removes stale state, with the entries that follow.
+    case reset(procedure: UInt64, remaining: [Command])
     /// The component that is handling this request.
     case request(AdminTicket)
     /// An operator, with the response to a success.

@@ -201,7 +201,7 @@ final class Reload: Component {
 
     private func refuse(_ file: Configuration, _ objection: String) {
         state.refusedText = file.source.hash
-        finish(problem: "\(objection). If that is intended, use `triad apply --at-once`")
+        finish(problem: objection)
     }
 
     private func reviewDeferredFile(_ view: NodeView) {
@@ -287,8 +287,9 @@ final class Reload: Component {
 extension ServerPreview {
     /// Why the file must not be loaded; nil if it may.
     fileprivate var objection: String? {
-        let reasons = losses + untested.map { "\($0) didn't respond to its check in time" }
-        return reasons.isEmpty ? nil : reasons.prefix(5).joined(separator: "; ")
+        if let refusal = harms.refusal(consent: "use `triad apply FILE --yes`") { return refusal }
+        if untested.isEmpty { return nil }
+        return "no check result arrived in time for \(untested.listed(atMost: 5)). Reload again, or use `triad apply`"
     }
 }
 

@@ -47,6 +47,10 @@ final class Rollouts: Component {
             announce(.canaryStepped(query, machine.participant.state(for: request)))
         case .documentWritten(let change, .procedure(let id), .failure(let problem)):
             advance(.procedure(id, .writeFailed(version: change.replaced, reason: problem.description)), view)
+        case .decided(.reset(let id, let remaining), let outcome):
+            // Older nodes can't end an override, which the examination has reported.
+            guard case .unacknowledged(let reason) = outcome else { return reset(remaining, for: id) }
+            advance(.procedure(id, .wasReset(problem: reason)), view)
         case .secondElapsed, .core(.documentsChanged), .configurationChanged: isStale = true
         case .tick:
             while let (id, result) = jobs.take() { complete(id, result, view) }
@@ -108,6 +112,7 @@ final class Rollouts: Component {
                 carryOut(.request(node: node, .sample), of: id, view)
             }
             draftIfSampled(id, view)
+        case .reset(let commands): reset(commands, for: id)
         case .write(let log, let version):
             guard let change = log.change(replacing: version, keys: view.configuration.gossip.keys) else {
                 let reason = "the revision can't be sealed without OpenSSL"
@@ -123,6 +128,14 @@ final class Rollouts: Component {
             if id == ChangeMachine.ownID, outcome.status == 503 { record(.reload, outcome.text, level: .warning) }
             announce(.procedureFinished(id, outcome))
         }
+    }
+
+    /// Proposes one entry at a time, so that a large backend doesn't fill the queue that operators' changes share.
+    private func reset(_ commands: [Command], for id: UInt64) {
+        guard let next = commands.first, machine.isRunning(id) else {
+            return announce(.procedure(id, .wasReset(problem: nil)))
+        }
+        announce(.propose(next, .reset(procedure: id, remaining: Array(commands.dropFirst()))))
     }
 
     private func draftIfSampled(_ id: UInt64, _ view: NodeView) {

@@ -27,7 +27,7 @@ package enum EditedFile {
         guard record.running != file.source.hash, let former = stored.lastGood(record) else { return nil }
 
         let preview = ServerPreview(from: former, to: file, table, label: "start", scope: .overridden)
-        let isHarmless = preview.isChecked && preview.losses.isEmpty
+        let isHarmless = preview.isChecked && preview.harms.isEmpty
         // A revision was judged before the cluster agreed on it.
         let isRevision = RevisionLog(table.documents[RevisionLog.document], keys: keys)?.ends(with: file) == true
         if isHarmless || isRevision || file.witness != nil || former.hasLostPort(absentFrom: file) {

@@ -21,6 +21,13 @@ package struct Proposal: Sendable, Equatable {
     var isPrivileged = false
 
     private static let rollbackPrefix = "rollback to "
+    private static let consent = "consent"
+
+    /// The operator accepts harm that leaves each backend a working server. An entry of `known`, like `rollbackTarget`.
+    var hasConsent: Bool {
+        get { known.contains(Self.consent) }
+        set { known = known.filter { $0 != Self.consent } + (newValue ? [Self.consent] : []) }
+    }
 
     /// The revision that a rollback returns to; nil for other changes.
     // WHY an entry of `known`: older nodes reject a request with more fields, but ignore a hash that they don't have.
@@ -51,8 +58,6 @@ package struct Examination: Sendable, Equatable {
 
     /// Begins the warning about a file that a rollback skips. A wire format: the coordinator looks for it.
     static func notRestored(_ path: String) -> String { "\(path.printable) is not restored" }
-
-    static let override = "If that is intended, use --at-once, which also skips the plan and the canary"
 
     /// Why the node can't use the configuration; empty: it can.
     var objection = ""
@@ -93,7 +98,8 @@ package struct Examination: Sendable, Equatable {
         let reasons = failures.map { "on \($1.sorted().listed), \($0)" }.sorted().joined(separator: "; ")
         let untried = findings.filter(\.value.isFromEarlierVersion).keys.sorted()
         let rest = untried.isEmpty ? "" : "; the earlier version of Triad on \(untried.listed) can't try them"
-        return "no node would pass the leadership checks: \(reasons)\(rest). \(override)"
+        return "no node would pass the leadership checks: \(reasons)\(rest). "
+            + "Correct the checks, or start the service that they check first"
     }
 
     var bytes: [UInt8] {

@@ -166,7 +166,7 @@ package struct Examiner: Sendable {
                 guard let (answers, table) = known else {
                     examiner.recordUntested(
                         ["new names", "servers", "leadership checks"], because: "the node was examining another change")
-                    return try examiner.conclude(candidate, losses: [])
+                    return try examiner.conclude(candidate, harms: [])
                 }
                 var preview = ServerPreview(
                     from: used.located(by: answers), to: fresh.located(by: answers), table,
@@ -210,8 +210,8 @@ package struct Examiner: Sendable {
                     checked.untested + leadership.untested(views), because: "no result arrived in time")
                 examiner.recordUntested(checked.omitted, because: "the change affects too many servers")
                 examiner.recordUntested(leadership.awaitingScripts, because: "the script isn't on the node yet")
-                let losses = examiner.record(checked, leadership.result(views, today: views))
-                return try examiner.conclude(candidate, losses: losses)
+                let harms = examiner.record(checked, leadership.result(views, today: views))
+                return try examiner.conclude(candidate, harms: harms)
             })
     }
 
@@ -224,19 +224,30 @@ package struct Examiner: Sendable {
     }
 
     /// - Returns: what would stop working.
-    private mutating func record(_ preview: ServerPreview, _ leadership: Examination.Leadership) -> [String] {
+    private mutating func record(_ preview: ServerPreview, _ leadership: Examination.Leadership)
+        -> [ServerPreview.Harm]
+    {
         let (waiting, closed) = (preview.waiting, preview.closedPorts)
         findings.note = waiting.isEmpty ? "" : "no requests yet for \(waiting.listed(atMost: 5))"
         findings.leadership = leadership
         findings.warnings += closed.filter { !$0.isServed }.prefix(5).map(\.text)
         if case .fails(let reason) = leadership { findings.warnings.append("it can't own the VIP, because \(reason)") }
-        return preview.losses + closed.filter(\.isServed).map(\.text)
+        let unreachable = closed.filter(\.isServed).map {
+            ServerPreview.Harm(
+                isOutage: true, reasons: [$0.text], remedy: "Start the server first, or correct its port")
+        }
+        return unreachable + preview.harms
     }
 
-    private mutating func conclude(_ candidate: Candidate, losses: [String]) throws -> ExaminationStep {
-        if isRollback, losses.isEmpty { return .done(findings) }
-        let problem = losses.isEmpty ? conflict(ofVIPsIn: candidate.file) : losses.prefix(5).joined(separator: "; ")
-        if let problem { throw ChangeError(description: "\(problem). \(Examination.override)") }
+    private mutating func conclude(_ candidate: Candidate, harms: [ServerPreview.Harm]) throws -> ExaminationStep {
+        if let refusal = harms.unaccepted(hasConsent: proposal.hasConsent).refusal(consent: "add --yes") {
+            let editing = proposal.rollbackTarget.map { ". `triad show \($0)` prints a file to correct and apply" }
+            throw ChangeError(description: refusal + (editing ?? ""))
+        }
+        findings.warnings += harms.flatMap(\.reasons).prefix(20)
+        if !isRollback, let conflict = conflict(ofVIPsIn: candidate.file) {
+            throw ChangeError(description: "\(conflict). Choose another address, or free this one first")
+        }
         return .done(findings)
     }
 

@@ -11,6 +11,8 @@ package struct RevisionDraft: Sendable, Equatable {
     package var log: RevisionLog
     /// Remarks for the operator, such as files that a rollback doesn't restore.
     var notes: [String] = []
+    /// The entries that remove the revision's `StaleState`.
+    var resets: [Command] = []
 }
 
 extension NodeSnapshot {
@@ -23,13 +25,18 @@ extension NodeSnapshot {
         // After a manual edit, the last revision is the configuration before the current one.
         let drifted = driftedFrom > 0 ? driftedFrom : nil
         let target = order.isRollback ? try Self.rollbackTarget(order.revision ?? drifted, in: log) : nil
-        let text = try target.map { try content($0.text, .text, from: $0.node) } ?? order.text
+        var text = try target.map { try content($0.text, .text, from: $0.node) } ?? order.text
         var proposal = Proposal(
             text: try file.history.keep(text, as: .text), coordinator: id,
             name: target.map { "revision \($0.number)" } ?? order.name, known: [log.last?.text ?? running],
             isAtOnce: order.isAtOnce && !order.checksServers || order.isPlan,
             isPrivileged: order.client.restriction == nil)
         proposal.rollbackTarget = target?.number
+        proposal.hasConsent = order.acceptsPlan || order.isRollback
+        if order.isRollback, !order.overwrites {
+            text = try keepingDeployedServers(in: text, proposal)
+            proposal.text = try file.history.keep(text, as: .text)
+        }
         // Each node works out the files of a rollback itself. Older versions can't, so they get this node's result.
         let files =
             order.isRollback
@@ -49,7 +56,11 @@ extension NodeSnapshot {
         let former = try formerText(text, findings, log, overwrites: order.overwrites)
         let changed = Set(findings.values.flatMap(\.changedFiles)).sorted().map(\.printable)
         let target = proposal.rollbackTarget.flatMap { log[$0] }
-        if target != nil, !order.overwrites { try requireServersKept(proposal, text, isForced: !order.checksServers) }
+        var notes = Self.notes(findings, isRollback: target != nil)
+        if let target, !order.overwrites {
+            notes += try requireServersKept(
+                proposal, text, of: target, changesFiles: !changed.isEmpty, isForced: !order.checksServers)
+        }
         // New files need a revision even if all reachable nodes have them: other nodes get them from the log.
         if let last = log.last, last.text == proposal.text, proposal.files == nil || proposal.files == last.ownFiles,
             changed.isEmpty, order.confirmSeconds == 0,
@@ -77,13 +88,22 @@ extension NodeSnapshot {
         let edited = replaces ? formerVersions(findings) : []
         next.add(fresh, replacing: replaces ? try keepReplaced(by: sent, edited, after: log.last, text) : nil)
 
-        var notes = Self.notes(findings, isRollback: target != nil)
         if fresh.fileNames != changed { notes.append("all changed files: \(changed.joined(separator: ", "))") }
         for file in order.files?.files ?? [] where !sent.contains(file) {
             notes.append("\(file.path.printable) is not sent, because it holds the admin token or a gossip key")
         }
         if target != nil { notes += secretNotes(text) }
-        return RevisionDraft(log: next, notes: notes)
+        // A backend that only a manual edit on this node has removed is still in use.
+        let isAgreed = running == log.last?.text || findings.values.allSatisfy { $0.running == running }
+        return RevisionDraft(
+            log: next, notes: notes, resets: target == nil && isAgreed ? try resets(for: proposal, text) : [])
+    }
+
+    private func resets(for proposal: Proposal, _ text: [UInt8]) throws -> [Command] {
+        guard !agreed.deploys.all.isEmpty || agreed.records.contains(where: { $0.hasOverride || $0.hasOrders }) else {
+            return []
+        }
+        return StaleState(in: agreed, from: configuration, to: try load(text, proposal)).commands
     }
 
     /// Builds the revision that returns to the last confirmed one.
@@ -128,29 +148,6 @@ extension NodeSnapshot {
             description:
                 "there is no earlier revision to return to; see `triad history`. To discard an edit that isn't in use, "
                 + "run `triad show > FILE` and `triad apply FILE --overwrite`")
-    }
-
-    /// A rollback has no plan that could ask for consent.
-    private func requireServersKept(_ proposal: Proposal, _ text: [UInt8], isForced: Bool) throws {
-        let deployed = agreed.deploys.all.filter { $0.isRunning || $0.overridesFile }
-        if deployed.isEmpty, agreed.evacuations.isEmpty { return }
-        let new = try filePlan(for: proposal, text).plan.net.preview(text, of: file) { try $0.get() }
-        let before = ServerList(configuration: configuration, table: agreed)
-        if let loss = ServerList(configuration: new, table: agreed).newlyEvacuated(since: before).first {
-            throw ChangeError(description: "with \(proposal.name), \(loss). If that is intended, use --overwrite")
-        }
-        let replaced = ServerChange.all(from: configuration, to: new, agreed).filter(\.replacesDeployed).flatMap(
-            \.before)
-        let lost = deployed.filter { deploy in
-            let plan = deploy.plan
-            guard deploy.isRunning else { return replaced.contains { $0.id.backend == plan.backend } }
-            return new.backends.contains { $0.name == plan.backend && $0.serversDigest != plan.fileDigest }
-        }
-        if lost.isEmpty || isForced { return }
-        throw ChangeError(
-            description:
-                "\(proposal.name) has other `servers` for \(lost.map(\.plan.backend).listed), which would replace the deployed ones. If that is intended, use --overwrite"
-        )
     }
 
     /// The configuration that the change replaces.

@@ -16,6 +16,15 @@ package struct ServerPreview: Sendable {
         case overridden
     }
 
+    /// How a change would harm one backend.
+    package struct Harm: Sendable {
+        /// Clients would get errors, so consent isn't enough.
+        let isOutage: Bool
+        let reasons: [String]
+        /// A next step that keeps the backend working.
+        let remedy: String
+    }
+
     private static let candidatesMax = 300
 
     private let before: ServerList
@@ -32,6 +41,8 @@ package struct ServerPreview: Sendable {
     private let changes: [ServerChange]
     /// By backend: `Deploy.rejected`.
     private let rejected: [String: [String]]
+    /// By backend: `ServerChange.relisted`. Only a reload has no plan that asks about these.
+    private let relisted: [String: [String]]
     /// The backends that are judged.
     private let judged: Set<String>
     private let label: String
@@ -44,9 +55,13 @@ package struct ServerPreview: Sendable {
     ) {
         self.label = label
         before = ServerList(configuration: old, table: table)
-        after = ServerList(configuration: new, table: table.relocated(from: old, to: new).following(new))
+        let kept = scope == .all ? table.withoutStaleState(from: old, to: new) : table
+        after = ServerList(configuration: new, table: kept.relocated(from: old, to: new).following(new))
         changes = ServerChange.all(from: old, before, to: new, after)
         rejected = Dictionary(table.deploys.all.map { ($0.plan.backend, $0.rejected) }) { first, _ in first }
+        relisted = Dictionary(
+            (scope == .overridden ? changes : []).map { ($0.backend, $0.relisted(table)) }
+        ) { first, _ in first }
         let moved = changes.filter { $0.lost.contains(where: \.isUp) }.filter { change in
             scope != .overridden
                 || change.before.contains {
@@ -161,18 +176,38 @@ package struct ServerPreview: Sendable {
     /// The `maint` and `drain` states that end.
     package var endedStates: [String] { changes.flatMap(\.endedStates) }
 
-    /// Why the change would harm the servers in use; empty if it wouldn't.
-    package var losses: [String] {
+    /// Empty if the change would harm no server in use. Outages come first.
+    package var harms: [Harm] {
         let changes = Dictionary(changes.map { ($0.backend, $0) }) { first, _ in first }
-        return zip(after.names, after.backends).filter { judged.contains($0.0) }.flatMap { name, servers in
-            let failures = failures(of: servers, in: name)
-            guard let change = changes[name] else { return failures }
-            let losses = failures.isEmpty ? [badReplacement(change)].compactMap(\.self) : failures
-            let isOverridden =
-                rejected[name] != nil || change.before.contains { $0.origin == .added || $0.origin == .deploy }
-            let needsRemedy = !losses.isEmpty && !change.lost.isEmpty && (isOverridden || failures.isEmpty)
-            return needsRemedy ? Array(losses.prefix(3)) + [change.remedy] : losses
+        let all = zip(after.names, after.backends).filter { judged.contains($0.0) }.compactMap { name, servers in
+            harm(to: name, servers, changes[name])
         }
+        return all.filter(\.isOutage) + all.filter { !$0.isOutage }
+    }
+
+    private func harm(to name: String, _ servers: [ActiveServer], _ change: ServerChange?) -> Harm? {
+        let rejected = change.map(rejectedServers) ?? []
+        let usable = servers.filter { server in mayWork(server) && !rejected.contains { $0.id == server.id } }
+        let isEmpty = served.contains(name) && !open.contains(name) && usable.isEmpty
+        // A backup server is usually a maintenance page.
+        let isOutage = usable.allSatisfy(\.isBackup)
+        let keeping = change.flatMap { $0.lost.isEmpty ? nil : "; \($0.remedy)" } ?? ""
+        if let change, !rejected.isEmpty {
+            let reason =
+                "\(change.replacement) with \(rejected.map(\.label).listed(atMost: 3)), which the last deploy rejected"
+            return Harm(
+                isOutage: isOutage, reasons: [reason], remedy: "Use `triad deploy` for a corrected version\(keeping)")
+        }
+        var reasons = failures(of: servers, in: name, isEmpty: isEmpty)
+        if reasons.isEmpty { reasons = change.flatMap(stoppedReplacement).map { [$0] } ?? [] }
+        if !reasons.isEmpty {
+            let isEvacuated = servers.contains { $0.evacuatedWith != nil }
+            let step = isEvacuated && isOutage ? "Run `triad restore` first" : "Start these servers first"
+            return Harm(isOutage: isOutage, reasons: reasons, remedy: "\(step), or correct the file\(keeping)")
+        }
+        guard let returning = relisted[name], !returning.isEmpty else { return nil }
+        let reason = "backend \(name) would return to \(returning.listed(atMost: 3)), which a deploy has replaced"
+        return Harm(isOutage: false, reasons: [reason], remedy: "Use `triad deploy` to return to them\(keeping)")
     }
 
     /// A server that the change removes from a judged backend passes this node's own check.
@@ -197,11 +232,10 @@ package struct ServerPreview: Sendable {
     }
 
     /// The servers that work today and would fail, or that the backend would have no working server.
-    private func failures(of servers: [ActiveServer], in name: String) -> [String] {
+    private func failures(of servers: [ActiveServer], in name: String, isEmpty: Bool) -> [String] {
         let failing = servers.filter { view(of: $0)?.verdict == .down && $0.admin == .ready }
         let lost = failing.filter { isUp($0.id) }
-        let hasHope = open.contains(name) || servers.contains(where: mayWork)
-        guard served.contains(name), !hasHope, lost.isEmpty else { return lost.map(describe) }
+        guard isEmpty, lost.isEmpty else { return lost.prefix(3).map(describe) }
         let evacuated = servers.compactMap { server in
             server.evacuatedWith.map { "\(server.name) is evacuated with \($0)" }
         }
@@ -214,21 +248,14 @@ package struct ServerPreview: Sendable {
         server.isEligible && (view(of: server).map { $0.verdict != .down } ?? (server.health == .up))
     }
 
-    private func badReplacement(_ change: ServerChange) -> String? {
+    private func stoppedReplacement(_ change: ServerChange) -> String? {
         let lost = change.lost.filter(\.isUp)
-        if lost.isEmpty { return nil }
-        let replaces = "backend \(change.backend) would replace \(lost.map(\.label).listed(atMost: 3))"
-        let bad = rejectedServers(of: change)
-        if !bad.isEmpty {
-            return "\(replaces) with \(bad.map(\.label).listed(atMost: 3)), which the last deploy rejected; "
-                + "use `triad deploy` for a corrected version"
-        }
         let stopped = change.gained.filter { view(of: $0)?.verdict == .down && !$0.isSpare }
         let working = change.gained.count(where: mayWork)
         guard ServerChange.replacesWithStopped(lost: lost.count, working: working, stopped: stopped.count) else {
             return nil
         }
-        return "\(replaces) with stopped servers: \(stopped.prefix(3).map(describe).joined(separator: "; "))"
+        return "\(change.replacement) with stopped servers: \(stopped.prefix(3).map(describe).joined(separator: "; "))"
     }
 
     /// The new servers that pass their health check, and would get requests that they can't accept.
@@ -255,6 +282,24 @@ package struct ServerPreview: Sendable {
     }
 
     private func reason(_ server: ActiveServer) -> String { view(of: server)?.reason ?? "" }
+}
+
+extension [ServerPreview.Harm] {
+    func unaccepted(hasConsent: Bool) -> Self { filter { $0.isOutage || !hasConsent } }
+
+    /// Why the change is refused, and what to do; nil if there is no harm.
+    /// - Parameter consent: how the operator accepts a harm that is no outage.
+    package func refusal(consent: String) -> String? {
+        guard let first else { return nil }
+        let acceptance = contains(where: \.isOutage) ? "" : ". If the change is intended, \(consent)"
+        return "\(flatMap(\.reasons).prefix(5).joined(separator: "; ")). \(first.remedy)\(acceptance)"
+    }
+}
+
+extension ServerChange {
+    fileprivate var replacement: String {
+        "backend \(backend) would replace \(lost.filter(\.isUp).map(\.label).listed(atMost: 3))"
+    }
 }
 
 extension BackendTable {

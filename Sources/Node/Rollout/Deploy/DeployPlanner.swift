@@ -119,7 +119,18 @@ package struct DeployPlanner {
         let listedIDs = Dictionary(active.map { ($0.id, $0.listedID ?? $0.id.server) }) { first, _ in first }
         plan.overridesAfter = Set(plan.ids(.new, .kept).map { listedIDs[$0] ?? $0.server }) != Set(configured.map(\.id))
         if !plan.overridesAfter { plan.servers += obsolete.map { .init($0.id.server, at: "", .obsolete) } }
+        plan.servers += replaced(before: plan).servers(passedOnFor: backend)
         return plan
+    }
+
+    private func replaced(before plan: Deploy.Plan) -> ReplacedServers {
+        var replaced = ReplacedServers(after: table.deploys[backend.name])
+        let named = configured.filter { $0.hostName != nil && !isRemoved($0.id) }
+        replaced.remove(plan.addresses(.old, .kept) + named.map(\.targetText))
+        // The plan's own servers have only addresses.
+        let leaving = Set(plan.ids(.old).map(\.server))
+        if plan.origin != .file { replaced.add(named.filter { leaving.contains($0.id) }.map(\.targetText)) }
+        return replaced
     }
 }
 

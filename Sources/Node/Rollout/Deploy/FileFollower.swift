@@ -113,7 +113,7 @@ package struct FileFollower {
         let backend = configuration.backends[index]
         guard let last = table.deploys[backend.name], last.plan.fileDigest != backend.serversDigest else { return nil }
         let deployed = unlistedDeployedServers(overrides)
-        guard last.overridesFile || !deployed.isEmpty else { return nil }
+        guard last.overridesFile || !deployed.isEmpty else { return planAcceptingReturn(index, overrides, after: last) }
         let replaced = replacedEntries(overrides)
         let edited = replaced.filter { overrides.baseline(of: $0) == nil || overrides.isRelisted($0) }
         let unused = Set(overrides.unused).intersection(replaced)
@@ -126,6 +126,20 @@ package struct FileFollower {
         var plan = DeployPlanner(configuration, backend: index, servers, table)
             .planToFile(returning: Set(returning.map(\.server)), leaving: Set(leaving.map(\.id.server)))
         plan.overridesAfter = leaving.count < deployed.count || returning != unused
+        return plan
+    }
+
+    /// Records that the file has brought replaced servers back, so that later changes may move them without consent.
+    private mutating func planAcceptingReturn(_ index: Int, _ overrides: BackendOverrides, after last: Deploy)
+        -> Deploy.Plan?
+    {
+        let replaced = ReplacedServers(after: last)
+        let hasReturned = configuration.backends[index].servers.contains { entry in
+            replaced.contains(entry.targetText) && !overrides.unused.contains { $0.server == entry.id }
+        }
+        guard hasReturned else { return nil }
+        var plan = DeployPlanner(configuration, backend: index, servers, table).planToFile(returning: [], leaving: [])
+        plan.overridesAfter = false
         return plan
     }
 

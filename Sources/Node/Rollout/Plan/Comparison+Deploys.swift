@@ -7,7 +7,32 @@ import Proxy
 
 extension Comparison {
     func deployChanges(_ table: BackendTable?, _ following: BackendTable?, _ servers: [ServerChange]) -> [Plan.Change] {
-        (table?.deploys.all ?? []).filter { $0.isRunning || $0.overridesFile }.compactMap { deploy in
+        guard let table else { return [] }
+        return overrideChanges(table, following, servers) + servers.compactMap { Self.returnChange($0, table) }
+            + staleStateChanges(table)
+    }
+
+    private static func returnChange(_ change: ServerChange, _ table: BackendTable) -> Plan.Change? {
+        let relisted = change.relisted(table)
+        if relisted.isEmpty { return nil }
+        let text =
+            "backend \(change.backend) would return to \(relisted.listed(atMost: 4)), which a deploy has replaced; "
+        return Plan.Change(kind: .deploy, text: text + change.remedy, isDisruptive: true)
+    }
+
+    private func staleStateChanges(_ table: BackendTable) -> [Plan.Change] {
+        let servers = StaleState(in: table, from: old.configuration, to: new.configuration).servers
+        if servers.isEmpty { return [] }
+        let text =
+            "added backends and servers start without stored state, so earlier commands and deploys no longer apply to "
+            + servers.map(\.description).listed(atMost: 6)
+        return [Plan.Change(kind: .serverState, text: text)]
+    }
+
+    private func overrideChanges(_ table: BackendTable, _ following: BackendTable?, _ servers: [ServerChange])
+        -> [Plan.Change]
+    {
+        table.deploys.all.filter { $0.isRunning || $0.overridesFile }.compactMap { deploy in
             let name = deploy.plan.backend
             guard old.backend(named: name) != nil else { return nil }
             let isUndone = deploy.progress.phase == .failed || deploy.progress.phase == .returned

@@ -22,7 +22,7 @@ extension NodeSnapshot {
         }
         let (old, unknown) = Self.baseline(configuration, on: id, findings, replacedFiles)
         let text = try content(proposal.text, .text, from: proposal.coordinator)
-        let new = try filePlan(for: proposal, text).plan.net.preview(text, of: file) { try $0.get() }
+        let new = try load(text, proposal)
         var plan = Plan(
             from: old, to: new, samples: samples, table: table,
             replacedFiles: Set(findings.values.flatMap(\.changedFiles)).sorted(),

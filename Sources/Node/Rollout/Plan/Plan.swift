@@ -67,7 +67,7 @@ package struct Plan: Sendable {
         if new.agreedCertificates.isEmpty { new.agreedCertificates = old.agreedCertificates }
         new.discover(from: old.discovery.source)
         var tally = PlanTally(samples.flatMap(\.entries))
-        let following = table?.following(new)
+        let following = table?.withoutStaleState(from: old, to: new).following(new)
         var comparison = Comparison(
             old: Routing(old, table: table), new: Routing(new, table: following), hosts: tally.hosts)
         tally.compare(by: &comparison)

@@ -17,6 +17,8 @@ struct ServerChange: Sendable {
     private var pendingNames: [String] = []
     /// The lost servers whose host names return under another id, so that their traffic stays.
     private var renamed: Set<ServerID> = []
+    /// The host names and addresses that the backend's `servers` newly lists.
+    private var newTargets: [String] = []
 
     /// The backends whose servers differ. A renamed backend is compared with the one that its frontends used.
     static func all(from old: Configuration, _ before: ServerList, to new: Configuration, _ after: ServerList)
@@ -31,6 +33,10 @@ struct ServerChange: Sendable {
                 return nil
             }
             var change = ServerChange(name, before.backends[source], after.backends[index])
+            let formerTargets = Set(old.backends[source].servers.map(\.targetText))
+            change.newTargets = new.backends[index].servers.map(\.targetText).filter {
+                !formerTargets.contains($0)
+            }
             let formerIDs = old.backends[source].name == name ? old.backends[source].servers.map(\.id) : []
             let known = Set(formerIDs + change.after.compactMap(\.listedID))
             let pending = new.backends[index].servers.filter { !known.contains($0.id) && $0.weight > 0 }
@@ -58,6 +64,19 @@ struct ServerChange: Sendable {
     }
 
     var replacesDeployed: Bool { before.absent(from: after).contains { $0.origin == .deploy } }
+
+    /// The servers that a deploy has replaced, and that the file brings back.
+    func relisted(_ table: BackendTable) -> [String] {
+        let former = before.first?.id.backend ?? backend
+        let replaced = ReplacedServers(after: table.deploys[former])
+        // A renamed backend loses its overrides, which `replacesDeployed` tells.
+        let returning = former == backend ? after.map(\.address.description) : []
+        return Set(newTargets + returning).subtracting(before.map(\.address.description)).filter(replaced.contains)
+            .sorted()
+    }
+
+    /// The change removes deployed servers that the file doesn't list, or brings back servers that a deploy has replaced.
+    func undoesDeploy(_ table: BackendTable) -> Bool { replacesDeployed || !relisted(table).isEmpty }
 
     var keepsAddresses: Bool { Set(before.map(\.address)) == Set(after.map(\.address)) }
 

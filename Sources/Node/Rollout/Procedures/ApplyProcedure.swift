@@ -7,12 +7,13 @@
 //   examining   every reachable node's findings                           drafting
 //   drafting    the next revision and the plan                            canary, verifying, or the end of a plan
 //   canary      its result                                                verifying
-//   verifying   every node to confirm that its file wasn't edited         committing
+//   verifying   every node to confirm that its file wasn't edited         resetting, or committing
+//   resetting   the log to have removed the change's `StaleState`         committing
 //   committing  the log to have the revision                              awaiting
 //   awaiting    every reachable node to use it                            the end
 //   releasing   the log to show that the change has stopped               the end
 //
-// Nothing changes before the write in `committing`, whichever node crashes. After it, each node follows the log by
+// Nothing in use changes before the write in `committing`, whichever node crashes. After it, each node follows the log by
 // itself.
 
 import Gossip
@@ -33,7 +34,7 @@ struct ApplyProcedure: ChangeProcedure {
         case new, proposing, locking, examining, drafting
         case cancelling(LogEditor, ChangeError)
         case canary(CanaryRun)
-        case verifying, committing
+        case verifying, resetting, committing
         case awaiting(Rollout)
         case releasing(ChangeOutcome)
         case finished
@@ -175,6 +176,8 @@ struct ApplyProcedure: ChangeProcedure {
             try decide(view, now: now)
         case (.canary(let run), _): try watch(run, event, log, view, now: now)
         case (.verifying, _): try verify(event, view, now: now)
+        case (.resetting, .wasReset(let problem?)): throw Stop("\(problem). Try again", status: 503)
+        case (.resetting, .wasReset(nil)): beginCommit(view, now: now)
         case (.committing, _): commit(view, now: now)
         case (.awaiting(let rollout), _): awaitRollout(rollout, event, view, now: now)
         case (.releasing(let outcome), _): release(outcome, view, now: now)
@@ -268,7 +271,11 @@ struct ApplyProcedure: ChangeProcedure {
         while let effect = run.nextEffect() { effects.append(effect) }
         phase = .canary(run)
         canaryResult = run.result
-        if case .failed(let reason) = run.result { throw Stop("canary failed: \(reason)") }
+        if case .failed(let reason) = run.result {
+            throw Stop(
+                "canary failed: \(reason)\nAll clients use the previous configuration. Correct the cause, and apply again"
+            )
+        }
         if run.result != nil { return verifyFiles(view, now: now) }
         guard let node = run.servingNode, var pending = log.pending, pending.canary.isEmpty else { return }
         pending.canary = node
@@ -290,6 +297,12 @@ struct ApplyProcedure: ChangeProcedure {
                 .cancelled)
         }
         guard try haveAllResponded(to: .fileDigest, event, view, now: now) else { return }
+        guard let resets = draft.revision?.resets, !resets.isEmpty else { return beginCommit(view, now: now) }
+        enter(.resetting, timeout: nil, now: now)
+        effects.append(.reset(resets))
+    }
+
+    private mutating func beginCommit(_ view: ChangeView, now: Instant) {
         enter(.committing, timeout: writeTimeout(view), now: now)
         commit(view, now: now)
     }

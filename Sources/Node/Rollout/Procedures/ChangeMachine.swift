@@ -47,7 +47,7 @@ package struct ChangeMachine {
         return procedures.reduce(others) { earlier($0, $1.procedure.deadline) }
     }
 
-    func isRunning(_ id: UInt64) -> Bool { procedures.contains { $0.id == id } }
+    package func isRunning(_ id: UInt64) -> Bool { procedures.contains { $0.id == id } }
 
     package mutating func nextEffect() -> Effect? { effects.isEmpty ? nil : effects.removeFirst() }
 

@@ -19,6 +19,8 @@ package indirect enum ProcedureEvent: Sendable {
     case response(node: String, to: PeerRequest, Result<PeerResponse, PeerRequestError>)
     case proposed(Result<Proposal, ChangeError>)
     case drafted(Result<ChangeDraft, ChangeError>)
+    /// The entries of `reset` were decided, or the cluster didn't acknowledge one for this reason.
+    case wasReset(problem: String?)
     /// A write was refused or not acknowledged, and may still take effect. A successful write shows in the view.
     case writeFailed(version: UInt64, reason: String)
 }
@@ -30,6 +32,8 @@ package indirect enum ProcedureEffect: Sendable {
     case propose(ChangeOrder, RevisionLog)
     /// Works out the next revision and the plan. The result is `drafted`.
     case draft(ChangeOrder, Proposal, [String: Examination], RevisionLog)
+    /// Proposes these entries in order. The result is `wasReset`.
+    case reset([Command])
     /// Replaces the agreed log, if it still has this version.
     case write(RevisionLog, version: UInt64)
     /// Like `write`, with one more revision that returns to the last confirmed configuration.

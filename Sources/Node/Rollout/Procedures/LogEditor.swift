@@ -82,8 +82,8 @@ struct LogEditor: ChangeProcedure {
             if log[number]?.isConfirmed == true { return done("revision \(number) is confirmed") }
             return log.last.flatMap { $0.number == number ? nil : late("there is \($0.attribution)") }
         case .undo(let number, _, _):
-            if log[number]?.isConfirmed == true {
-                return late("revision \(number) is confirmed. `triad rollback` undoes it")
+            if let revision = log[number], revision.isConfirmed {
+                return late("revision \(number) is confirmed. `\(log.command(undoing: revision))` undoes it")
             }
             return log.last.flatMap {
                 $0.number == number ? nil : done("revision \(number) is undone by revision \($0.number)")

@@ -50,9 +50,8 @@ struct Rollout: ChangeProcedure {
         let sections = revision.sections.isEmpty ? "" : ": \(revision.sections.joined(separator: ", "))"
         var lines = ["revision \(revision.number) is in use on \(inUse.sorted().listed)\(sections)"]
         if !late.isEmpty {
-            lines = [
-                "revision \(revision.number) is agreed, but not yet in use on \(late.listed). `triad rollback` undoes it"
-            ]
+            let undo = (view.log ?? RevisionLog()).command(undoing: revision)
+            lines = ["revision \(revision.number) is agreed, but not yet in use on \(late.listed). `\(undo)` undoes it"]
             lines += late.compactMap { node in problems[node].map { "\(node): \($0)" } }
         }
         if revision.origin > 0 { lines.append("it restores the configuration of revision \(revision.origin)") }

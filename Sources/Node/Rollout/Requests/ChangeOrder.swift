@@ -117,6 +117,10 @@ enum TextDifference {
         return differing.isEmpty ? [comments] : differing
     }
 
+    static func changesSettings(from old: [UInt8], to new: [UInt8]) -> Bool {
+        sections(from: old, to: new).contains { $0 != comments }
+    }
+
     /// The sections of a manual edit that applying another text would discard.
     static func lost(from former: [UInt8], edited: [UInt8], to new: [UInt8]) -> [String] {
         let edits = sections(from: former, to: edited)

@@ -42,6 +42,14 @@ package struct RevisionLog: Sendable, Equatable {
         return revisions.last { $0.number < last.textNumber }
     }
 
+    /// The command that undoes a revision. After a rollback, one without a number would go further back.
+    func command(undoing revision: Revision) -> String {
+        guard revision.origin > 0, let previous = revisions.last(where: { $0.number < revision.number }) else {
+            return "triad rollback"
+        }
+        return "triad rollback \(previous.number)"
+    }
+
     /// - Parameter files: the hash of the files that the new revision replaces; it is stored in the previous revision.
     package mutating func add(_ revision: Revision, replacing files: String? = nil) {
         if let files, !revisions.isEmpty { revisions[revisions.count - 1].files = files }

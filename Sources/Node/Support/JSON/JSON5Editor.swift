@@ -43,6 +43,13 @@ package struct JSON5Editor {
         return "{ \(written.joined(separator: ", ")) }"
     }
 
+    /// The original text of a value of `root`; nil if the value is missing.
+    package func source(of value: JSONValue) -> String? {
+        value.value.map {
+            String(String.UnicodeScalarView(parser.scalars.dropFirst($0.start).prefix($0.end &- $0.start)))
+        }
+    }
+
     package mutating func replace(_ old: JSONValue, with text: String) {
         guard let old = old.value else { return }
         delete(old.start..<old.end)
