@@ -1,6 +1,6 @@
-"""release_server.py PORT [PERCENT [hang|404]]: an application that responds with its port. /health always works, and so many
-percent of the other requests fail, hang or get 404. /slow takes half a second, /crash always fails, and an upgrade
-becomes an echo."""
+"""release_server.py PORT [PERCENT [hang|404|keyed]]: an application that responds with its port. /health always works, and so
+many percent of the other requests fail, hang or get 404. With `keyed`, they get 401 without credentials. /slow takes half a
+second, /crash always fails, and an upgrade becomes an echo."""
 
 import random
 import socketserver
@@ -28,7 +28,9 @@ class Connection(socketserver.StreamRequestHandler):
             return
         fails = path == b"/crash" or path != b"/health" and random.random() * 100 < PERCENT
         time.sleep(3600 if fails and HANGS else 0.5 if path == b"/slow" else 0)
-        self.wfile.write(f"HTTP/1.1 {ERROR if fails else 200} -\r\nContent-Length: {len(PORT)}\r\n\r\n{PORT}".encode())
+        lacks_key = "keyed" in sys.argv and path != b"/health" and b"authorization" not in headers
+        status = 401 if lacks_key else ERROR if fails else 200
+        self.wfile.write(f"HTTP/1.1 {status} -\r\nContent-Length: {len(PORT)}\r\n\r\n{PORT}".encode())
 
 
 class Server(socketserver.ThreadingTCPServer):
