@@ -61,7 +61,9 @@ private struct RandomSite {
     /// Visits in a thousand ticks.
     private var rate: UInt64 = 0
     /// In percent of the visits.
-    private var (scanners, keyless, shoppers): (UInt64, UInt64, UInt64) = (0, 0, 0)
+    private var scanners: UInt64 = 0
+    private var keyless: UInt64 = 0
+    private var shoppers: UInt64 = 0
     private var errorsPerMille: UInt64 = 0
     private var pageUs: UInt64 = 0
     /// The remaining requests of each visit.

@@ -35,15 +35,16 @@ final class ServerSafetyRun {
     private var works: Bool { leader.servers.contains { $0.isEligible && running.contains($0.address) } }
 
     func step() throws {
-        let some = Self.addresses(pick([[1], [1, 2], [1, 2], [2, 3]]), port: pick([1, 2, 3]))
+        let group = Self.addresses(pick([[1], [1, 2], [1, 2], [2, 3]]), port: pick([1, 2, 3]))
         switch pick(Array(0..<14)) {
-        case 0, 1, 2: if hasSite { try deploy(some) }
+        case 0, 1, 2: if hasSite { try deploy(group) }
         case 3, 4: try recordServersInUse()
         case 5: stop(running.subtracting(inUse).filter { $0.port != 9 })
-        case 6: stop(pick([true, false]) ? inUse : Set(some))
+        case 6: stop(pick([true, false]) ? inUse : Set(group))
         case 7:
-            if pick([true, false]) { start(some) }
-            try change(.apply, to: Self.file(some), consents: pick([true, false]))
+            if pick([true, false]) { start(group) }
+            try settle()
+            try change(.apply, to: Self.file(group), consents: pick([true, false]))
         case 8: try change(.apply, to: pick(revisions), consents: pick([true, false]))
         case 9, 10: try change(.rollback, to: pick(revisions), consents: pick([true, false, false]))
         case 11: try change(.apply, to: hasSite ? Self.file([]) : pick(revisions), consents: true)

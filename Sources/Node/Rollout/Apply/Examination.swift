@@ -26,7 +26,10 @@ package struct Proposal: Sendable, Equatable {
     /// The operator accepts harm that leaves each backend a working server. An entry of `known`, like `rollbackTarget`.
     var hasConsent: Bool {
         get { known.contains(Self.consent) }
-        set { known = known.filter { $0 != Self.consent } + (newValue ? [Self.consent] : []) }
+        set {
+            known.removeAll { $0 == Self.consent }
+            if newValue { known.append(Self.consent) }
+        }
     }
 
     /// The revision that a rollback returns to; nil for other changes.
