@@ -146,7 +146,7 @@ extension ChangeSimulation {
             next.add(
                 Revision(number: last + 1, text: target.text, node: node.name, from: from, origin: target.textNumber))
             write(next, ifVersion: version, from: node, for: id)
-        case .reset: later(.wasReset(problem: number(1...10) == 1 ? "not acknowledged" : nil))
+        case .reset: later(.wasReset(problem: !faults.isEmpty && chance(10) ? "not acknowledged" : nil))
         case .finish(let outcome): finish(id, with: outcome, on: node)
         }
     }
