@@ -35,6 +35,8 @@
         case foundsByMajority = "founds-by-majority"
         case switchesAtOnce = "switches-at-once"
         case forgetsSessionLeases = "forgets-session-leases"
+        case forceEndsAtMajority = "force-ends-at-majority"
+        case forcedOwnerIgnored = "forced-owner-ignored"
         /// Injected into the simulator's model of the fence, not the core: the gate's timeout exceeds the lease.
         case gateOutlivesLease = "gate-outlives-lease"
     }
@@ -45,6 +47,7 @@
         case preVoteUnsticky, voteUnsticky, voteUnstickyInTerm, voteTwice, votesForgetful, ignoresLogAge
         case noCheckQuorum, doneBeforeCommit, keepsConflicts, localApply, requestTwice, verdictOfOne, forwardsUpward
         case leaderNeedsDisk, fileDecides, ownTimingBinds, foundsByMajority, switchesAtOnce, forgetsSessionLeases
+        case forceEndsAtMajority, forcedOwnerIgnored
     }
 #endif
 

@@ -31,16 +31,23 @@
         /// Lives from the first seed on until one breaks a promise; nil when none of so many does.
         package func run(runsMax: Int) -> Found? {
             for seed in 0..<UInt64(runsMax) {
-                var simulation = ClusterRun(
-                    seed: seed, members: members, seconds: seconds, hasFiles: Self.ofFiles.contains(breakage))
-                simulation.settings.breakage = breakage
-                simulation.settings.hasBadDisks = breakage == .leaderNeedsDisk
-                simulation.settings.hasSingleServer = [.switchesAtOnce, .forgetsSessionLeases].contains(breakage)
-                if let violation = simulation.run().violation {
+                if let violation = violation(seed: seed) {
                     return Found(runs: Int(seed) + 1, seed: seed, violation: violation)
                 }
             }
             return nil
+        }
+
+        private func violation(seed: UInt64) -> String? {
+            if [.forceEndsAtMajority, .forcedOwnerIgnored].contains(breakage) {
+                return ForcedRun(seed: seed, members: members) { $0.breakage = breakage }.run()
+            }
+            var simulation = ClusterRun(
+                seed: seed, members: members, seconds: seconds, hasFiles: Self.ofFiles.contains(breakage))
+            simulation.settings.breakage = breakage
+            simulation.settings.hasBadDisks = breakage == .leaderNeedsDisk
+            simulation.settings.hasSingleServer = [.switchesAtOnce, .forgetsSessionLeases].contains(breakage)
+            return simulation.run().violation
         }
     }
 #endif

@@ -4,7 +4,7 @@
 
 package struct SimulatorCommand {
     private static let usage = """
-        usage: simulator [--seeds N] [--seed S] [--nodes 1|3|5|7] [--seconds T] [--trace] [--fixed] [--mixed] [--slow-disks] [--bad-disks] [--witness] [--single] [--checks] [--network] [--messages] [--shrink] [--keep I,J,…]
+        usage: simulator [--seeds N] [--seed S] [--nodes 1|3|5|7] [--seconds T] [--trace] [--fixed] [--mixed] [--slow-disks] [--bad-disks] [--witness] [--single] [--checks] [--network] [--forced] [--messages] [--shrink] [--keep I,J,…]
           --seeds N     lives to run, from the first seed on (1)
           --seed S      the first seed (0)
           --nodes N     members of the cluster at first (3)
@@ -13,6 +13,7 @@ package struct SimulatorCommand {
           --single      the backend uses one server at a time, and operators switch it
           --checks      each node has a leadership check of a service that fails, flaps and hangs
           --network     another kind of life: nodes lose packets and miss backends, some only while they own the VIP
+          --forced      another kind of life: a majority is lost, a survivor is forced, and the machines return, some with empty disks
           --mixed       nodes of two wire versions: some begin with the former one and are upgraded when they restart
           --slow-disks  some disks, or all, take 50 to 600 ms for each write, all the time
           --bad-disks   disks are full, fail or stand still, some or all of them, also while all else is well
@@ -37,6 +38,7 @@ package struct SimulatorCommand {
     private var hasSingleServer = false
     private var hasChecks = false
     private var hasNetworkFaults = false
+    private var isForced = false
     private var hasSlowDisks = false
     private var hasBadDisks = false
     private var hasWitness = false
@@ -61,6 +63,7 @@ package struct SimulatorCommand {
             case "--single": hasSingleServer = true
             case "--checks": hasChecks = true
             case "--network": hasNetworkFaults = true
+            case "--forced": isForced = true
             case "--slow-disks": hasSlowDisks = true
             case "--bad-disks": hasBadDisks = true
             case "--witness": hasWitness = true
@@ -97,6 +100,7 @@ package struct SimulatorCommand {
         }
         if searches { return searchBreakages(runsMax: count > 1 ? Int(count) : 1000, print) }
         if hasNetworkFaults { return runNetworkFaults(print) }
+        if isForced { return runForced(print) }
         let start = clock()
         var steps = 0
         var trace: UInt64 = 0
@@ -135,6 +139,22 @@ package struct SimulatorCommand {
             return 1
         }
         print("\(count) seeds from \(first) on, \(nodes) nodes, \(seconds) s each: no violation")
+        return 0
+    }
+
+    private func runForced(_ print: @escaping (String) -> Void) -> Int32 {
+        guard nodes > 1 else {
+            print("simulator: --forced needs 3, 5 or 7 nodes")
+            return 2
+        }
+        for seed in first..<first + count {
+            let run = ForcedRun(seed: seed, members: nodes, logging: logsEvents ? .streamed(print) : .silent)
+            guard let violation = run.run() else { continue }
+            print("seed \(seed): \(violation)")
+            print("again: swift run -c release simulator --forced --seed \(seed) --nodes \(nodes) --trace")
+            return 1
+        }
+        print("\(count) seeds from \(first) on, \(nodes) nodes: no violation")
         return 0
     }
 

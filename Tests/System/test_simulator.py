@@ -21,6 +21,8 @@ def simulate(binary):
         "--seeds 300 --seconds 20",
         "--seeds 100 --seconds 20 --nodes 5",
         "--seeds 300 --seconds 10 --bad-disks",
+        "--seeds 60 --forced",
+        "--seeds 20 --forced --nodes 5",
         "--seeds 200 --seconds 5 --mixed --witness",
         "--seeds 100 --seconds 10 --checks",
         "--seeds 20 --seconds 100 --network",

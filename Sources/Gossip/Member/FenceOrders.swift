@@ -20,13 +20,19 @@ struct FenceOrders: Sendable {
     private(set) var isFailing = false
     /// Since when the fence has had a hold order without adding the address.
     private(set) var missingSince: Instant?
+    /// The last hold rests on `triad force-leader`, not on a lease.
+    private var wasForced = false
+
+    /// A forced hold is in effect, or the fence has yet to report its end.
+    var isHeldByForce: Bool { wasForced && heldUntil != nil }
 
     /// There is no hold, and the address isn't on this node.
     var isIdle: Bool { heldUntil == nil && !holdsAddress }
 
     // MARK: Orders (each returns its number)
 
-    mutating func hold(until end: Instant) -> UInt64 {
+    mutating func hold(until end: Instant, isForced: Bool = false) -> UInt64 {
+        wasForced = isForced
         (heldUntil, refusedEnd) = (end, nil)
         isRelinquishing = false
         return number()

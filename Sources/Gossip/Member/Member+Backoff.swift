@@ -29,6 +29,7 @@ extension Member {
             electionTimer.restart(now: now)
             return true
         }
+        if defersToForcedOwner(now: now) { return true }
         guard role != .candidate, let wait = deference(now: now), electionTimer.isDeferring(for: wait, now: now)
         else { return false }
         electionTimer.end(at: now.advanced(by: timing.heartbeat))

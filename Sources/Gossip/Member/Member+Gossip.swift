@@ -70,7 +70,7 @@ extension Member {
     }
 
     /// The leader whose heartbeats this member receives directly.
-    private func leaderInContact(now: Instant) -> MemberID? {
+    func leaderInContact(now: Instant) -> MemberID? {
         if role == .leader { return me }
         guard role == .follower, let termLeader, let lastContactAt = termLeader.lastContactAt else { return nil }
         return lastContactAt.duration(to: now) < timing.electionTimeoutMax ? termLeader.member : nil
@@ -129,7 +129,7 @@ extension Member {
             if role == .leader, last.wireVersion ?? 0 < WireVersion.checks { condition.failsChecks = false }
             if last.wireVersion ?? 0 < WireVersion.revisionFitness { condition.lacksRevision = false }
             let summary = Summary(
-                term: term, role: role, leader: leaderInContact(now: now), owner: owner(now: now),
+                term: term, role: role, leader: leaderInContact(now: now), owner: advertisedOwner(now: now),
                 applied: appliedIndex,
                 configuration: configuration.digest, sections: configuration.sections, condition: condition,
                 isRecovering: isRecovering,
@@ -151,6 +151,7 @@ extension Member {
         }
         peers[peer.index].summary = summary
         peers[peer.index].summaryAt = now
+        recordForcedClaim(in: summary, from: peer, now: now)
         countMemories(now: now)
         if summary.echo > 0 {
             let roundTrip =

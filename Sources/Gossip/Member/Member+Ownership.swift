@@ -47,7 +47,8 @@ extension Member {
         if configuration.isAside(me), fence.heldUntil == nil || successors(to: nil, now: now).isEmpty {
             return
         }
-        forcedHoldAt = nil
+        if fence.heldUntil == nil, forcedPeer(now: now) != nil { return }
+        endForcedOwnership()
         move.own(until: leaseEnd)
         emit(.hold(until: leaseEnd, term: term, order: fence.hold(until: leaseEnd)))
     }
@@ -95,6 +96,8 @@ extension Member {
             if fence.held() { logEvent(.vipAcquired, "\(configuration.name(me)) has the VIP", about: .vip) }
         case .dropped(let order):
             if holdsAddress { logEvent(.vipReleased, "\(configuration.name(me)) released the VIP", about: .vip) }
+            // Peers let no leader take the VIP until a summary withdraws the claim.
+            if fence.isHeldByForce { nextSummary = now }
             guard fence.dropped(order: order, trustsStale: breaks(.oldDropReleases)) else { return }
             if role != .leader, lastLedTerm > 0 { release() }
         case .failed(let reason):
@@ -151,71 +154,24 @@ extension Member {
         (log.durableRoster?.leaseTerms ?? startLeaseTerms).covers(leaseTerms)
     }
 
-    // MARK: Forced ownership
-
-    /// An operator forced this member to own the VIP without a majority.
-    public var isForced: Bool { forcedHoldAt != nil }
-
-    /// Why `triad force-leader` is refused on this member; nil if it is allowed.
-    public func forceProblem(now: Instant) -> String? {
-        if isBegunByForce(now: now) { return nil }
-        if !configuration.hasVIP { return "this cluster has no VIP" }
-        if isForced { return "\(configuration.name(me)) is already forced to own the VIP" }
-        if configuration.isAside(me) { return whyAside(me) }
-        if hasMajority(now: now) || hasQuorum(now: now) {
-            return
-                "the cluster has a quorum and elects a leader by itself; use `triad handover` to move leadership"
-        }
-        if let owner = owner(now: now), owner != me {
-            return "\(configuration.name(owner)) reports that it has the VIP"
-        }
-        if configuration.fencing == .gate, !hasGate { return "fencing is \"gate\", and this node has no gate" }
-        return move.hasResigned ? "\(configuration.name(me)) is stopping" : nil
-    }
-
-    /// Enough members are alive to elect a leader.
-    public func hasMajority(now: Instant) -> Bool {
-        configuration.roster.isMajority { isAlive($0, now: now) }
-    }
-
-    /// A new cluster is waiting for missing nodes but has a majority, so forcing only bootstraps it.
-    private func isBegunByForce(now: Instant) -> Bool { !awaitedFounders(now: now).isEmpty && hasMajority(now: now) }
-
-    mutating func forceLeader(now: Instant) {
-        guard forceProblem(now: now) == nil else { return }
-        if isBegunByForce(now: now) { return begin() }
-        forcedHoldAt = now
-        logEvent(
-            .forced,
-            "\(configuration.name(me)) was forced to own the VIP without a quorum: if other nodes are running, "
-                + "there may be two owners (split brain)", about: .thisNode)
-    }
-
-    /// A forced owner needs no lease. Its holds are still one lease long, so that the fence works as usual.
-    mutating func renewForcedHold(now: Instant) {
-        guard let dueAt = forcedHoldAt else { return }
-        if hasMajority(now: now) || hasQuorum(now: now) {
-            forcedHoldAt = nil
-            logEvent(
-                .forced, "\(configuration.name(me)) is no longer forced to own the VIP: the cluster has a quorum again",
-                about: .thisNode)
-            // A leader that has a lease keeps the VIP.
-            if leaseEnd.map({ now < $0 }) != true { relinquish() }
-            return
-        }
-        guard now >= dueAt else { return }
-        forcedHoldAt = now.advanced(by: timing.heartbeat)
-        // A candidate that gets this member's vote must wait until this fence has released the VIP.
-        lastLedTerm = max(lastLedTerm, term)
-        answers.record(leader: me, term: term, isGated: hasGate, leaseTerms: timing.leaseTerms, at: now)
-        let end = now.advanced(by: timing.lease)
-        emit(.hold(until: end, term: term, order: fence.hold(until: end)))
-    }
-
     /// The member that has the VIP, as far as this one knows.
     public func owner(now: Instant) -> MemberID? {
         if holdsAddress { return me }
-        if let termLeader { return termLeader.member != me && termLeader.ownsVIP ? termLeader.member : nil }
-        return freshSummaries(now: now).compactMap(\.owner).first
+        // A member that can't campaign remembers its last leader, even if another node has been forced since.
+        let isSuperseded = forcedPeer(now: now) != nil && leaderInContact(now: now) == nil
+        if let termLeader, !isSuperseded {
+            return termLeader.member != me && termLeader.ownsVIP ? termLeader.member : nil
+        }
+        return reportedOwner(now: now)
+    }
+
+    /// The owner according to the summaries of the owner itself and of members that hear their leader. Other members
+    /// only repeat each other, and would name a dead owner forever.
+    func reportedOwner(now: Instant) -> MemberID? {
+        for peer in configuration.peers where isFresh(peers[peer.index].summaryAt, now: now) {
+            guard let summary = peers[peer.index].summary, let owner = summary.owner else { continue }
+            if owner == peer || summary.leader != nil { return owner }
+        }
+        return nil
     }
 }

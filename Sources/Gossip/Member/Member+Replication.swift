@@ -113,8 +113,8 @@ extension Member {
         hadGrace = false
         electionTimer.endDeferring()
         electionTimer.restart(now: now)
-        // Another member leads, so give up the rest of this member's lease.
-        relinquish()
+        // Another member leads, so give up the rest of this member's lease. `renewForcedHold` ends a forced hold.
+        if !isForced { relinquish() }
         let leaseTerms = breaks(.ownTimingBinds) ? timing.leaseTerms : append.leaseTerms ?? timing.leaseTerms
         recordAnswer(to: sender, isGated: append.isGated, leaseTerms: leaseTerms, now: now)
         let accepted = store(append)
@@ -127,8 +127,10 @@ extension Member {
             let isKnown = log.roster != nil || append.countsAlike
             if isRecovering, isKnown, isCurrent, min(verifiedIndex, log.durableIndex) >= append.commit { join() }
         }
+        let renewsLease =
+            isAnswering(now: now) && mayPromise(leaseTerms) && !protectsForcedOwner(from: append, of: sender, now: now)
         let reply = AppendReply(
-            term: term, round: isAnswering(now: now) && mayPromise(leaseTerms) ? append.round : 0, accepted: accepted,
+            term: term, round: renewsLease ? append.round : 0, accepted: accepted,
             match: accepted ? min(verifiedIndex, log.durableIndex) : commitIndex,
             released: released.terms[me.index])
         send(.appendReply(reply), to: sender)

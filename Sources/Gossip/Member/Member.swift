@@ -11,7 +11,8 @@
 //   Member+Offer.swift        entries for a candidate whose log is behind
 //   Member+Replication.swift  appends, commit, apply                                             PeerProgress
 //   Member+CatchUp.swift      snapshots, and peers that can't reach the leader
-//   Member+Ownership.swift    the lease, the fence, released terms, forced ownership             Ownership, FenceOrders
+//   Member+Ownership.swift    the lease, the fence, released terms                               Ownership, FenceOrders
+//   Member+Forced.swift       owning the VIP without a quorum
 //   Member+Flows.swift        connections that outlive a VIP move                                PlannedMove, PeerFlows
 //   Member+Fitness.swift      handing over to a fitter or preferred member                       Fitness, Preemption
 //   Member+Network.swift      missed backends and packet loss                                    BackendReach, MoveBudget
@@ -52,6 +53,8 @@ struct Peer: Sendable {
     /// As leader: the digest of the selections that the peer last confirmed, and when its session lease has expired.
     var selectionsInEffect: UInt64?
     var sessionLeaseEnd: Instant?
+    /// When the peer last claimed the VIP by force; nil once it has withdrawn the claim.
+    var forcedAt: Instant?
     /// How often the peer became unreachable or restarted.
     var losses = Losses(memory: .seconds(3600))
 }

@@ -51,7 +51,7 @@ package enum AdminRequest: Sendable, Equatable {
     package static let forceMeaning =
         "it makes that node own the VIP without a quorum, and is meant for the last survivor when the other nodes are "
         + "down permanently or for a long time. If one of them is still running and is only unreachable, two nodes own the VIP "
-        + "at the same time (split brain). Make sure that the others are off. Forced ownership ends when the quorum is back "
+        + "at the same time (split brain). Make sure that the others are off. Forced ownership ends when a leader is elected "
         + "or the node stops"
 
     /// What is wrong with a request's body.

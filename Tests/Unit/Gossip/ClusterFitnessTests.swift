@@ -361,17 +361,26 @@ extension ClusterWorld {
         #expect(world.violation == nil)
     }
 
-    @Test func itEndsWhenAMajorityIsHeard() throws {
-        let world = ClusterWorld.settled()
-        let survivor = try world.someLeader()
-        for node in peersOf(survivor) { world.crash(node) }
+    @Test(arguments: [3, 5]) func aRepairKeepsTheServiceAndOneOwner(members: Int) {
+        for seed in UInt64(0)..<8 { #expect(ForcedRun(seed: seed, members: members).run() == nil, "seed \(seed)") }
+    }
+
+    @Test func aFormerLeaderWithoutAMajorityDoesNotEndIt() throws {
+        var settings = ClusterSettings.allGated
+        settings.members = 5
+        settings.gated = Array(repeating: true, count: 5)
+        let world = ClusterWorld.settled(seed: 1, settings)
+        let leader = try world.someLeader()
+        let survivor = (leader + 1) % 5
+        world.stall(leader)
+        for node in 0..<5 where node != leader && node != survivor { world.crash(node) }
         world.run(.seconds(3))
         world.step(survivor, .forceLeader)
         world.run(.seconds(1))
-        world.start(peersOf(survivor)[0])
-        #expect(world.run(atMost: .seconds(1)) { $0.nodes[survivor].member?.isForced == false })
-        #expect(world.run(atMost: .seconds(4)) { $0.hasConverged })
-        #expect(world.violation == nil)
+        let changes = world.ownership.count
+        world.thaw(leader)
+        world.run(.seconds(5))
+        #expect(world.owners == [survivor] && world.ownership.count == changes && world.violation == nil)
     }
 
     private func peersOf(_ node: Int) -> [Int] { (0..<3).filter { $0 != node } }

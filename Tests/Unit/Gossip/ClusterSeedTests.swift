@@ -130,7 +130,7 @@ import Testing
             Breakage.leaseBeyondElection, .voteBeforeSync, .countsUnsynced, .barrierIgnored, .answersForgotten,
             .releaseWithoutDrop, .doneBeforeCommit, .keepsConflicts, .localApply, .verdictOfOne, .gateOutlivesLease,
             .leaderNeedsDisk, .fileDecides, .ownTimingBinds, .foundsByMajority,
-            .switchesAtOnce, .forgetsSessionLeases,
+            .switchesAtOnce, .forgetsSessionLeases, .forceEndsAtMajority, .forcedOwnerIgnored,
         ])
     func breakagesAreFound(_ breakage: Breakage) {
         #expect(BreakageSearch(breakage).run(runsMax: 100) != nil)

@@ -59,7 +59,7 @@ package enum AdminCommands {
         ] + options,
         details: [
             singleNode,
-            "The node refuses while it has a quorum. Forced ownership ends automatically when the quorum is back.",
+            "The node refuses while it has a quorum. Forced ownership ends automatically when a leader is elected.",
             "In a new cluster that is still waiting for some nodes, this starts the cluster without them.",
         ],
         run: { (arguments) throws(UsageError) in

@@ -42,7 +42,7 @@ final class Elections: Component {
         respond(
             ticket, 200,
             awaited.isEmpty
-                ? "\(node) takes the VIP without a majority. As soon as a majority is reachable, the cluster elects a leader again"
+                ? "\(node) takes the VIP without a majority, and keeps it until the cluster has elected a leader"
                 : "the new cluster begins without \(awaited.map(view.name).joined(separator: " and "))")
     }
 

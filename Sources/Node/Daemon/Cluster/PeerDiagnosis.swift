@@ -77,9 +77,15 @@ final class PeerDiagnosis: Component {
     private func vipFact(missing: [PeerFact], _ view: NodeView) -> VIPFact {
         let (now, owner) = (view.now, view.roles.owner)
         let isVacant = owner.member == nil && owner.since.duration(to: now) > VIPFact.moveMax
+        // `MembersFact` explains why a new cluster waits, and `DiskFact` why a complete one can't elect.
+        let lacksNodes = !missing.isEmpty && view.core.awaitedFounders(now: now).isEmpty
+        let nonVoters = lacksNodes ? view.core.membersWithoutVote(now: now) : []
+        let hasMajority = lacksNodes ? view.core.canElect(now: now) : view.core.hasMajority(now: now)
         var fact = VIPFact(
             node: view.node.id, vips: view.configuration.vips.map(\.host), isVacant: isVacant,
-            leader: view.leader.map(view.name), hasQuorum: view.hasQuorum, hasMajority: view.core.hasMajority(now: now))
+            leader: view.leader.map(view.name), hasQuorum: view.hasQuorum, hasMajority: hasMajority)
+        fact.withoutState = nonVoters.filter { view.core.isRecovering($0) }.map(view.name)
+        fact.withoutDisk = nonVoters.filter { !view.core.isRecovering($0) }.map(view.name)
         (fact.nodeCount, fact.missing) = (view.roster.voters.count, missing)
         (fact.addressProblem, fact.isAnswering) = (view.links.addressError, view.ports.isVIPAnswering)
         fact.disksAwaited = view.core.disksAwaited(now: now).map(view.name)

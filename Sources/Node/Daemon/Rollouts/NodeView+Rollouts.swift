@@ -42,7 +42,7 @@ extension NodeView {
         node.uptime = uptime
         node.nodesWithoutSelections = support(for: WireVersion.selections).lacking.map(name)
         node.nodesWithoutOverrides = support(for: WireVersion.overrides).lacking.map(name)
-        node.agreed = core.table
+        node.agreed = servers.forced?.table ?? core.table
         return node
     }
 }

@@ -20,10 +20,14 @@ struct ServerState {
     var table = ServerTable(version: 0, backends: [])
     /// Previous servers that stay in use after a reload.
     var held = HeldServers()
+    /// Replaces the agreed state while this node is forced to own the VIP.
+    var forced: ForcedTable?
     /// The workers have been sent every change.
     var isPublished = false
     var candidate: Candidate?
     var canary: (session: CanarySession?, loading: CanaryProgress.Loading) = (nil, .off)
+
+    fileprivate mutating func adopt(_ ownCheck: Observation) { forced?.adopt(ownCheck, in: list) }
 }
 
 final class Candidate: Sendable {
@@ -48,8 +52,6 @@ final class Servers: Component {
     /// The backends whose panic mode was logged.
     private var panicking: Set<String> = []
     private var restoreError: String?
-    /// Replaces the agreed state while this node is forced to own the VIP.
-    private var forced: ForcedTable?
 
     init(_ dataPlane: any DataPlaneDriver, _ scout: any ScoutDriver, _ output: Output<ServerState>) {
         (self.dataPlane, self.scout, _state) = (dataPlane, scout, output)
@@ -58,17 +60,18 @@ final class Servers: Component {
     override func step(_ event: NodeEvent, _ view: NodeView) {
         switch event {
         case .tick:
-            if view.core.isForced != (forced != nil) { rebuild(view) }
+            if view.core.isForced != (state.forced != nil) { rebuild(view) }
             if !state.isPublished { publish(view) }
         case .core(.tableChanged): rebuild(view)
-        case .core(.serverChanged(let id)): if forced == nil { update(id, view.core.table[id]) } else { rebuild(view) }
+        case .core(.serverChanged(let id)):
+            if state.forced == nil { update(id, view.core.table[id]) } else { rebuild(view) }
         case .healthChanged(let changes):
             if state.candidate != nil { stale = nil }
             stale?.formUnion(changes.compactMap { ServerID($0.id).flatMap(state.list.position) })
-            guard forced != nil else { return }
+            guard state.forced != nil else { return }
             for result in changes.compactMap({ ServerID($0.id).flatMap(ownCheck) }) {
-                forced?.adopt(result, in: state.list)
-                update(result.server, forced?.table[result.server])
+                state.adopt(result)
+                update(result.server, state.forced?.table[result.server])
             }
         case .namesResolved, .configurationChanged(.members), .fileAdopted:
             rebuild(view)
@@ -94,11 +97,11 @@ final class Servers: Component {
     // MARK: The table
 
     private func list(of configuration: Configuration, _ view: NodeView) -> ServerList {
-        ServerList(configuration: configuration.located(by: view.names), table: forced?.table ?? view.core.table)
+        ServerList(configuration: configuration.located(by: view.names), table: state.forced?.table ?? view.core.table)
     }
 
     private func rebuild(_ view: NodeView) {
-        forced =
+        state.forced =
             view.core.isForced
             ? ForcedTable(view.core, view.configuration.located(by: view.names), ownCheck: ownCheck) : nil
         replaceList(with: list(of: view.configuration, view))

@@ -13,10 +13,13 @@ package struct VIPFact: Fact {
     var leader: String?
     /// A majority backs the leader.
     var hasQuorum: Bool
-    /// Enough nodes are reachable to elect a leader.
+    /// Enough nodes are reachable, and can vote, to elect a leader.
     var hasMajority: Bool
     /// The unreachable nodes.
     package var missing: [PeerFact] = []
+    /// Reachable nodes that can't vote: they started with an empty data directory, or can't write to it.
+    package var withoutState: [String] = []
+    package var withoutDisk: [String] = []
     package var nodeCount = 1
     /// This machine has lost the node's address.
     package var addressProblem: String?
@@ -42,7 +45,7 @@ package struct VIPFact: Fact {
     package var problems: [Problem] {
         let forced = "FORCED: \(node) owns the VIP without a quorum because of `triad force-leader`; "
         let end =
-            "if another node is running, the VIP may have two owners (split brain). This ends when the quorum is back"
+            "if another node is running, the VIP may have two owners (split brain). This ends when a leader is elected"
         let first = isForced ? [Problem(.warning, forced + end)] : []
         let isServed = vips.isEmpty || !isVacant || isForced
         if hasQuorum {
@@ -55,7 +58,7 @@ package struct VIPFact: Fact {
                     .outage, "clients aren't served: no node owns the VIP \(vips.listed): the leader \(leader) \(why)")
             ]
         }
-        if isAnswering, !hasMajority {
+        if isAnswering, !hasMajority, nonVoters.isEmpty {
             return first + [
                 Problem(
                     .warning,
@@ -78,7 +81,7 @@ package struct VIPFact: Fact {
     private var reason: String {
         if let addressProblem { return addressProblem }
         if !hasMajority {
-            let causes = missingGroups.map { $0.peer.absence(of: $0.nodes) }.listed
+            let causes = (missingGroups.map { $0.peer.absence(of: $0.nodes) } + nonVoters).listed
             return "\(causes), and a quorum needs \(nodeCount / 2 + 1) of \(nodeCount) nodes"
         }
         if !disksAwaited.isEmpty {
@@ -90,6 +93,13 @@ package struct VIPFact: Fact {
                 "node \(candidateAwaited) has this node's vote, and waits for its own disk or another voter's (fsync)"
         }
         return "a majority of the nodes is reachable, but hasn't elected a leader yet"
+    }
+
+    private var nonVoters: [String] {
+        let causes = [
+            (withoutState, "after a start with an empty data directory"), (withoutDisk, "without a writable disk"),
+        ]
+        return causes.filter { !$0.0.isEmpty }.map { nodes, cause in "\(nodes.listed) can't vote \(cause)" }
     }
 
     /// The missing nodes, grouped by cause.

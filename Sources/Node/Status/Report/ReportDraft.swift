@@ -70,7 +70,7 @@ package struct ReportDraft: Sendable {
         let certified = whole.traffic.frontends.map { $0.certifiedNames ?? [] }
         for (index, hosts) in configuration.hosts(certified: certified) { whole.backends[index].hosts = hosts }
         whole.certificates = configuration.servedCertificates
-        whole.denials.bans = BanList(core.table.bans, timeMs: core.banTime(now: now), wallMs: wallMs)
+        whole.denials.bans = BanList(core.enforcedBans, timeMs: core.banTime(now: now), wallMs: wallMs)
         whole.denials.lists = configuration.source.addressFiles.map {
             .init(file: $0.list.name, networks: $0.list.set.count)
         }

@@ -3,6 +3,8 @@
 import Testing
 
 @testable import Gossip
+@testable import NodeAdminAPI
+@testable import NodeAdminServer
 @testable import NodeDaemon
 @testable import Proxy
 
@@ -51,6 +53,16 @@ import Testing
         cluster.world.failingServers = []
         try cluster.run(for: .seconds(3))
         #expect(cluster["n1"].usable("api").isEmpty)
+    }
+
+    @Test func aForcedOwnerThatHasRestartedShowsTheServersAndBansThatItUses() throws {
+        let cluster = try SimulatedCluster.settled()
+        try cluster.request(.add(ServerID(backend: "api", server: "c"), #require(SocketAddress("10.0.0.23:8080"))))
+        try cluster.request(.bans(BanRequest(.ban(durationMs: 0, note: ""), [#require(Network("192.0.2.7"))])))
+        try forceFirstNode(of: cluster, restarts: true)
+        #expect(cluster["n1"].dataPlane.bans.count == 1)
+        #expect(try cluster.get(StatusView(kind: .bans), on: "n1").bodyText.contains("192.0.2.7"))
+        #expect(try cluster.request(.change(.show, ["effective": true])).bodyText.contains("10.0.0.23:8080"))
     }
 
     private func forceFirstNode(of cluster: SimulatedCluster, restarts: Bool) throws {
