@@ -71,18 +71,20 @@ groups:
         labels: { severity: critical }
         annotations: { summary: "more than 1% of the requests got no response from any server" }
       - alert: TriadApplicationErrors
-        # A response that a retry replaced doesn't count.
+        # A response that a retry replaced doesn't count. Neither do the errors of one client while others are served.
         expr: >-
           sum by (job, backend) (rate(triad_backend_server_errors_total[1m])) >= 0.4 * sum by (job, backend) (rate(triad_backend_requests_total{outcome=~"served|failed"}[1m]))
           and sum by (job, backend) (increase(triad_backend_requests_total{outcome=~"served|failed"}[1m])) >= 20
+          unless on (job, backend) label_replace(triad_problem_info, "backend", "$1", "what", "one client of backend ([^ ]+) .*")
         for: 15s
         labels: { severity: critical }
         annotations: { summary: "clients of {{ $labels.backend }} get errors: at least 40% of its responses are 5xx" }
       - alert: TriadHandshakesFail
-        # Peers that disconnect during the handshake or don't speak TLS aren't counted.
+        # Peers that disconnect during the handshake or don't speak TLS aren't counted. Neither is one client while others are served.
         expr: >-
           sum by (job, frontend) (rate(triad_tls_handshake_failure_reasons_total{reason!~"left|foreign"}[1m])) >= sum by (job, frontend) (rate(triad_tls_handshakes_total[1m]))
           and sum by (job, frontend) (increase(triad_tls_handshake_failure_reasons_total{reason!~"left|foreign"}[1m])) >= 10
+          unless on (job, frontend) label_replace(triad_problem_info, "frontend", "$1", "what", "one client of frontend ([^ ]+) .*")
         for: 15s
         labels: { severity: critical }
         annotations: { summary: "clients of {{ $labels.frontend }} can't connect: at least half of the TLS handshakes fail" }

@@ -23,7 +23,8 @@ final class Counters: @unchecked Sendable {
     private static let frontendsAt = serversAt + perServer * ProxyLimits.serversMax
     private static let backendsAt = frontendsAt + FrontendMetric.allCases.count * ProxyLimits.frontendsMax
     private static let clientGroupsAt = backendsAt + BackendMetric.allCases.count * ProxyLimits.backendsMax
-    private static let count = clientGroupsAt + 2 * ClientGroups.count * ProxyLimits.frontendsMax
+    private static let groupsAt = aligned(clientGroupsAt + 2 * RefusalGroups.count * ProxyLimits.frontendsMax)
+    private static let count = groups(ofBackend: ProxyLimits.backendsMax)
 
     private let block: UnsafeMutableRawPointer
     private let words: UnsafeMutablePointer<Atomic<Int>>
@@ -68,8 +69,13 @@ final class Counters: @unchecked Sendable {
 
     /// A frontend has the groups' 3xx, and then their 4xx.
     fileprivate static func index(clientGroup: Int, isRefusal: Bool, frontend slot: Int) -> Int {
-        clientGroupsAt + (2 * slot + (isRefusal ? 1 : 0)) * ClientGroups.count + clientGroup
+        clientGroupsAt + (2 * slot + (isRefusal ? 1 : 0)) * RefusalGroups.count + clientGroup
     }
+
+    /// The index of the first counter of a frontend's `ClientGroups`.
+    fileprivate static func groups(ofFrontend slot: Int) -> Int { groupsAt + slot * ClientGroups.words }
+
+    fileprivate static func groups(ofBackend slot: Int) -> Int { groups(ofFrontend: ProxyLimits.frontendsMax + slot) }
 
     // WHY acquire and release: a reader that sees a new `generation` must also see everything that the worker counted
     // before.
@@ -102,11 +108,18 @@ final class Counters: @unchecked Sendable {
     func reset(frontend slot: Int) {
         let gauges: [FrontendMetric] = [.connections, .paused, .listens, .waiting]
         reset(FrontendMetric.allCases.filter { !gauges.contains($0) }.map { Self.index($0, slot) })
+        resetGroups(at: Self.groups(ofFrontend: slot))
     }
 
     func reset(backend slot: Int) {
         let gauges: [BackendMetric] = [.inFlight, .queued, .waiting]
         reset(BackendMetric.allCases.filter { !gauges.contains($0) }.map { Self.index($0, slot) })
+        resetGroups(at: Self.groups(ofBackend: slot))
+    }
+
+    /// Writes only to counters that were used, so that the other pages take no memory.
+    private func resetGroups(at start: Int) {
+        reset((start..<start + ClientGroups.words).filter { words[$0].load(ordering: .relaxed) != 0 })
     }
 
     /// The control thread's only write, to a slot that the worker has stopped using. Gauges are excluded: they return to
@@ -132,11 +145,11 @@ final class Counters: @unchecked Sendable {
     }
 
     /// Adds a frontend's responses to `groups`.
-    func add(to groups: inout ClientGroups, frontend slot: Int) {
+    func add(to groups: inout RefusalGroups, frontend slot: Int) {
         func load(_ group: Int, isRefusal: Bool) -> Int {
             words[Self.index(clientGroup: group, isRefusal: isRefusal, frontend: slot)].load(ordering: .relaxed)
         }
-        for group in 0..<ClientGroups.count {
+        for group in 0..<RefusalGroups.count {
             groups.redirected[group] += load(group, isRefusal: false)
             groups.refused[group] += load(group, isRefusal: true)
         }
@@ -145,6 +158,14 @@ final class Counters: @unchecked Sendable {
     /// Adds a backend's metrics to `counted`.
     func add(to counted: inout Tally<BackendMetric>, backend slot: Int) {
         for metric in BackendMetric.allCases { counted[metric] += read(metric, backend: slot) }
+    }
+
+    func add(to groups: inout ClientGroups, frontend slot: Int) { add(to: &groups, at: Self.groups(ofFrontend: slot)) }
+
+    func add(to groups: inout ClientGroups, backend slot: Int) { add(to: &groups, at: Self.groups(ofBackend: slot)) }
+
+    private func add(to groups: inout ClientGroups, at start: Int) {
+        for offset in 0..<ClientGroups.words { groups.add(words[start + offset].load(ordering: .relaxed), at: offset) }
     }
 
     /// Adds a server's metrics to `counted`.
@@ -221,6 +242,14 @@ struct CounterWriter {
         add(Counters.index(metric, backend), amount)
     }
 
+    @inline(__always) func add(_ event: ClientEvent, of client: SocketAddress, frontend: Int) {
+        add(Counters.groups(ofFrontend: frontend) + ClientGroups.offset(of: event, client: client), 1)
+    }
+
+    @inline(__always) func add(_ event: ClientEvent, of client: SocketAddress, backend: Int) {
+        add(Counters.groups(ofBackend: backend) + ClientGroups.offset(of: event, client: client), 1)
+    }
+
     @inline(__always) func set(_ metric: FrontendMetric, frontend: Int, _ value: Int) {
         words[Counters.index(metric, frontend)].store(value, ordering: .relaxed)
     }
@@ -242,9 +271,9 @@ struct CounterWriter {
         add(Counters.index(FrontendMetric.responses1, Int(frontend)) + kind - 1, 1)
     }
 
-    /// Counts a 3xx or 4xx in `ClientGroups`.
+    /// Counts a 3xx or 4xx in `RefusalGroups`.
     func response(status: Int, toClient hash: UInt64, frontend: Int32) {
-        let group = Int(hash % UInt64(ClientGroups.count))
+        let group = Int(hash % UInt64(RefusalGroups.count))
         add(Counters.index(clientGroup: group, isRefusal: status >= 400, frontend: Int(frontend)), 1)
     }
 

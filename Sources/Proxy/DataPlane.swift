@@ -351,9 +351,12 @@ public final class DataPlane: Sendable {
             var counted = Tally<FrontendMetric>()
             for block in counters { block.add(to: &counted, frontend: slot) }
             metrics.frontends[frontend.name] = counted
-            var groups = ClientGroups()
+            var groups = RefusalGroups()
             for block in counters { block.add(to: &groups, frontend: slot) }
             metrics.clientGroups[frontend.name] = groups
+            var clients = ClientGroups()
+            for block in counters where counted[.accepted] > 0 { block.add(to: &clients, frontend: slot) }
+            metrics.frontendClients[frontend.name] = clients
         }
         for backend in backends { metrics.backends[backend.name] = self.metrics(ofBackend: backend.slot) }
         let nowMs = System.bootNanoseconds() / 1_000_000
@@ -384,6 +387,8 @@ public final class DataPlane: Sendable {
     private func metrics(ofBackend slot: Int) -> BackendMetrics {
         var metrics = BackendMetrics()
         for block in counters { block.add(to: &metrics.counted, backend: slot) }
+        let isUsed = metrics[.served] + metrics[.failed] + metrics[.abandoned] > 0
+        for block in counters where isUsed { block.add(to: &metrics.clients, backend: slot) }
         if let first = concurrency.limits.first(.backend(slot)) {
             let now = System.bootNanoseconds() / 1_000
             metrics.longestWaitMs = Int((now - min(now, first.sinceUs)) / 1_000)

@@ -173,7 +173,8 @@ public struct Metrics: Sendable, Equatable {
     public var backends: [String: BackendMetrics] = [:]
     public var frontends: [String: Tally<FrontendMetric>] = [:]
     /// By the name of the frontend.
-    public var clientGroups: [String: ClientGroups] = [:]
+    public var clientGroups: [String: RefusalGroups] = [:]
+    public var frontendClients: [String: ClientGroups] = [:]
 
     public init() {}
 
@@ -181,7 +182,7 @@ public struct Metrics: Sendable, Equatable {
 }
 
 /// One frontend's 3xx and 4xx responses from servers and to invalid requests, by a hash of the client's address.
-public struct ClientGroups: Sendable, Equatable {
+public struct RefusalGroups: Sendable, Equatable {
     public static let count = 64
 
     public var redirected = [Int](repeating: 0, count: Self.count)
@@ -195,6 +196,7 @@ public struct BackendMetrics: Sendable, Equatable {
     public var counted = Tally<BackendMetric>()
     /// How long the first request of the queue has waited, in milliseconds.
     public var longestWaitMs = 0
+    public var clients = ClientGroups()
 
     public init() {}
 

@@ -190,6 +190,24 @@ tests:
         exp_alerts:
           - exp_labels: { job: triad, frontend: shop, severity: critical }
             exp_annotations: { summary: "clients of shop can't connect: at least half of the TLS handshakes fail" }
+  - name: one client fails while others are served
+    interval: 15s
+    input_series:
+      - series: triad_tls_handshake_failure_reasons_total{job="triad", instance="n1", frontend="shop", reason="refused"}
+        values: 0+30x40
+      - series: triad_tls_handshakes_total{job="triad", instance="n1", frontend="shop", version="1.3", resumed="false"}
+        values: 0+10x40
+      - series: triad_backend_server_errors_total{job="triad", instance="n1", backend="shop"}
+        values: 0+30x40
+      - series: triad_backend_requests_total{job="triad", instance="n1", backend="shop", outcome="failed"}
+        values: 0+30x40
+      - series: triad_problem_info{job="triad", instance="n1", level="warning", what="one client of frontend shop can't connect while others are served"}
+        values: 1x40
+      - series: triad_problem_info{job="triad", instance="n1", level="warning", what="one client of backend shop gets errors while others are served"}
+        values: 1x40
+    alert_rule_test:
+      - { eval_time: 3m, alertname: TriadHandshakesFail, exp_alerts: [] }
+      - { eval_time: 3m, alertname: TriadApplicationErrors, exp_alerts: [] }
   - name: a follower has no lease, and leads from the tenth minute on; another renews its own late
     interval: 15s
     input_series:

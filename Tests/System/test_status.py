@@ -281,6 +281,26 @@ def test_clients_that_give_up_before_the_response(cluster, tmp_path):
     assert " abandoned</span>" in standby.get(standby.url)
 
 
+@pytest.mark.needs("curl")
+def test_a_scanner_and_a_device_that_distrusts_the_certificate_are_no_outage(cluster, tmp_path):
+    cluster.config |= {"frontends": [HTTP, HTTPS], "certificates": [cluster.certify("shop", "DNS:shop.example")]}
+    start_shop(cluster, tmp_path, "fine")
+    visitor = cluster.load("--new-connections", rate=2)
+    scanner, device = cluster.host("scanner", "10.80.0.51"), cluster.host("device", "10.80.0.52")
+    expected = ["one client of backend api gets errors", "one client of frontend https can't connect"]
+
+    def is_reported():
+        # The server responds to an unknown method with 501.
+        scanner.run("curl", "-s", "-X", "PROPFIND", f"http://{VIP}/[1-10]")
+        device.run("curl", "-s", "--resolve", f"shop.example:443:{VIP}", "https://shop.example/[1-5]")
+        assert not [text for node in cluster.nodes for text in node.status()["outages"]]
+        assert not any(node.reports("triad drain") for node in cluster.nodes)
+        return all(node.reports(text) for node in cluster.nodes for text in expected)
+
+    wait("the warnings", is_reported)
+    assert visitor.stop(signal.SIGINT) == 0
+
+
 def test_a_site_that_turns_from_2xx_to_4xx(cluster, tmp_path):
     start_shop(cluster, tmp_path, "fine")
     cluster.load(rate=40)

@@ -119,11 +119,13 @@ extension Worker {
             return false
         }
         exchanges[slot].login.isPending = false
-        counters.add(status < 500 ? .loginsDenied : .loginsFailed, frontend: Int(exchanges[slot].frontend))
         if status < 500 {
+            counters.add(.loginsDenied, frontend: Int(exchanges[slot].frontend))
             counters.ruleResponse(status: status, frontend: exchanges[slot].frontend)
             beginResponding(slot)
             settle(slot, as: .refused)
+        } else {
+            countFailedLogin(slot)
         }
         logRule(slot, Int(exchanges[slot].login.rule), of: exchanges[slot].login.stage)
         return true
@@ -178,10 +180,15 @@ extension Worker {
         serveLater(exchanges[slot].connection)
     }
 
+    private func countFailedLogin(_ slot: ExchangeSlot) {
+        counters.add(.loginsFailed, frontend: Int(exchanges[slot].frontend))
+        counters.add(.failed, of: exchanges[slot].client, frontend: Int(exchanges[slot].frontend))
+    }
+
     /// Counts a question that got no valid response. Returns the response for the client.
     mutating func failLogin(_ slot: ExchangeSlot) -> LocalAnswer {
         exchanges[slot].login.isPending = false
-        counters.add(.loginsFailed, frontend: Int(exchanges[slot].frontend))
+        countFailedLogin(slot)
         logRule(slot, Int(exchanges[slot].login.rule), of: exchanges[slot].login.stage)
         exchanges[slot].cause = .authFailed
         return .noServer

@@ -33,6 +33,12 @@ extension Worker {
         if exchanges[slot].outcomeStage.isWaiting { counters.add(.waiting, backend: backend, -1) }
         exchanges[slot].outcomeStage = .none
         counters.add(outcome, backend: backend)
+        if outcome == .served {
+            counters.add(.served, of: exchanges[slot].client, backend: backend)
+            counters.add(.served, of: exchanges[slot].client, frontend: Int(exchanges[slot].frontend))
+        } else if outcome == .failed {
+            counters.add(.failed, of: exchanges[slot].client, backend: backend)
+        }
     }
 
     /// Notes the head of a server's final response.
@@ -91,6 +97,7 @@ extension Worker {
         let wasUploading = exchanges[slot].state == .exchanging && exchanges[slot].waitsForClient
         if !wasUploading, WaitLimits.cancelMs..<WaitLimits.longPollMs ~= waitedMs {
             counters.add(.gaveUp, backend: Int(exchanges[slot].backend))
+            counters.add(.gaveUp, of: exchanges[slot].client, backend: Int(exchanges[slot].backend))
         }
         settle(slot, as: .abandoned)
     }

@@ -79,6 +79,9 @@ extension Worker {
             counters.add(.refused)
             counters.add(.failedTLS, frontend: Int(connections[slot].frontend))
             counters.add(failure.metric, frontend: Int(connections[slot].frontend))
+            if failure.metric != .failedTLSLeft, failure.metric != .failedTLSForeign {
+                counters.add(.rejected, of: connections[slot].peer, frontend: Int(connections[slot].frontend))
+            }
             notice(slot, failure)
             // Use a lingering close, so that the client can read the TLS alert.
             connections[slot].channel.forgetTLS()
@@ -96,6 +99,7 @@ extension Worker {
             case (.v13, true): .resumedTLS13
             }
         counters.add(metric, frontend: Int(connections[slot].frontend))
+        counters.add(.served, of: connections[slot].peer, frontend: Int(connections[slot].frontend))
         guard frontends[Int(connections[slot].frontend)].asksForCertificates, let peer = session.peer else { return }
         let includesDER = secured[Int(connections[slot].frontend)]?.settings.forwardsCertificate == true
         var certificate = ClientCertificate(peer, includesDER: includesDER)

@@ -14,7 +14,11 @@ import Testing
                 return false
             }
             let outcomes: [BackendMetric] = [.served, .refused, .failed, .abandoned, .waiting]
+            let grouped: [(BackendMetric, ClientEvent)] = [(.served, .served), (.failed, .failed), (.gaveUp, .gaveUp)]
             return outcomes.allSatisfy { counted[$0] == ($0 == outcome ? 1 : 0) }
+                && grouped.allSatisfy { metric, event in
+                    counted[metric] == (0..<ClientGroups.count).reduce(0) { $0 + counted.clients[event, group: $1] }
+                }
         }
     }
 

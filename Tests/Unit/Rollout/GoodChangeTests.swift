@@ -184,7 +184,7 @@ extension ServerTraffic {
 
 extension TrafficStats.Counts {
     fileprivate mutating func count(_ request: RandomSite.Request) {
-        let group = Int(request.client % UInt64(ClientGroups.count))
+        let group = Int(request.client % UInt64(RefusalGroups.count))
         requests += 1
         latency.counts[LatencyMetrics.bucket(us: request.us)] += 1
         switch request.status {

@@ -8,7 +8,7 @@ import Testing
 
 /// The counters of one backend on a leader, and a standby that gets its rows.
 private final class Site {
-    private var counted = Tally<BackendMetric>()
+    private var backend = BackendMetrics()
     private var meter = OutcomeMeter()
     var metrics = ClusterMetrics(nodeCount: 2)
     var now = Instant(nanoseconds: 1_000_000_000_000)
@@ -28,10 +28,10 @@ private final class Site {
     /// Each second has `served` prompt 2xx responses, and these other changes.
     func run(_ seconds: Int, served: Int = 0, _ changes: [BackendMetric: Int] = [:]) {
         for _ in 0..<seconds {
-            for metric in [BackendMetric.served, .responses2, .promptResponses] { counted[metric] += served }
-            for (metric, change) in changes { counted[metric] += change }
+            for metric in [BackendMetric.served, .responses2, .promptResponses] { backend.counted[metric] += served }
+            for (metric, change) in changes { backend.counted[metric] += change }
             now = now.advanced(by: .seconds(1))
-            let rows = meter.step(counted, hasHTTPCheck: hasHTTPCheck)
+            let rows = meter.step(backend, hasHTTPCheck: hasHTTPCheck)
             metrics.record(rows.map { $0.row(of: "web") }, from: 1, boot: 1, now: now)
             fact.clients = metrics.outcomes(of: "web", now: now)
             fact.nodeWithoutServer = fact.clients.nodeWithoutServer.map { "n\($0 + 1)" }

@@ -38,7 +38,7 @@ package struct TrafficStats: Sendable, Equatable {
         var logins = 0
         var deniedLogins = 0
         /// All 0 from older versions.
-        var byClient = ClientGroups()
+        var byClient = RefusalGroups()
 
         package init(
             requests: Int = 0, configured: Int = 0, redirected: Int = 0, refused: Int = 0, failed: Int = 0,
@@ -98,7 +98,7 @@ extension TrafficStats {
         for frontend in configuration.frontends where !tcp.contains(frontend.port) && !frontend.isUDP {
             guard let counted = metrics.frontends[frontend.name] else { continue }
             var counts = Counts(counted)
-            counts.byClient = metrics.clientGroups[frontend.name] ?? ClientGroups()
+            counts.byClient = metrics.clientGroups[frontend.name] ?? RefusalGroups()
             var backends = Set(frontend.routes.map(\.backend))
             backends.formUnion(frontend.settings.requestRules.flatMap(\.backends))
             if !frontend.backendName.isEmpty { backends.insert(frontend.settings.backend) }
@@ -204,7 +204,7 @@ extension TrafficStats {
         guard reader.remaining > 0 else { return }
         for port in order {
             for groups in Counts.groupCounters {
-                let counts = (0..<ClientGroups.count).map { _ in reader.count(limit: 1 << 62) }
+                let counts = (0..<RefusalGroups.count).map { _ in reader.count(limit: 1 << 62) }
                 ports[port]?[keyPath: groups] = counts
             }
         }

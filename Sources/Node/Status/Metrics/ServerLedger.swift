@@ -55,7 +55,7 @@ package struct ServerLedger: Sendable {
     /// Records this node's own metrics.
     /// - Returns: this second's encoded bulletins. Servers are reported in rotation if they don't all fit.
     package mutating func close(_ second: ServerSecond, _ own: Metrics) -> [[UInt8]] {
-        lastMinute.record(own.frontends, own.totals, now: second.now)
+        lastMinute.record(own.frontends, own.totals, clients: own.frontendClients, now: second.now)
         let names = second.servers.backends.joined().map(\.name)
         if names != self.names || second.servers.names != backends {
             (self.names, backends) = (names, second.servers.names)
@@ -85,7 +85,7 @@ package struct ServerLedger: Sendable {
 
     private mutating func outcomeRows(_ own: Metrics, _ configuration: Configuration) -> [MetricRow] {
         configuration.backends.flatMap { backend -> [MetricRow] in
-            guard let counted = own.backends[backend.name]?.counted else { return [] }
+            guard let counted = own.backends[backend.name] else { return [] }
             return meters[backend.name, default: OutcomeMeter()].step(counted, hasHTTPCheck: backend.hasHTTPCheck)
                 .map { $0.row(of: backend.name) }
         }

@@ -13,6 +13,8 @@ package enum OutcomeField: Int, RowField, CaseIterable {
     case responses1, responses2, responses3, responses4, responses5
     /// Gauges: the requests that wait for a response, and the part of them that `WaitWatch` finds overdue.
     case waiting, overdue
+    /// The part of `failed` that `ClientWatch` attributes to a single client.
+    case isolated
 
     package static let count = allCases.count
     static let counters = allCases.filter { $0 != .waiting && $0 != .overdue }
@@ -63,6 +65,15 @@ extension ClientOutcomes {
         var increase = Self.idle
         for field in OutcomeField.counters { increase[field] = self[field] -| last[field] }
         return increase
+    }
+
+    /// The outcomes that say something about the backend: all but a single client's failures.
+    var withoutIsolated: Self {
+        guard self[.isolated] > 0 else { return self }
+        var rest = self
+        rest[.failed] = self[.failed] -| self[.isolated]
+        rest[.isolated] = 0
+        return rest
     }
 
     /// The responses with a status below 400.

@@ -25,7 +25,12 @@ package struct OutcomeSummary: Sendable, Equatable {
     var nodeWithoutServer: Int?
 
     /// The error rate to compare with a threshold.
-    package var confirmedShare: Double { hasRecovered ? 0 : lately.confirmedShare(by: minute) }
+    package var confirmedShare: Double {
+        hasRecovered ? 0 : lately.withoutIsolated.confirmedShare(by: minute.withoutIsolated)
+    }
+
+    /// Most recent failures are those of a single client, while others are served.
+    var areFailuresIsolated: Bool { lately[.isolated] > lately.failed / 2 }
 }
 
 struct OutcomeHistory: Sendable {
@@ -61,9 +66,10 @@ struct OutcomeHistory: Sendable {
 
     mutating func add(_ increase: ClientOutcomes, from node: Int, at now: Instant) {
         recent.add(increase, at: now)
-        if increase.failed > 0 { failures.add(increase.failed, at: now) }
+        let failed = increase.withoutIsolated.failed
+        if failed > 0 { failures.add(failed, at: now) }
         if increase[.served] > 0 || increase.successes > 0 { failures.count = 0 }
-        servedInRow = increase.failed > 0 ? 0 : servedInRow +| increase[.served]
+        servedInRow = failed > 0 ? 0 : servedInRow +| increase[.served]
         if increase[.noServer] > 0 { nodeWithoutServer = node }
         if increase.successes > 0 {
             successes.add(increase.successes, at: now)
@@ -78,10 +84,11 @@ struct OutcomeHistory: Sendable {
         var recent = recent
         recent.rotate(now)
         var summary = OutcomeSummary(lately: recent.now, minute: recent.minute, only4xx: only4xx(now: now))
-        summary.failuresInRow = summary.lately.failed > 0 ? failures.count : 0
+        let lately = summary.lately.withoutIsolated
+        summary.failuresInRow = lately.failed > 0 ? failures.count : 0
         summary.nodeWithoutServer = nodeWithoutServer
-        let requestsBefore = max(1, summary.lately.requests -| servedInRow)
-        let predicted = Double(servedInRow) * Double(summary.lately.failed) / Double(requestsBefore)
+        let requestsBefore = max(1, lately.requests -| servedInRow)
+        let predicted = Double(servedInRow) * Double(lately.failed) / Double(requestsBefore)
         summary.hasRecovered =
             predicted >= Self.recovery.failures && failures.last.duration(to: now) >= Self.recovery.span
         return summary

@@ -12,17 +12,22 @@ struct OutcomeMeter: Sendable {
     /// A new backend may inherit the counters of a removed one, so the first reading is only a baseline.
     private var last: Tally<BackendMetric>?
     private var watch = WaitWatch()
+    private var clients = ClientWatch()
     /// nil until the backend has had a request.
     private var totals: ClientOutcomes?
 
     /// Returns the rows to send. The first one ever is all zeros, as the recipients' baseline.
-    mutating func step(_ counted: Tally<BackendMetric>, hasHTTPCheck: Bool) -> [ClientOutcomes] {
+    mutating func step(_ metrics: BackendMetrics, hasHTTPCheck: Bool) -> [ClientOutcomes] {
+        let counted = metrics.counted
+        let isolated = clients.step(metrics.clients)
         let before = exchange(&last, with: counted) ?? counted
         if counted == before, watch.isIdle { return totals.map { [$0] } ?? [] }
         func grown(_ metrics: BackendMetric...) -> Int { metrics.reduce(0) { $0 + max(0, counted[$1] - before[$1]) } }
+        let impatient = min(isolated[.gaveUp], grown(.gaveUp), grown(.abandoned))
         watch.step(
             WaitWatch.Second(
-                ended: grown(.served, .failed, .abandoned), abandoned: grown(.abandoned), gaveUp: grown(.gaveUp),
+                ended: grown(.served, .failed, .abandoned) - impatient, abandoned: grown(.abandoned) - impatient,
+                gaveUp: grown(.gaveUp) - impatient,
                 prompt: grown(.promptResponses), late: grown(.lateResponses),
                 responses: grown(.responses1, .responses2, .responses3, .responses4), waiting: counted[.waiting]),
             hasHTTPCheck: hasHTTPCheck)
@@ -31,6 +36,7 @@ struct OutcomeMeter: Sendable {
         let queueErrors = grown(.queueFull, .queueTimeouts)
         row[.queueErrors] += UInt64(queueErrors)
         row[.noServer] += UInt64(clamping: grown(.unserved) - queueErrors)
+        row[.isolated] += UInt64(isolated[.failed])
         row[.unanswered] = UInt64(watch.unanswered)
         row[.waiting] = UInt64(clamping: counted[.waiting])
         row[.overdue] = UInt64(clamping: watch.overdue)

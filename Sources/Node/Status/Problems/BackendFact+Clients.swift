@@ -11,7 +11,7 @@ extension BackendFact {
     var clientProblem: Problem? {
         if let unserved { return Problem(.outage, unserved) }
         guard let level = clientLevel else { return nil }
-        let lately = clients.lately
+        let lately = clients.lately.withoutIsolated
         if lately[.unanswered] +| lately[.overdue] > lately[.failed] {
             let why = networkCause.map { ", \($0)" } ?? "; \(overloadAdvice)"
             return Problem(level, "clients of backend \(name) get no response: \(waits)\(why)")
@@ -20,9 +20,21 @@ extension BackendFact {
             clients.failuresInRow >= Self.failuresInRowMin && clients.confirmedShare < Self.failedMin.warning
             ? "the last \(clients.failuresInRow) requests failed"
             : "\(StatusText.share(lately.failedShare ?? 0)) of the requests failed in the \(ServerOutcomes.windowName)"
-        let which = failing.isEmpty || failing.count == servers.count ? "" : " (\(shares))"
-        return Problem(level, Self.outage(of: name, "\(extent)\(which), \(networkCause ?? failureCause)"))
+        return Problem(level, Self.outage(of: name, "\(extent)\(someServers), \(networkCause ?? failureCause)"))
     }
+
+    /// A scanner, or a client that sends what the application can't handle. Draining a server wouldn't help.
+    var isolatedProblem: Problem? {
+        let share = clients.lately.confirmedShare(by: clients.minute, requestsMin: ClientOutcomes.tellingMin / 2)
+        guard clients.areFailuresIsolated, share >= Self.failedMin.warning else { return nil }
+        return Problem(
+            .warning,
+            "one client of backend \(name) gets errors while others are served: \(clients.lately[.isolated]) of its requests "
+                + "failed in the \(ServerOutcomes.windowName)\(someServers); `triad requests --failed` shows them")
+    }
+
+    /// The failing servers in parentheses, unless all or none fail.
+    private var someServers: String { failing.isEmpty || failing.count == servers.count ? "" : " (\(shares))" }
 
     var only4xxProblem: Problem? {
         guard clients.only4xx == .confirmed else { return nil }

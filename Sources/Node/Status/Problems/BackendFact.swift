@@ -70,7 +70,7 @@ package struct BackendFact: Fact {
         let all = Problem.Requests(backend: name, areFailed: false)
         // A request that only waited for long hasn't failed.
         let affected = Problem.Requests(backend: name, areFailed: unserved != nil || clients.lately[.failed] > 0)
-        var problems = [(clientProblem ?? failingServers)?.linking(to: affected)].compactMap(\.self)
+        var problems = [(clientProblem ?? isolatedProblem ?? failingServers)?.linking(to: affected)].compactMap(\.self)
         if let only4xxProblem { problems.append(only4xxProblem.linking(to: all)) }
         problems += hiddenFaults.map { $0.linking(to: all) }
         if let panic {
@@ -221,7 +221,7 @@ extension BackendFact {
                 fact.isUsed && fact.held.isEmpty && isKnown
                 ? servers.whyNobodyServes(index, checks: situation.checks) : nil
             let hasErrors = work.compactMap { $0?.now.errors }.contains { $0 > 0 }
-            if hasErrors {
+            if hasErrors, !fact.clients.areFailuresIsolated {
                 let totals = servers.backends[index].map { metrics.metrics(of: $0.name, now: now) }
                 let errors = totals.reduce(0) { $0 + $1.errorsPerSecond }
                 fact.failsEverything = errors >= 1 && errors >= totals.reduce(0) { $0 + $1.requestsPerSecond } * 0.99

@@ -24,6 +24,8 @@ struct FrontendFact: Fact {
     var cause: Cause
     var failed = 0
     var requests = 0
+    /// The part of `failed` that `ClientWatch` attributes to a single client.
+    var isolated = 0
 
     let isOwn = true
 
@@ -49,7 +51,8 @@ struct FrontendFact: Fact {
             case .malformed:
                 "nearly all requests are refused as malformed or too large: \(part); the `refusal` events give the reasons"
             }
-        let problem = Problem([.full, .loginsFailed].contains(cause) ? .outage : .warning, text)
+        let isOutage = cause == .full || cause == .loginsFailed && isolated <= failed / 2
+        let problem = Problem(isOutage ? .outage : .warning, text)
         // Clients that wait to be accepted have sent no request.
         if cause == .full { return [problem] }
         return [problem.linking(to: Problem.Requests(areFailed: cause != .loginsDenied))]

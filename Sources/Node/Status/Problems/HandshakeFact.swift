@@ -26,6 +26,8 @@ struct HandshakeFact: Fact {
     var good = 0
     /// Recent failed handshakes, in the order of `reasons`.
     var failed: [Int]
+    /// The part of `failed` that `ClientWatch` attributes to a single client.
+    var isolated = 0
     /// Host names that clients requested in the last day, and that no certificate covers any more.
     var lost: [String] = []
 
@@ -42,11 +44,10 @@ struct HandshakeFact: Fact {
             isName && !lost.isEmpty
             ? "no certificate covers \(names) any more: `triad certificates` lists the available ones"
             : Self.reasons[cause].text
+        let detail = "\(StatusText.part(all, of: good + all)) TLS handshakes failed; \(why)"
+        guard isolated > all / 2 else { return [Problem(.outage, "\(Self.what(frontend)): \(detail)")] }
         return [
-            Problem(
-                .outage,
-                "\(Self.what(frontend)): \(StatusText.part(all, of: good + all)) TLS handshakes failed; "
-                    + why)
+            Problem(.warning, "one client of frontend \(frontend) can't connect while others are served: \(detail)")
         ]
     }
 

@@ -15,6 +15,8 @@ package struct LastMinute: Sendable {
         let at: Instant
         let frontends: [String: Tally<FrontendMetric>]
         let totals: Tally<WorkerMetric>
+        /// By frontend: the isolated failures since the previous sample.
+        let isolated: [String: Tally<ClientEvent>]
 
         func count(_ frontend: String, _ metrics: [FrontendMetric]) -> Int {
             frontends[frontend].map { tally in metrics.reduce(0) { $0 + tally[$1] } } ?? 0
@@ -22,20 +24,25 @@ package struct LastMinute: Sendable {
     }
     /// Oldest first, about a second apart.
     private var samples: [Sample] = []
+    private var watches: [String: ClientWatch] = [:]
     /// Host names that clients requested, and that no certificate covers any more.
     var lostNames: [String] = []
 
     mutating func record(
-        _ frontends: [String: Tally<FrontendMetric>], _ totals: Tally<WorkerMetric> = Tally(), now: Instant
+        _ frontends: [String: Tally<FrontendMetric>], _ totals: Tally<WorkerMetric> = Tally(),
+        clients: [String: ClientGroups] = [:], now: Instant
     ) {
-        samples.append(Sample(at: now, frontends: frontends, totals: totals))
+        watches = watches.filter { clients[$0.key] != nil }
+        var found: [String: Tally<ClientEvent>] = [:]
+        for (name, groups) in clients { found[name] = watches[name, default: ClientWatch()].step(groups) }
+        samples.append(Sample(at: now, frontends: frontends, totals: totals, isolated: found))
         samples.removeAll { $0.at.duration(to: now) > Self.span }
     }
 
     package var facts: [any Fact] { (handshakes as [any Fact]) + (refusals as [any Fact]) }
 
     /// The first frontend that most clients can't connect to.
-    var shutOut: String? { handshakes.first { !$0.problems.isEmpty }?.frontend }
+    var shutOut: String? { handshakes.first { $0.problems.first?.level == .outage }?.frontend }
 
     /// The frontends that accepted clients since the previous sample, or are at a connection limit.
     var busy: Set<String> {
@@ -60,6 +67,10 @@ package struct LastMinute: Sendable {
         }
     }
 
+    private func isolatedFailures(_ event: ClientEvent, at frontend: String, since first: Sample) -> Int {
+        samples.filter { $0.at > first.at }.reduce(0) { $0 + ($1.isolated[frontend]?[event] ?? 0) }
+    }
+
     private var handshakes: [HandshakeFact] {
         guard let last = samples.last else { return [] }
         let bad = HandshakeFact.reasons.map(\.metric)
@@ -73,7 +84,8 @@ package struct LastMinute: Sendable {
                     max(0, last.count(name, metrics) - first.count(name, metrics))
                 }
                 return HandshakeFact(
-                    frontend: name, good: grown(good), failed: bad.map { grown([$0]) }, lost: lostNames)
+                    frontend: name, good: grown(good), failed: bad.map { grown([$0]) },
+                    isolated: isolatedFailures(.rejected, at: name, since: first), lost: lostNames)
             }
         }
     }
@@ -120,6 +132,7 @@ package struct LastMinute: Sendable {
         else { return nil }
         let (bad, requests) = (failed(last) - failed(first), all(last) - all(first))
         guard Double(bad) >= Double(requests) * FrontendFact.shareMin else { return nil }
-        return FrontendFact(frontend: frontend, cause: cause, failed: bad, requests: requests)
+        let excused = cause == .loginsFailed ? isolatedFailures(.failed, at: frontend, since: first) : 0
+        return FrontendFact(frontend: frontend, cause: cause, failed: bad, requests: requests, isolated: excused)
     }
 }

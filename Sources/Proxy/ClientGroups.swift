@@ -1,0 +1,51 @@
+// ClientGroups: events counted by groups of client addresses, so that the status can tell one client's failures from
+// everybody's. The number of groups is fixed, so a worker needs no table of clients.
+
+/// The events that are counted by group.
+public enum ClientEvent: Int, CaseIterable, Sendable {
+    /// A request was served. A frontend also counts completed TLS handshakes.
+    case served
+    /// A backend's request failed. A frontend counts the requests that a login service failed.
+    case failed
+    /// See `BackendMetric.gaveUp`.
+    case gaveUp
+    /// A TLS handshake failed, other than by a peer that disconnected or didn't speak TLS.
+    case rejected
+}
+
+/// A snapshot of the counters of one backend or frontend.
+public struct ClientGroups: Sendable, Equatable {
+    public static var count: Int { 64 }
+    /// The number of counters. Those of one event are adjacent, so a healthy site touches few cache lines.
+    static var words: Int { count &* (ClientEvent.rejected.rawValue &+ 1) }
+
+    /// Empty until something is counted.
+    private var values: [Int] = []
+
+    public init() {}
+
+    public subscript(event: ClientEvent, group group: Int) -> Int {
+        get { values.isEmpty ? 0 : values[Self.offset(of: event, group: group)] }
+        set { add(newValue - self[event, group: group], at: Self.offset(of: event, group: group)) }
+    }
+
+    mutating func add(_ amount: Int, at offset: Int) {
+        guard amount != 0 else { return }
+        if values.isEmpty { values = Array(repeating: 0, count: Self.words) }
+        values[offset] += amount
+    }
+
+    @inline(__always) static func offset(of event: ClientEvent, client: SocketAddress) -> Int {
+        offset(of: event, group: group(of: client))
+    }
+
+    @inline(__always) private static func offset(of event: ClientEvent, group: Int) -> Int {
+        event.rawValue &* count &+ group
+    }
+
+    /// Fibonacci hashing, which puts neighbouring addresses into different groups.
+    @inline(__always) static func group(of client: SocketAddress) -> Int {
+        let folded = (client.high >> 32 | client.high << 32) ^ client.low
+        return Int(truncatingIfNeeded: (folded &* 0x9e37_79b9_7f4a_7c15) >> 58)
+    }
+}
