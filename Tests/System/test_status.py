@@ -285,7 +285,7 @@ def test_clients_that_give_up_before_the_response(cluster, tmp_path):
 def test_a_scanner_and_a_device_that_distrusts_the_certificate_are_no_outage(cluster, tmp_path):
     cluster.config |= {"frontends": [HTTP, HTTPS], "certificates": [cluster.certify("shop", "DNS:shop.example")]}
     start_shop(cluster, tmp_path, "fine")
-    visitor = cluster.load("--new-connections", rate=2)
+    visitor = cluster.load("--host", "shop.example", "--new-connections", url=f"https://{VIP}/", rate=2)
     scanner, device = cluster.host("scanner", "10.80.0.51"), cluster.host("device", "10.80.0.52")
     expected = ["one client of backend api gets errors", "one client of frontend https can't connect"]
 

@@ -16,7 +16,8 @@ struct ClientWatch: Sendable {
         /// More than one outlier is excused only if there are this many clients for each.
         static let clientsPerOutlier = 5
         /// The other clients are served if the mean error rate of this many of the latest is below this share.
-        static let others = (count: 10, failedShare: 0.25)
+        /// It allows for one stray failure of an only visitor.
+        static let others = (count: 10, failedShare: 0.3)
     }
 
     /// A group of addresses (`ClientGroups`). On a quiet site, that is one client.
