@@ -10,7 +10,7 @@ import pytest
 
 from harness import ROOT, SERVERS, VIP, wait
 from harness.cluster import Node
-from harness.operations import agree, agree_on_server, member, prepare, responders
+from harness.operations import agree, agree_on_server, member, prepare, responders, start_server
 from test_joining import found
 
 pytestmark = [pytest.mark.needs("nft"), pytest.mark.usefixtures("ownership")]
@@ -103,6 +103,7 @@ def test_lost_machines_return_while_the_survivor_serves(cluster, returning):
 @pytest.mark.slow
 def test_a_survivor_that_restarts_is_forced_again_and_shows_what_it_uses(cluster):
     n1, n2, n3 = nodes = start_with_a_change(cluster)
+    start_server(cluster, 9)
     banned = cluster.host("banned", "10.80.0.51")
     for change in (f"ban {banned.address}", "drain api/api_2", f"add api/added {SERVERS}:8089"):
         n1.triad(*change.split()).expect()
@@ -116,7 +117,8 @@ def test_a_survivor_that_restarts_is_forced_again_and_shows_what_it_uses(cluster
     n1.start()
     force(n1)
     with cluster.no_request_fails():
-        assert responders(cluster) == {1} and "API #" not in banned.get(f"http://{VIP}/")
+        wait("the servers in use", lambda: responders(cluster) == {1, 9})
+        assert "API #" not in banned.get(f"http://{VIP}/")
         n1.triad("bans").expect(banned.address)
         n1.triad("show", "--effective").expect(f"{SERVERS}:8089", "weight")
         assert n1.triad("weight", "api/api_1", "3").code == 1

@@ -44,8 +44,11 @@ extension Member {
     public func membersWithoutVote(now: Instant) -> [MemberID] {
         let reachable = configuration.roster.voters.filter { hasRecentContact($0, now: now) }
         let areAllHere = reachable.count == configuration.roster.voters.count
-        let emptyDisksVote = areAllHere && !configuration.roster.isMajority { !isRecovering($0) }
         let failing = failingDisks
+        let withState = reachable.filter { !isRecovering($0) }
+        // While some member has state, those without it don't campaign.
+        let hasCandidate = withState.isEmpty || !withState.allSatisfy(failing.contains)
+        let emptyDisksVote = areAllHere && hasCandidate && !configuration.roster.isMajority(withState.contains)
         return reachable.filter { failing.contains($0) || isRecovering($0) && !emptyDisksVote }
     }
 

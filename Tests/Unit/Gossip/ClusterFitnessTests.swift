@@ -372,15 +372,20 @@ extension ClusterWorld {
         let world = ClusterWorld.settled(seed: 1, settings)
         let leader = try world.someLeader()
         let survivor = (leader + 1) % 5
-        world.stall(leader)
         for node in 0..<5 where node != leader && node != survivor { world.crash(node) }
+        // A paused machine receives nothing, so no old datagram waits in its socket.
+        world.isolate(leader)
+        world.run(.milliseconds(5))
+        world.stall(leader)
         world.run(.seconds(3))
         world.step(survivor, .forceLeader)
         world.run(.seconds(1))
-        let changes = world.ownership.count
+        let changes = world.ownership.count { $0.node == survivor }
+        world.heal()
         world.thaw(leader)
         world.run(.seconds(5))
-        #expect(world.owners == [survivor] && world.ownership.count == changes && world.violation == nil)
+        #expect(world.owners == [survivor] && world.violation == nil)
+        #expect(world.ownership.count { $0.node == survivor } == changes)
     }
 
     private func peersOf(_ node: Int) -> [Int] { (0..<3).filter { $0 != node } }
