@@ -82,6 +82,11 @@ public struct LeadershipRules: Equatable, Sendable {
         votesOnly.indices.contains(member.index) && votesOnly[member.index] && votesOnly.contains(false)
     }
 
+    public func usedBackend(_ name: String) -> UsedBackend? {
+        let position = usedBackends.partitioningIndex { $0.name < name }
+        return position < usedBackends.count && usedBackends[position].name == name ? usedBackends[position] : nil
+    }
+
     func priority(_ member: MemberID) -> Int {
         priorities.indices.contains(member.index) ? priorities[member.index] : 0
     }

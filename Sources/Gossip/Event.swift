@@ -74,6 +74,8 @@ public enum Event: Sendable {
     case withoutAddress([ServerID])
     /// The members and servers on evacuated machines.
     case evacuated(members: [MemberID], servers: [ServerID])
+    /// What a member, which may be this one, can do for clients.
+    case abilities(Abilities, of: MemberID)
     /// The members that lose packets on a path where others lose none.
     case lossy([MemberID])
     /// The members that have more or fewer of the kernel's flows than this node.

@@ -1,20 +1,21 @@
-// NetworkRun: a life of a cluster whose nodes lose packets or miss backends (`simulator --network`).
+// NetworkRun: a life of a cluster whose nodes lose packets, miss backends or lack abilities (`simulator --network`).
 //
 //   faults change often, among crashes, cuts and handovers ── one set of faults stays for `seconds`
 //
 // The world checks ownership and the log throughout. In the second part, the leaders may hand over only a bounded
-// number of times, and the last one must have no better follower, unless the budget of moves is spent.
+// number of times, and the last one must have no better follower, unless moves are paused.
 
 import Gossip
 
 final class NetworkRun {
     struct Faults {
-        /// A bit for each of `backends`.
+        /// A bit for each of `backends`, and then for each of `abilities`.
         var missed: UInt64 = 0
         var isLossy = false
     }
 
     static let backends = ["api", "pay", "shop"]
+    static let abilities: [Ability] = [.ipv4Route, .ports, .names(bucket: 7)]
     /// The first backend has most servers, so that the share of servers and the set of backends can disagree.
     static let servers = zip(backends, [5, 1, 2]).flatMap { backend, count in
         (1...count).map { ServerID(backend: backend, server: "\(backend)_\($0)") }
@@ -25,6 +26,8 @@ final class NetworkRun {
     var faults: [Faults]
     /// The faults that every node has while it owns the VIP.
     var ownerFaults = Faults()
+    /// The nodes of an older version, whose abilities are unknown.
+    var older: [Int] = []
     /// How many of a lossy node's datagrams are lost, in thousandths.
     var loss: UInt64 = 100
     /// By node: its faults as its checks and probes show them, a second later.
@@ -36,7 +39,8 @@ final class NetworkRun {
         settings.servers = Self.servers
         settings.noise = Noise()
         settings.leadership = LeadershipRules(
-            priorities: priorities, usedBackends: Self.backends.map { UsedBackend(name: $0, checkSkew: .seconds(3)) })
+            priorities: priorities,
+            usedBackends: Self.backends.map { UsedBackend(name: $0, checkSkew: .seconds(3), recheckSkew: .seconds(3)) })
         world = ClusterWorld(seed: seed, settings, logging: logging)
         faults = world.nodes.map { _ in Faults() }
         measured = faults
@@ -74,10 +78,21 @@ final class NetworkRun {
             missed: faults[node].missed | ownerFaults.missed, isLossy: faults[node].isLossy || ownerFaults.isLossy)
     }
 
+    private func abilities(of node: Int) -> Abilities {
+        var abilities = Abilities()
+        for (index, ability) in Self.abilities.enumerated() where !older.contains(node) {
+            abilities[ability] = measured[node].missed >> (Self.backends.count + index) & 1 == 0
+        }
+        return abilities
+    }
+
     private func report() {
         let lossy = measured.indices.filter { measured[$0].isLossy }.map { MemberID($0) }
         for node in world.nodes.indices {
             world.step(node, .lossy(lossy))
+            for member in world.nodes.indices {
+                world.step(node, .abilities(abilities(of: member), of: MemberID(member)))
+            }
             for server in Self.servers {
                 let bit = UInt64(1) << (Self.backends.firstIndex(of: server.backend) ?? 0)
                 world.observe(server, measured[node].missed & bit == 0 ? .up : .down, at: node)
@@ -86,10 +101,12 @@ final class NetworkRun {
     }
 
     private func drawFaults() {
-        // A node that reaches no server at all is unfit by a rule without a budget, so all reach one backend.
+        // A node that reaches no server at all is replaced even by one that lacks an ability, so all reach one backend.
         let spared = UInt64(1) << random.below(3)
         func draw(_ chance: UInt64) -> Faults {
-            Faults(missed: random.happens(chance) ? random.below(8) & ~spared : 0, isLossy: random.happens(chance))
+            let backends = random.happens(chance) ? random.below(8) & ~spared : 0
+            let abilities = random.happens(chance) ? random.below(8) << 3 : 0
+            return Faults(missed: backends | abilities, isLossy: random.happens(chance))
         }
         faults = faults.map { _ in draw(400) }
         ownerFaults = draw(250)
@@ -119,23 +136,33 @@ final class NetworkRun {
         loss = 50
         run(seconds: 2)
         let handovers = run(seconds: seconds)
-        // Each fault has a budget of two. Priorities and the share of servers add a step towards a better node each.
-        let handoversMax = 2 * NetworkFault.allCases.count + 2
-        if handovers > handoversMax { return "\(handovers) handovers while the faults stay the same" }
+        if handovers > handoversMax(seconds: seconds) { return "\(handovers) handovers while the faults stay the same" }
         guard world.run(atMost: .seconds(3), until: \.isServed) else { return "no owner: \(world.portrait)" }
-        // A refund may have allowed a move just now.
-        if betterNode != nil { run(seconds: 15) }
+        // A pause may have ended just now.
+        for _ in 0..<25 where betterNode != nil { run(seconds: 1) }
         return betterNode.map { "n\($0) has a better network than the leader: \(world.portrait)" }
+    }
+
+    private func handoversMax(seconds: Int) -> Int {
+        // Each of these is a step towards a better node, or one of higher priority.
+        let improving = faults.count + 1
+        let following = [ownerFaults.missed & 7 != 0, ownerFaults.missed >> 3 != 0, ownerFaults.isLossy].count { $0 }
+        // Two moves are free, and then the pause doubles from 30s.
+        let pauses = (1...7).count { 30 * ((1 << $0) - 1) <= seconds }
+        return improving + following * (2 + pauses)
     }
 
     private var betterNode: Int? {
         guard let leader = world.leader, let member = world.nodes[leader].member else { return nil }
         let own = faults[leader]
+        func isAllowed(_ fault: NetworkFault) -> Bool { member.pause(for: fault) == nil }
         return faults.indices.first { node in
             let other = faults[node]
             if other.missed & ~own.missed != 0 { return false }
-            if other.missed != own.missed { return member.allowsMove(for: .missedBackend) }
-            return own.isLossy && !other.isLossy && NetworkFault.allCases.allSatisfy(member.allowsMove)
+            let gained = own.missed & ~other.missed
+            if gained & 7 != 0, isAllowed(.missedBackend) { return true }
+            if gained >> 3 != 0, isAllowed(.missingAbility) { return true }
+            return own.isLossy && !other.isLossy && NetworkFault.allCases.allSatisfy(isAllowed)
         }
     }
 }

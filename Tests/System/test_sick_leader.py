@@ -1,5 +1,7 @@
-"""A leader that misses a backend or loses packets is named, and hands over to a node without that fault."""
+"""A leader that misses a backend, a route or a resource, or loses packets, is named and hands over to a better node."""
 
+import contextlib
+import resource
 import socket
 
 import pytest
@@ -75,6 +77,65 @@ def test_a_lossy_leader_hands_over(cluster, ownership, matches, text):
     wait_for_report(cluster, f"node {lossy} loses", text)
     wait("the lossy node alone to be unfit", lambda: unfit(successor) == {lossy.name: ["loss"]})
     assert cluster.serves()
+
+
+def lose_route(node, _):
+    node.ip("route delete default")
+
+
+def lose_ports(node, stack):
+    node.run("sysctl", "net.ipv4.ip_local_port_range=40000 40001").expect()
+
+    def leak():
+        with node.entered(), contextlib.suppress(OSError):
+            leaked.append(stack.enter_context(socket.create_server(("", 40000 + len(leaked)))))
+        return len(leaked) == 2
+
+    leaked = []
+    wait("both ports", leak)
+
+
+def lose_descriptors(node, _):
+    resource.prlimit(node.process.popen.pid, resource.RLIMIT_NOFILE, (3, 3))
+
+
+def lose_new_connections(node, _):
+    chain = "chain out { type filter hook output priority 0; meta l4proto != udp ct state new numgen random mod 10 < 3 drop; }"
+    node.run("nft", f"table inet full {{ {chain}; }}").expect()
+
+
+def lose_packets_to_the_router(node, _):
+    drop(node.cluster, node, "ip6 daddr fe80::1 icmpv6 type echo-request numgen random mod 10 < 3")
+
+
+@pytest.mark.needs("sysctl")
+@pytest.mark.parametrize(
+    ("fault", "reason", "text"),
+    [
+        (lose_route, "route", "has no default route for IPv4"),
+        pytest.param(lose_ports, "resources", "has no local port", marks=pytest.mark.slow),
+        pytest.param(lose_descriptors, "resources", "is out of file descriptors", marks=pytest.mark.slow),
+        pytest.param(lose_new_connections, "loss", "loses new connections", marks=pytest.mark.slow),
+        pytest.param(lose_packets_to_the_router, "loss", "probes of the gateway", marks=pytest.mark.slow),
+    ],
+)
+def test_a_leader_that_can_do_less_for_clients_hands_over(cluster, ownership, fault, reason, text):
+    cluster.start_api()
+    cluster.lengthen_lease()
+    cluster.host("router", "10.80.0.1").ip("address add fe80::1/64 dev eth0 nodad", "address add fd80::1/64 dev eth0 nodad")
+    for number, node in enumerate(cluster.add_nodes(), 11):
+        node.ip(f"address add fd80::{number}/64 dev eth0 nodad", "route add default via 10.80.0.1")
+        node.ip("route add ::/0 via fe80::1 dev eth0")
+    cluster.start(adaptive=True, vip=[{"address": address, "interface": "eth0"} for address in (VIP, "fd80::100")])
+    sick = cluster.owner()
+    with contextlib.ExitStack() as stack:
+        fault(sick, stack)
+        successor = ownership.owner(besides=sick)
+        wait("the reason", lambda: successor.reports(f"node {sick} ", text) and reason in unfit(successor).get(sick.name, []))
+        assert list(unfit(successor)) == [sick.name]
+        assert "no interface" not in sick.process.output
+        successor.triad("handover", "--to", sick.name).expect(f"{sick} can't take over", code=1)
+        assert cluster.serves()
 
 
 def test_loss_on_the_clients_network_is_only_named_without_adaptive(cluster):

@@ -10,7 +10,7 @@ struct Fitness: Sendable {
     private var isOffVIPLink = false
     /// The share of servers that this member reaches, encoded as in `Summary.Condition.reach`.
     private var reach = 0
-    /// A view, an agreed health or the server list changed since `reach` was computed.
+    /// A view, an agreed health, an ability or the server list changed since `reach` was computed.
     private(set) var isReachStale = true
     /// Sorted. These servers don't count for `reach`.
     private(set) var withoutAddress: [ServerID] = []
@@ -19,10 +19,16 @@ struct Fitness: Sendable {
     /// Sorted.
     private(set) var evacuatedServers: [ServerID] = []
     var informed = FlowRanking()
-    var backends = BackendReach()
+    /// By member index.
+    private(set) var abilities = [Abilities](repeating: Abilities(), count: Limits.memberSlotsMax)
+    var gaps = Gaps()
+    var dispute = Dispute()
+    /// When the members were last compared.
+    var comparedAt: Instant?
     var lossyMembers: [MemberID] = []
-    var budget = MoveBudget()
-    /// The leader when `budget` was last updated.
+    /// By the raw value of the `NetworkFault`.
+    var pauses = NetworkFault.allCases.map { _ in MovePause() }
+    /// The leader when `pauses` was last updated.
     var lastLeader: MemberID?
 
     /// - Parameter isGateNeeded: without a gate this member may not own the VIP.
@@ -41,6 +47,12 @@ struct Fitness: Sendable {
     mutating func learn(withoutAddress servers: [ServerID]) {
         let sorted = servers.sorted()
         if sorted != withoutAddress { (withoutAddress, isReachStale) = (sorted, true) }
+    }
+
+    mutating func learn(_ reported: Abilities, of member: MemberID) {
+        guard abilities.indices.contains(member.index), abilities[member.index] != reported else { return }
+        abilities[member.index] = reported
+        isReachStale = true
     }
 
     mutating func learn(evacuated members: [MemberID], _ servers: [ServerID]) {

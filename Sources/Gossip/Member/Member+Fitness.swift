@@ -72,7 +72,8 @@ extension Member {
     /// ignored.
     mutating func countReach(now: Instant) {
         guard fitness.isReachStale else { return }
-        compareBackends(now: now)
+        compareMembers(now: now)
+        fitness.dispute.removeServers()
         func walk(_ member: Int) -> SortedWalk<ViewEntry> { SortedWalk(views[member].entries) { $0.server } }
         var own = walk(me.index)
         var others = views.indices.filter { $0 != me.index && peers[$0].wasAlive }.map(walk)
@@ -92,6 +93,9 @@ extension Member {
             {
                 reachable += 1
                 if seen == .unknown { unknown += 1 }
+                if !isMine, let backend = configuration.leadership.usedBackend(server.backend) {
+                    fitness.dispute.add(server, of: backend, isChecked: seen != .unknown)
+                }
             }
         }
         // After a reload that adds many servers, a peer that has checked them sooner is no fitter.
@@ -124,7 +128,7 @@ extension Member {
             logEvent(
                 .handover,
                 "\(name) hands over leadership: it is less fit than another node (\(describe(condition, now: now)))")
-            // The best follower overall may miss a backend that this member serves.
+            // The best follower overall may lack something that this member has.
             let isBestFitter = best(of: followers).map(fitter.contains) ?? false
             wantHandover(to: isBestFitter ? nil : best(of: fitter), isAutomatic: true)
         case .priority:
@@ -134,26 +138,30 @@ extension Member {
         }
     }
 
-    /// The first difference decides: standing, backends, the rest of the condition, packet loss.
+    /// The first difference decides: standing, gaps, the rest of the condition, packet loss.
     public func isFitter(_ member: MemberID, than leader: MemberID, now: Instant) -> Bool {
         guard var offered = reportedCondition(of: member), let current = reportedCondition(of: leader) else {
             return false
         }
         // A leader that fails its checks hands over for that reason only in `tendChecks`.
         if current.failsChecks { offered.failsChecks = true }
+        // The hold follows, so the dispute may still be open for that long.
+        let isDisputed = leader == me && fitness.dispute.isOpen(at: now.advanced(by: hold))
+        if isDisputed || !allowsMove(for: .missedBackend) { offered.reach = min(offered.reach, current.reach) }
         if offered.standing != current.standing { return offered.standing > current.standing }
-        if has(member, .missedBackend, unlike: leader) { return false }
-        if fitness.backends.reaches(member, moreThan: leader, now: now) { return allowsMove(for: .missedBackend) }
+        if has(member, .missedBackend, unlike: leader) || has(member, .missingAbility, unlike: leader) { return false }
+        let losesNothing = fitness.gaps.canReplace(leader, with: member)
+        let gains = fitness.gaps.missed(by: leader, unlike: member, now: now)
+        if losesNothing, gains.contains(where: { allowsMove(for: $0.fault) }) { return true }
         if offered.rank != current.rank { return offered.rank > current.rank }
-        return has(leader, .packetLoss, unlike: member) && allowsMove(for: .packetLoss)
-            && fitness.backends.reaches(member, allOf: leader)
+        return losesNothing && has(leader, .packetLoss, unlike: member) && allowsMove(for: .packetLoss)
     }
 
     private func isPreferred(_ peer: MemberID, to mine: Summary.Condition) -> Bool {
         guard configuration.leadership.priority(peer) > configuration.leadership.priority(me), !mine.failsChecks,
             reportedCondition(of: peer) ?? mine >= mine
         else { return false }
-        // Without a budget, the VIP couldn't leave the peer again if its fault came back.
+        // During a pause, the VIP couldn't leave the peer again if its fault came back.
         return NetworkFault.allCases.allSatisfy { !has(peer, $0, unlike: me) && allowsMove(for: $0) }
     }
 
@@ -192,7 +200,7 @@ extension Member {
         SuccessorRank(
             condition: reportedCondition(of: member)
                 ?? Summary.Condition(answersClients: false, reachesGateway: false, reach: 0, hasGate: false),
-            missedBackends: fitness.backends.missCount(of: member), isLossy: isLossy(member),
+            gaps: fitness.gaps.missCount(of: member), isLossy: isLossy(member),
             hasFailed: member == move.failedTarget, priority: configuration.leadership.priority(member),
             logIndex: peers[member.index].progress.matchIndex)
     }
@@ -221,6 +229,7 @@ extension Member {
         if condition.reach > 0, let backend = missedBackends(of: me, now: now).first {
             faults.append("it reaches no server of backend \(backend)")
         }
+        faults += missingAbilities(of: me, now: now).map { "it \($0.lack)" }
         if isLossy(me) { faults.append("it loses packets") }
         if !condition.canWrite { faults.append("its disk can't be written") }
         return faults.isEmpty ? "no local problem was found" : faults.joined(separator: ", ")

@@ -107,7 +107,9 @@ extension Member {
     mutating func sendSummaries(now: Instant) {
         nextSummary = now.advanced(by: timing.summary)
         updateLiveness(now: now)
+        discountStall(now: now)
         countReach(now: now)
+        settleDispute(now: now)
         countMoves(now: now)
         if role == .leader {
             moveOn(now: now)

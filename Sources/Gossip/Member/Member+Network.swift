@@ -1,62 +1,117 @@
-// Member+Network: compares the members' networks: which backends each reaches, and which lose packets. Member+Fitness
-// hands over by the result. See "A leader with a faulty network" in DESIGN.md.
+// Member+Network: compares what the members can do for clients: their backends, their abilities and their packet loss.
+// Member+Fitness hands over by the result. See "A leader with a faulty network" in DESIGN.md.
 
 extension Member {
+    /// A timer that is this late shows that the node was frozen or starved of CPU.
+    public static var stallMin: Duration { .milliseconds(250) }
+
     /// The backends that another member reaches and this one doesn't, sorted.
     public func missedBackends(of member: MemberID, now: Instant) -> [String] {
-        fitness.backends.missed(by: member, now: now)
+        fitness.gaps.missed(by: member, now: now).compactMap { if case .backend(let name) = $0 { name } else { nil } }
+    }
+
+    /// The abilities that this member lacks, and that `other` has, or any other member if it is nil. Sorted, and with only
+    /// one of the buckets of names.
+    public func missingAbilities(of member: MemberID, unlike other: MemberID? = nil, now: Instant) -> [Ability] {
+        let gaps = fitness.gaps
+        let needs = other.map { gaps.missed(by: member, unlike: $0, now: now) } ?? gaps.missed(by: member, now: now)
+        var abilities: [Ability] = []
+        for case .ability(let ability) in needs {
+            abilities.append(ability)
+            if case .names = ability { break }
+        }
+        return abilities
     }
 
     /// The runtime has reported the member in `Event.lossy`.
     public func isLossy(_ member: MemberID) -> Bool { fitness.lossyMembers.contains(member) }
 
-    /// False if leadership has moved too often for this fault.
-    public func allowsMove(for fault: NetworkFault) -> Bool { fitness.budget.allowsMove(for: fault) }
+    /// The length of the pause that holds back a move for this fault; nil if there is none.
+    public func pause(for fault: NetworkFault) -> Duration? { fitness.pauses[fault.rawValue].length }
 
-    /// Recomputes `fitness.backends` in one pass over the servers. Only servers that may get new clients count.
-    mutating func compareBackends(now: Instant) {
+    func allowsMove(for fault: NetworkFault) -> Bool { pause(for: fault) == nil }
+
+    /// Recomputes `fitness.gaps`.
+    mutating func compareMembers(now: Instant) {
         let members = configuration.roster.members.filter {
             ($0 == me || peers[$0.index].wasAlive) && !configuration.isAside($0)
         }
+        var gaps = Gaps()
+        for ability in Ability.all where members.contains(where: { fitness.abilities[$0.index][ability] == false }) {
+            let results = members.map { Gaps.Result(isMet: fitness.abilities[$0.index][ability]) }
+            let confirmAt = now.advanced(by: ability.skew)
+            gaps.add(.ability(ability), results: results, of: members, before: fitness.gaps, confirmAt: confirmAt)
+        }
+        addBackends(of: members, to: &gaps, now: now)
+        fitness.gaps = gaps
+    }
+
+    /// One pass over the servers. Only servers that may get new clients count.
+    private func addBackends(of members: [MemberID], to gaps: inout Gaps, now: Instant) {
         var entries = members.map { SortedWalk(views[$0.index].entries) { $0.server } }
         var records = SortedWalk(table.effectiveRecords) { $0.id }
         var gone = SortedWalk(fitness.withoutAddress) { $0 }
         var remaining = servers[...]
-        var reach = BackendReach()
         for backend in configuration.leadership.usedBackends {
-            var results = members.map { _ in BackendReach.Result.missed }
+            var results = members.map { _ in Gaps.Result.missed }
             remaining = remaining.drop { $0.backend < backend.name }
             for server in remaining.prefix(while: { $0.backend == backend.name }) {
                 guard records.find(server)?.admin ?? .ready == .ready, gone.find(server) == nil else { continue }
                 for index in members.indices {
                     let health = entries[index].find(server)?.health ?? .unknown
-                    results[index] = max(results[index], BackendReach.Result(health))
+                    results[index] = max(results[index], Gaps.Result(health))
                 }
             }
-            reach.add(backend, results: results, of: members, before: fitness.backends, now: now)
+            let confirmAt = now.advanced(by: backend.checkSkew)
+            gaps.add(.backend(backend.name), results: results, of: members, before: fitness.gaps, confirmAt: confirmAt)
         }
-        fitness.backends = reach
     }
 
-    /// Charges the budget when leadership has gone from a member with a fault to one without it.
+    /// The time for which this member didn't run confirms no difference. Call it with every summary.
+    mutating func discountStall(now: Instant) {
+        defer { fitness.comparedAt = now }
+        guard let start = fitness.comparedAt?.advanced(by: timing.summary), start.duration(to: now) >= Self.stallMin
+        else { return }
+        fitness.gaps.discount(stallFrom: start, for: start.duration(to: now))
+        fitness.dispute.discount(stall: start.duration(to: now))
+    }
+
+    mutating func settleDispute(now: Instant) {
+        let matters = role == .leader && condition.reach < 2
+        for server in fitness.dispute.step(matters: matters, now: now) { suspect(server, isOwn: true, now: now) }
+    }
+
+    /// Counts a move when leadership has gone from a member with a fault to one without it.
     mutating func countMoves(now: Instant) {
         guard let leader = knownLeader(now: now) else { return }
-        fitness.budget = fitness.budget.reviewed(now: now) { member, fault in
-            has(member, fault, unlike: leader)
+        for fault in NetworkFault.allCases where fitness.pauses[fault.rawValue].isActive {
+            let reviewed = fitness.pauses[fault.rawValue].reviewed(now: now) { isWorse($0, than: leader, in: fault) }
+            fitness.pauses[fault.rawValue] = reviewed
         }
         defer { fitness.lastLeader = leader }
-        // A move for a more serious fault isn't limited.
-        guard let former = fitness.lastLeader, former != leader,
-            reportedCondition(of: former)?.standing == reportedCondition(of: leader)?.standing
+        guard let former = fitness.lastLeader, former != leader, var left = reportedCondition(of: former),
+            let current = reportedCondition(of: leader)
         else { return }
-        for fault in NetworkFault.allCases where has(former, fault, unlike: leader) {
-            fitness.budget.record(fault, from: former, now: now)
+        // A move for a more serious fault isn't limited.
+        left.reach = current.reach
+        guard left.standing == current.standing else { return }
+        for fault in NetworkFault.allCases where isWorse(former, than: leader, in: fault) {
+            fitness.pauses[fault.rawValue].record(from: former, now: now)
         }
+    }
+
+    /// Like `has`, but a lower share of servers counts as a missed backend.
+    private func isWorse(_ member: MemberID, than other: MemberID, in fault: NetworkFault) -> Bool {
+        if has(member, fault, unlike: other) { return true }
+        guard fault == .missedBackend, member == me || peers[member.index].wasAlive,
+            let own = reportedCondition(of: member), let theirs = reportedCondition(of: other)
+        else { return false }
+        return own.reach < theirs.reach
     }
 
     func has(_ member: MemberID, _ fault: NetworkFault, unlike other: MemberID) -> Bool {
         switch fault {
-        case .missedBackend: fitness.backends.misses(member, anyOf: other)
+        case .missedBackend, .missingAbility: fitness.gaps.has(member, fault, unlike: other)
         case .packetLoss: isLossy(member) && !isLossy(other)
         }
     }

@@ -15,7 +15,7 @@
 //   Member+Forced.swift       owning the VIP without a quorum
 //   Member+Flows.swift        connections that outlive a VIP move                                PlannedMove, PeerFlows
 //   Member+Fitness.swift      handing over to a fitter or preferred member                       Fitness, Preemption
-//   Member+Network.swift      missed backends and packet loss                                    BackendReach, MoveBudget
+//   Member+Network.swift      missed backends, missing abilities and packet loss                 Gaps, Dispute, MovePause
 //   Member+Checks.swift       handing over when a leadership check fails                         CheckHistory
 //   Member+Gossip.swift       summaries, views, liveness, agreed health, suspected servers
 //   Member+Proposals.swift    routing operators' changes to the leader
@@ -232,6 +232,7 @@ public struct Member: Sendable {
         case .revision(let isUsable): fitness.lacksRevision = !isUsable
         case .fitness(let answersClients, let reachesGateway):
             fitness.learn(answersClients: answersClients, reachesGateway: reachesGateway)
+        case .abilities(let abilities, let member): fitness.learn(abilities, of: member)
         case .lossy(let members): fitness.lossyMembers = members
         case .informed(let ranking): fitness.informed = ranking
         case .checked(let result): learn(result, now: now)

@@ -2,7 +2,8 @@
 
 struct SuccessorRank: Comparable {
     let condition: Summary.Condition
-    let missedBackends: Int
+    /// How many backends and abilities the member misses.
+    let gaps: Int
     let isLossy: Bool
     /// The last handover to this member failed.
     let hasFailed: Bool
@@ -14,14 +15,14 @@ struct SuccessorRank: Comparable {
     /// The most important one first. Higher is better.
     private var criteria: [Int] {
         [
-            condition.standing, -missedBackends, condition.rank, isLossy ? 0 : 1, hasFailed ? 0 : 1, priority,
+            condition.standing, -gaps, condition.rank, isLossy ? 0 : 1, hasFailed ? 0 : 1, priority,
             Int(clamping: logIndex),
         ]
     }
 }
 
 extension Summary.Condition {
-    /// Ranks the faults that matter more than a missed backend. Higher is better.
+    /// Ranks the faults that matter more than a gap. Higher is better.
     var standing: Int {
         let owning = (answersClients ? 4 : 0) | (isOffLink ? 0 : 2) | (failsChecks ? 0 : 1)
         let serving = (reach > 0 ? 4 : 0) | (reachesGateway ? 2 : 0) | (lacksRevision ? 0 : 1)

@@ -80,6 +80,7 @@ package struct ScoutProcess: ~Copyable {
     private mutating func loop() throws(SystemError) {
         while true {
             let now = System.bootNanoseconds()
+            prober.discardOverdue(now: now, reactor: reactor)
             prober.tick(now: now, reactor: reactor)
             commands.tick(now: now, reactor: reactor)
             reportMachineChecks()

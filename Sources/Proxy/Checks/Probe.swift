@@ -16,7 +16,12 @@ struct Probe {
         /// The server asks to be drained.
         case drains(String)
         /// The probe failed for a local reason, which says nothing about the server.
-        case gaveUp(String)
+        case gaveUp(String, shortage: Int32 = 0)
+    }
+
+    /// Whether an errno indicates a local resource shortage rather than a server failure.
+    static func isShortage(_ code: Int32) -> Bool {
+        [EMFILE, ENFILE, ENOBUFS, ENOMEM, EADDRNOTAVAIL, EAGAIN].contains(code)
     }
 
     /// The result of `advance`.

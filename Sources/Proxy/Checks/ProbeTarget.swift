@@ -124,6 +124,8 @@ public struct ProbeView: Sendable, Equatable {
     public var checkedNs: UInt64 = 0
     public var passes: UInt64 = 0
     public var failures: UInt64 = 0
+    /// The errno if the last probe couldn't start, because this machine lacks ports, descriptors or memory; else 0.
+    public var shortage = 0
 
     // These beginnings of reasons are a wire format: nodes of other versions read them from the log.
     static let redisReplicaMark = redisMark(role: "replica")

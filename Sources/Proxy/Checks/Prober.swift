@@ -22,6 +22,9 @@ public struct Prober: ~Copyable {
         return intervalNs / phases * (hash(id) % phases) / alignmentNs * alignmentNs
     }
 
+    /// A timeout that is noticed this late says nothing about the server.
+    private static let stallNs: UInt64 = 250_000_000
+
     fileprivate struct Target {
         var target: ProbeTarget
         var check: CheckState
@@ -181,6 +184,15 @@ public struct Prober: ~Copyable {
         }
     }
 
+    /// Ends the probes whose timeout passed long ago, without a result. The thread didn't run, so it may have missed their
+    /// responses. Call it before `tick`.
+    public mutating func discardOverdue(now: UInt64, reactor: borrowing Reactor) {
+        while let first = inFlight.first, first.deadlineNs + Self.stallNs <= now, let slot = targets[first.number].slot
+        {
+            finish(slot, .gaveUp("not checked: this node stalled"), now: now, reactor: reactor)
+        }
+    }
+
     /// Handles an event of this prober's token kind. Stale events are ignored.
     public mutating func handle(_ token: Token, _ readiness: Readiness, now: UInt64, reactor: borrowing Reactor) {
         let slot = token.slot
@@ -297,7 +309,8 @@ public struct Prober: ~Copyable {
             // Edge-triggered registration reports the current state, so an immediate connection is not missed.
             try reactor.register(descriptor, Token(kind: kind, slot: slot, generation: probes[slot].generation))
         } catch {
-            finish(slot, .gaveUp("not checked: \(error)"), now: now, reactor: reactor)
+            let shortage = Probe.isShortage(error.code) ? error.code : 0
+            finish(slot, .gaveUp("not checked: \(error)", shortage: shortage), now: now, reactor: reactor)
         }
     }
 
@@ -397,6 +410,7 @@ public struct Prober: ~Copyable {
     private mutating func record(_ index: Int, _ outcome: Probe.Outcome, now: UInt64) {
         if let slot = targets[index].slot { targets[index].view.latencyNs = now - probes[slot].startedNs }
         targets[index].view.checkedNs = now
+        targets[index].view.shortage = 0
         switch outcome {
         case .passed(let reason), .drains(let reason):
             targets[index].view.passes += 1
@@ -404,7 +418,9 @@ public struct Prober: ~Copyable {
         case .failed(let reason):
             targets[index].view.failures += 1
             targets[index].view.reason = reason + targets[index].target.destinationSuffix
-        case .gaveUp(let reason): targets[index].view.reason = reason
+        case .gaveUp(let reason, let shortage):
+            targets[index].view.reason = reason
+            targets[index].view.shortage = Int(shortage)
         }
     }
 

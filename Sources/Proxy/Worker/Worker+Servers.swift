@@ -121,7 +121,7 @@ extension Worker {
 
     /// Handles a connection attempt that failed immediately.
     mutating func connectFailedAtOnce(_ slot: ExchangeSlot, _ server: Int, _ error: SystemError) {
-        let isLocal = Self.isLocal(error.code)
+        let isLocal = Probe.isShortage(error.code)
         recordFailedAttempt(slot, on: server, isLocal ? .outOfResources : .connectFailed)
         if isLocal { notice(slot, .shortage(error.code), server: server) }
         dropLink(slot)
@@ -153,11 +153,6 @@ extension Worker {
             System.close(descriptor)
             throw error
         }
-    }
-
-    /// Whether an errno indicates a local resource shortage rather than a server failure.
-    private static func isLocal(_ code: Int32) -> Bool {
-        [EMFILE, ENFILE, ENOBUFS, ENOMEM, EADDRNOTAVAIL, EAGAIN].contains(code)
     }
 
     /// Handles a readiness event on a link that is still connecting.

@@ -69,6 +69,46 @@ import Testing
         #expect(verdicts == 0)
     }
 
+    @Test func theBetterNodeMustBeNearlyLossless() {
+        let heavy = PathRound(sent: 20, received: 8)
+        #expect(symptoms(reading(heavy), reading(PathRound(sent: 20, received: 19))).isEmpty)
+        #expect(symptoms(reading(heavy), reading(PathRound(sent: 1, received: 1))).isEmpty)
+        #expect(symptoms(reading(heavy), reading(Self.clean)) == [.randomLoss])
+    }
+
+    /// Three nodes, whose seconds begin at random times, measure a host with a token bucket.
+    @Test(arguments: 1...40 as ClosedRange<UInt64>) func aRateLimitBlamesNobody(seed: UInt64) {
+        var random = SplitMix64(state: seed)
+        let rate = Double(5 + random.next() % 100)
+        let burst = Double(1 + random.next() % 30)
+        let seconds = 40
+        var echoes: [(slot: EchoSchedule.Slot, node: Int, second: Int)] = []
+        for node in 0..<3 {
+            let phase = Self.start.advanced(by: .milliseconds(random.next() % 1000))
+            for second in 0..<seconds {
+                var schedule = EchoSchedule(from: phase.advanced(by: .seconds(second)), isClose: true) { random.next() }
+                while let slot = schedule.next(now: Instant(nanoseconds: .max)) { echoes.append((slot, node, second)) }
+            }
+        }
+        var rounds = Array(repeating: Array(repeating: PathRound(sent: 0, received: 0), count: 3), count: seconds)
+        var tokens = burst
+        var filledAt = Self.start
+        for (slot, node, second) in echoes.sorted(by: { $0.slot.at < $1.slot.at }) {
+            tokens = min(burst, tokens + rate * filledAt.duration(to: slot.at).milliseconds / 1000)
+            filledAt = slot.at
+            let replies = tokens >= 1 ? 1 : 0
+            tokens -= Double(replies)
+            let large = PathRound(sent: 0, received: 0, largeSent: 1, largeReceived: replies)
+            rounds[second][node].add(slot.isLarge ? large : PathRound(sent: 1, received: replies))
+        }
+        var histories = [PathHistory(), PathHistory(), PathHistory()]
+        for second in rounds {
+            for node in 0..<3 { histories[node].record(second[node], isClose: true, now: Self.start) }
+            let readings = histories.map(\.reading)
+            #expect(readings.allSatisfy { own in readings.allSatisfy { symptoms(own, $0).isEmpty } })
+        }
+    }
+
     @Test func aLastingFaultOfTheOtherHostIsRarelyMeasuredClosely() {
         var history = PathHistory()
         let secondsInDoubt = (0..<3600).count { second in

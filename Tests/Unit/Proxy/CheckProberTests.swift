@@ -58,6 +58,13 @@ private struct Stage: ~Copyable {
         return SocketAddress(storage)
     }
 
+    /// Continues as after a stall that lasted until this time.
+    mutating func wake(at now: UInt64) {
+        prober.discardOverdue(now: now, reactor: reactor)
+        prober.tick(now: now, reactor: reactor)
+        changes += prober.drainChanges()
+    }
+
     mutating func change(_ index: Int, to behaviour: Behaviour) { listeners[index].behaviour = behaviour }
 
     /// Turns the loop until `condition` holds; false when it didn't within `limitMs`.
@@ -163,6 +170,16 @@ private let ok = "HTTP/1.1 200 OK\r\nContent-Length: 2\r\n\r\nok"
         #expect(change.verdict == .up)
         #expect(change.reason.hasPrefix("HTTP 200 in ") && change.reason.hasSuffix("ms"))
         #expect(change.id == "api/a")
+    }
+
+    @Test(arguments: [(510, [CheckVerdict.down]), (900, [])] as [(UInt64, [CheckVerdict])])
+    func aTimeoutThatIsNoticedLateIsNoResult(afterMs: UInt64, verdicts: [CheckVerdict]) throws {
+        var stage = try Stage()
+        let target = ProbeTarget(id: "api/a", address: try stage.serve(.frozen), settings: http(timeout: 500))
+        stage.prober.setTargets([target], now: 1)
+        stage.wake(at: 1)
+        stage.wake(at: afterMs * 1_000_000)
+        #expect(stage.changes.map(\.verdict) == verdicts)
     }
 
     @Test func aTcpCheckNeedsOnlyTheConnection() throws {

@@ -10,10 +10,10 @@ from pathlib import Path
 from typing import Self
 
 sys.path.append(str(Path(__file__).resolve().parents[3] / "Tests/System"))
-from harness import Host, Process, wait
+from harness import Host, Process, program, wait
 from harness.switch import SwitchedNetwork
 
-__all__ = ["Failure", "Network", "kill", "wait"]
+__all__ = ["Failure", "Network", "kill", "program", "wait"]
 
 
 class Failure(Exception):

@@ -21,7 +21,7 @@ class Scene:
         for node in systems.NODES:
             network.connect(node, [systems.address(node)])
         network.connect("apis", [systems.api_address(number) for number in systems.APIS])
-        network.connect("client", ["10.77.0.50"])
+        self.connect_client()
         network.connect("observer", [])
         self.stations = {network.station(node): node for node in systems.NODES}
         for number in systems.APIS:
@@ -41,6 +41,9 @@ class Scene:
                     binary, "load", url, "--rate", str(self.rate), "--timeout", str(self.timeout_ms), *options,
                     "--log", self.path(name)])
         self.settle()
+
+    def connect_client(self) -> None:
+        self.network.connect("client", ["10.77.0.50"])
 
     def path(self, name):
         return f"{self.network.folder}/{name}.requests"

@@ -49,7 +49,9 @@ final class Workers: Component {
             }
         case .secondElapsed:
             checkListeners()
-            state.areResponsive = dataPlane.isResponsive()
+            // A stall of the whole node may have kept the workers from responding.
+            let isExcused = state.areResponsive && view.hasStalled(within: .seconds(1))
+            state.areResponsive = dataPlane.isResponsive() || isExcused
             checkShortages()
         case .ready(.workers): collectFailures(view)
         case .reopenLogSignal: dataPlane.reopenLog()

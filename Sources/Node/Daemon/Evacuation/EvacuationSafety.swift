@@ -49,7 +49,8 @@ struct EvacuationSafety {
             if lost.contains(server.address.at(0)) { return "on an unreachable node" }
             return recheck?.awaits(server.name) == true ? "being checked" : nil
         }
-        var hazards = machine.nodes.isEmpty ? [] : [clusterHazard(remaining: remaining)].compactMap(\.self)
+        var hazards =
+            machine.nodes.isEmpty ? [] : [clusterHazard(without: machine, remaining: remaining)].compactMap(\.self)
         for (index, backend) in view.configuration.backends.enumerated() where affected.contains(backend.name) {
             if let hazard = hazard(
                 to: index, without: machine.hosts, doubt: doubt, isAccepted: isAccepted(backend.name))
@@ -115,12 +116,15 @@ struct EvacuationSafety {
         return view.core.isRecovering(member) ? "\(id) is still syncing its state" : nil
     }
 
-    private func clusterHazard(remaining: [MemberID]) -> String? {
+    private func clusterHazard(without machine: MachineContents, remaining: [MemberID]) -> String? {
         guard view.roster.isMajority(remaining.contains) else {
             let voters = StatusText.count(view.roster.voters.count, "node")
             return "\(remaining.count(where: view.roster.votes)) of \(voters) would be left, which is no quorum"
         }
-        let owners = fitOwners.filter(remaining.contains)
+        let leavingLeader = machine.nodes.first { $0 == view.leader }
+        let owners = fitOwners.filter { owner in
+            remaining.contains(owner) && leavingLeader.flatMap { view.handicap(of: owner, unlike: $0) } == nil
+        }
         if owners.isEmpty { return "no other node is fit to serve clients (`triad status` says why)" }
         let isConnected = owners.contains { owner in
             view.roster.isMajority { remaining.contains($0) && view.hearEachOther(owner, $0) }

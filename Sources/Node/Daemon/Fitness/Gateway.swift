@@ -29,7 +29,7 @@ final class Gateway: Component {
                 )
             }
         }
-        isReachable = machine.reachesGateway ?? true
+        isReachable = machine.reachesGateway != false || isReachable && view.paths.isGatewayExcused
     }
 
     /// This machine's address on the VIP's interface if the route uses that interface, since a reply on another network

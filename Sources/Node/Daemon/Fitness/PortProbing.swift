@@ -19,6 +19,8 @@ struct PortState {
 final class PortProbing: Component {
     /// How long the owner ignores probes after it acquired the VIP, and after a cloud platform reported the move.
     private static let graceSeconds = (owner: 0.5, platform: 10.0)
+    /// A stall or a lapse of the lease closes the gate. The probes that failed meanwhile are reported for this long.
+    private static let lapseShadow = Duration.seconds(3)
 
     private let machine: any Machine
     @Output private var state: PortState
@@ -37,6 +39,8 @@ final class PortProbing: Component {
     private var received: [MemberID: (report: ProbeReport, at: Instant)] = [:]
     /// Reports are ignored until then, because they may predate a reset.
     private var resetUntil = Instant(nanoseconds: 0)
+    /// The last term in which this node held the VIP, and when it last lacked the VIP in that term.
+    private var tenure: (term: UInt64, lapsedAt: Instant?)?
     private var nextRound = Instant(nanoseconds: 0)
     /// When the targets are next chosen and the report is repeated.
     private var nextSecond = Instant(nanoseconds: 0)
@@ -53,6 +57,7 @@ final class PortProbing: Component {
         switch event {
         case .tick:
             firewall.collect(now: view.now)
+            watchTenure(view)
             if view.now >= nextRound { probe(view) }
         case .problemsFound(let findings): verdict.record(busy: findings.busy, now: view.now)
         case .bulletin(.probes(let report), _, _) where report.isReset: reset(now: view.now)
@@ -152,6 +157,14 @@ final class PortProbing: Component {
 
     // MARK: Evaluating
 
+    private func watchTenure(_ view: NodeView) {
+        if tenure?.term == view.core.term {
+            if !view.core.holdsAddress { tenure?.lapsedAt = view.now }
+        } else {
+            tenure = view.core.holdsAddress ? (view.core.term, nil) : nil
+        }
+    }
+
     private func evaluate(_ view: NodeView) {
         let before = verdict.facts
         guard !received.isEmpty || !before.isEmpty, let own = view.host(of: view.me) else { return }
@@ -160,8 +173,10 @@ final class PortProbing: Component {
         let served = targets.filter { target in
             view.links.areUp && !view.workers.closedFrontends.contains { $0.name == target.frontend }
         }
+        let hasLapsed = tenure?.lapsedAt.map { $0.duration(to: view.now) <= Self.lapseShadow } ?? false
         let isEstablished =
-            view.core.holdsAddress && view.roles.owner.member == view.me
+            !hasLapsed && !view.hasStalled(within: Self.lapseShadow) && view.core.holdsAddress
+            && view.roles.owner.member == view.me
             && view.roles.owner.since.duration(to: view.now).milliseconds >= Self.graceSeconds.owner * 1000
             && view.platformFacts.allSatisfy { $0.isRoutedHere(forSeconds: Self.graceSeconds.platform) }
         let evidence = PortVerdict.Evidence(

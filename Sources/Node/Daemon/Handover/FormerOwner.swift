@@ -85,7 +85,8 @@ final class FormerOwner: Component {
     private func closeIdleIfFaulty(_ view: NodeView) {
         guard idleClosedAt < movedAt, movedAt.duration(to: view.now) >= Drain.idleGrace else { return }
         let missesBackend = !view.core.missedBackends(of: view.me, now: view.now).isEmpty
-        guard missesBackend || view.lossyMembers.contains(view.me) else { return }
+        let lacksAbility = !view.core.missingAbilities(of: view.me, now: view.now).isEmpty
+        guard missesBackend || lacksAbility || view.paths.lossyMembers.contains(view.me) else { return }
         idleClosedAt = view.now
         dataPlane.closeIdle()
     }

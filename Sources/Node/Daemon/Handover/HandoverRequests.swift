@@ -91,7 +91,8 @@ final class HandoverRequests: Component {
         let reasons = candidates.compactMap { member -> String? in
             if view.isEvacuated(member) { return "\(view.name(member)) can't take over: it is evacuated" }
             let check = view.failedCheck(of: member).map { "it fails the check \($0.summary)" }
-            let reason = check ?? (isLeaderCurrent ? revisionProblem(of: member, view) : nil)
+            let revision = isLeaderCurrent ? revisionProblem(of: member, view) : nil
+            let reason = check ?? revision ?? view.handicap(of: member, unlike: leader)
             return reason.map { "\(view.name(member)) can't take over: \($0)" }
         }
         return reasons.isEmpty || reasons.count < candidates.count ? nil : reasons.joined(separator: "; ")

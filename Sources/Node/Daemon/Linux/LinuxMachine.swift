@@ -41,6 +41,8 @@ final class LinuxMachine: Machine {
     /// rtnetlink(7), group RTMGRP_LINK. Without it, links are only polled.
     private let linkNotifications = try? Netlink.socket(Netlink.route, groups: 0x1)
     private var routes = try? LinkCheck()
+    /// The last known states. A query needs a descriptor, so it can fail although the interface exists.
+    private var interfaces: [String: (index: UInt32, fault: LinkFault?)] = [:]
     private var fenceLink: FenceLink?
     private var kernelForwarder: KernelForwarder?
     private var gateway: GatewayProbe?
@@ -159,8 +161,14 @@ final class LinuxMachine: Machine {
 
     func openSynSocket(isIPv6: Bool) throws(SystemError) -> any SynDriver { try SynSocket(isIPv6: isIPv6) }
 
-    func openEchoes(to host: SocketAddress, from source: SocketAddress?) -> (any EchoDriver)? {
-        PathEchoes(to: host, from: source)
+    func openEchoes(to host: SocketAddress, over route: LinkCheck.Route) -> (any EchoDriver)? {
+        PathEchoes(to: host, over: route)
+    }
+
+    func canOpenSocket() -> Bool {
+        guard let descriptor = try? System.socket(AF_UNIX, SOCK_DGRAM.rawValue) else { return false }
+        System.close(descriptor)
+        return true
     }
 
     func probeGateway(_ address: SocketAddress?, from source: SocketAddress?) throws(SystemError) {
@@ -183,7 +191,12 @@ final class LinuxMachine: Machine {
 
     /// An ioctl, because RTM_GETLINK takes the kernel's RTNL lock, which others may hold for long.
     func interface(_ name: String) -> (index: UInt32, fault: LinkFault?)? {
-        Subprocess.interface(name).map { (UInt32($0.index), $0.up == 0 ? .off : $0.running == 0 ? .noCarrier : nil) }
+        if let found = Subprocess.interface(name) {
+            interfaces[name] = (UInt32(found.index), found.up == 0 ? .off : found.running == 0 ? .noCarrier : nil)
+        } else if clinux_errno() == ENODEV {
+            interfaces[name] = nil
+        }
+        return interfaces[name]
     }
 
     var knowsRoutes: Bool { routes != nil }

@@ -1,7 +1,9 @@
-// PathEchoes: sends small and full-size ICMP echoes to one host, and counts the replies. Control thread; never blocks.
+// PathEchoes: sends one flow of small and full-size ICMP echoes to a host, and counts the replies. Control thread; never blocks.
 //
 // The socket isn't polled. The replies wait in its buffer until the round ends, so they wake no thread.
 
+import Glibc
+import NodeNetlink
 import Proxy
 
 final class PathEchoes: EchoDriver {
@@ -10,14 +12,22 @@ final class PathEchoes: EchoDriver {
     /// A raw socket also receives the host's own echo requests.
     private static let datagramsPerRound = 256
 
+    /// SO_BINDTOIFINDEX.
+    private static let bindToInterface: Int32 = 62
+
     private let socket: EchoSocket
     private var sequence: UInt16 = 0
     private var awaited: [(echo: Echo, isLarge: Bool)] = []
+    /// The lowest sequence number that got a reply. The flow was new until then.
+    private var firstAnswered = UInt16.max
     private var round = PathRound(sent: 0, received: 0)
 
-    init?(to host: SocketAddress, from source: SocketAddress?) {
-        guard let socket = try? EchoSocket(isIPv6: host.isIPv6, source: source) else { return nil }
+    init?(to host: SocketAddress, over route: LinkCheck.Route) {
+        guard let socket = try? EchoSocket(isIPv6: host.isIPv6, source: route.source) else { return nil }
         self.socket = socket
+        if host.isLinkLocal {
+            try? System.setOption(socket.descriptor, SOL_SOCKET, Self.bindToInterface, Int32(clamping: route.interface))
+        }
         if socket.connect(host) != 0 { return nil }
     }
 
@@ -25,13 +35,15 @@ final class PathEchoes: EchoDriver {
 
     private var headerBytes: Int { socket.form.isIPv6 ? 40 : 20 }
 
-    func send(small: Int, large: Int) {
-        for _ in 0..<small { send(packetBytes: nil) }
-        round = PathRound(sent: small, received: 0)
-        guard let mtu = System.pathMTU(socket.descriptor, isIPv6: socket.form.isIPv6) else { return }
-        round.largeSent = large
-        round.largeBytes = min(mtu, Self.largeBytesMax)
-        for _ in 0..<large { send(packetBytes: round.largeBytes) }
+    func send(isLarge: Bool) {
+        if !isLarge {
+            round.sent += 1
+            send(packetBytes: nil)
+        } else if let mtu = System.pathMTU(socket.descriptor, isIPv6: socket.form.isIPv6) {
+            round.largeSent += 1
+            round.largeBytes = min(mtu, Self.largeBytesMax)
+            send(packetBytes: round.largeBytes)
+        }
     }
 
     func collect() -> PathRound {
@@ -44,8 +56,8 @@ final class PathEchoes: EchoDriver {
             case .wouldBlock, .ended: break reading
             }
         }
-        awaited.removeAll(keepingCapacity: true)
-        return exchange(&round, with: PathRound(sent: 0, received: 0))
+        round.lostNew = awaited.count { !$0.isLarge && $0.echo.sequence < firstAnswered }
+        return round
     }
 
     /// - Parameter packetBytes: the size of a large packet. It is padded with zeros, which don't change the checksum.
@@ -63,6 +75,7 @@ final class PathEchoes: EchoDriver {
         let number = unpadded.dropFirst(start + 6).prefix(2).reduce(0) { $0 << 8 | UInt16($1) }
         guard let index = awaited.firstIndex(where: { $0.echo.sequence == number && $0.echo.isAnswered(by: unpadded) })
         else { return }
+        firstAnswered = min(firstAnswered, number)
         if awaited.remove(at: index).isLarge { round.largeReceived += 1 } else { round.received += 1 }
     }
 }

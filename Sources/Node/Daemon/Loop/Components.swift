@@ -19,9 +19,9 @@ private func makeFeatures(_ start: NodeStart, _ drivers: Drivers, _ outputs: Out
         // Before `FenceControl`: a VIP on this machine would hide the route to it.
         Links(machine, outputs.links),
         FenceControl(machine, outputs.gateProblem),
-        Gateway(machine, outputs.reachesGateway),
         PortProbing(drivers, outputs.ports),
-        PacketLoss(drivers, outputs.lossyMembers),
+        PacketLoss(drivers, outputs.paths),
+        Gateway(machine, outputs.reachesGateway),
         Platforms(tasks, outputs.platforms),
 
         HandoverRequests(),
@@ -62,7 +62,8 @@ private func makeFeatures(_ start: NodeStart, _ drivers: Drivers, _ outputs: Out
         Autoscaling(),
         Evacuations(drivers),
         EvacuationRequests(scout),
-        // These two combine the outputs above.
+        // These three combine the outputs above.
+        AbilityReports(machine, scout),
         Workers(dataPlane, outputs.workers),
         Fitness(),
         Elections(),

@@ -24,11 +24,14 @@ final class ControlLoop {
     private var heldTerm: UInt64?
     /// The latest earlier boot that this node knows of, from its disk or from its peers.
     private var knownBoot: UInt64
+    /// The core's summaries wake the loop regularly, so a longer gap between two readings of the clock is a stall.
+    private let stallGapNs: UInt64
 
     /// - Parameter wrap: lets a test observe or break components.
     init(_ start: NodeStart, _ drivers: Drivers, wrap: (Component) -> Component = { $0 }) {
         let outputs = Outputs(servers: ServerList(configuration: start.configuration, table: start.core.table))
         (self.drivers, gossip, nextSecond, knownBoot) = (drivers, start.gossip, start.now, drivers.storage.formerBoot)
+        stallGapNs = UInt64((start.core.configuration.timing.summary + Member.stallMin).nanoseconds)
         view = NodeView(start, outputs, drivers)
         components = makeComponents(start, drivers, outputs).map(wrap)
         deliverInOrder(.started)
@@ -89,6 +92,7 @@ final class ControlLoop {
     @discardableResult
     private func readClock() -> Instant {
         let now = drivers.clock.now
+        if now.nanoseconds >= view.now.nanoseconds + stallGapNs { view.stalledAt = now }
         view.now = now
         view.turns.begin(at: now)
         return now

@@ -170,9 +170,10 @@ protocol SynDriver {
     func close()
 }
 
+/// One flow of ICMP echoes, as a stateful firewall sees it.
 protocol EchoDriver: AnyObject {
-    func send(small: Int, large: Int)
-    /// The result of the last `send`.
+    func send(isLarge: Bool)
+    /// The result of all echoes. Call it once.
     func collect() -> PathRound
 }
 
@@ -188,8 +189,10 @@ protocol Machine: AnyObject {
     func startForwarder(_ settings: KernelForwarder.Settings, plan: ForwardingPlan) throws(SystemError)
     func forgetForwarder()
     func openSynSocket(isIPv6: Bool) throws(SystemError) -> any SynDriver
-    /// nil if this process may not send ICMP echoes, or has no route.
-    func openEchoes(to host: SocketAddress, from source: SocketAddress?) -> (any EchoDriver)?
+    /// nil if this process may not send ICMP echoes.
+    func openEchoes(to host: SocketAddress, over route: LinkCheck.Route) -> (any EchoDriver)?
+    /// False while this process lacks the descriptors or the memory.
+    func canOpenSocket() -> Bool
     /// Closes the previous probe, and opens one unless `gateway` is nil.
     func probeGateway(_ gateway: SocketAddress?, from source: SocketAddress?) throws(SystemError)
     /// nil while unknown.

@@ -6,6 +6,7 @@ import NodeConfiguration
 import NodeContainers
 import NodeRollout
 import NodeStorage
+import Proxy
 
 /// Why a node can't start, with the remedy.
 struct StartError: Error, CustomStringConvertible {
@@ -110,9 +111,20 @@ extension Configuration {
     }
 
     private var usedBackends: [UsedBackend] {
-        backendsInUse.filter(backends.indices.contains).map {
-            // One node may notice a change an interval later than another, after a connection attempt that was pending.
-            UsedBackend(name: backends[$0].name, checkSkew: backends[$0].probe.interval * 2 + .seconds(1))
-        }
+        backendsInUse.filter(backends.indices.contains).map { UsedBackend(backends[$0].name, backends[$0].probe) }
+    }
+}
+
+extension UsedBackend {
+    /// Derives the skews from the schedule of `CheckState`.
+    init(_ name: String, _ check: ProbeSettings) {
+        let attempt = min(check.timeout, max(check.interval, .seconds(1)))
+        // An outage that only one node notices ends within an interval. That node's next check follows within another
+        // one, and the rest of its `rise` checks come four times as fast.
+        let regular = check.interval * 2 + check.interval / 4 * (check.rise - 1) + attempt
+        // How often the core repeats its request.
+        let pace = Duration.milliseconds(300)
+        let requested = max(max(attempt, pace) * check.fall, attempt + pace * check.rise) + pace
+        self.init(name: name, checkSkew: regular, recheckSkew: min(regular, requested))
     }
 }

@@ -20,7 +20,7 @@ final class Outputs {
     let gateProblem = Output(String?.none)
     let platforms = Output([PlatformRouting?]())
     let ports = Output(PortState())
-    let lossyMembers = Output([MemberID]())
+    let paths = Output(PathState())
     let checks = Output(LeadershipCheckState())
     let move = Output(MoveState())
     let formerOwner = Output(FormerOwnerState())
@@ -55,6 +55,8 @@ struct NodeView {
     /// The least time that was left of this node's lease in the last second.
     var leaseLow: Duration?
     var turns = TurnMeter()
+    /// When the control thread last continued after it was frozen or starved of CPU.
+    var stalledAt: Instant?
     private let outputs: Outputs
     private let clock: any NodeClock
     private let gossip: GossipSocket
@@ -76,7 +78,7 @@ struct NodeView {
     var gateProblem: String? { outputs.gateProblem.wrappedValue }
     var platforms: [PlatformRouting?] { outputs.platforms.wrappedValue }
     var ports: PortState { outputs.ports.wrappedValue }
-    var lossyMembers: [MemberID] { outputs.lossyMembers.wrappedValue }
+    var paths: PathState { outputs.paths.wrappedValue }
     var checks: LeadershipCheckState { outputs.checks.wrappedValue }
     var move: MoveState { outputs.move.wrappedValue }
     var formerOwner: FormerOwnerState { outputs.formerOwner.wrappedValue }
@@ -98,6 +100,8 @@ struct NodeView {
 
     var wallMs: Int64 { clock.wallMs }
     var uptime: Duration { startedAt.duration(to: now) }
+    /// Measurements of this last span may show a stall of this node instead of what they measure.
+    func hasStalled(within span: Duration) -> Bool { stalledAt.map { $0.duration(to: now) <= span } ?? false }
     /// Each member's current boot, by index.
     var boots: [UInt64] { gossip.knownBoots }
     /// The configured and the retired gossip keys.

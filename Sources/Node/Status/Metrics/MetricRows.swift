@@ -61,12 +61,15 @@ package enum NodeField: Int, RowField, CaseIterable {
     case dnsCredentials, dnsCredentialsKey
     /// 1 from a node that accepts `Bulletin.paths`.
     case measuresPaths
+    /// The node's `Abilities`, and 1 from a node that sends each ICMP echo at its own time.
+    case presentAbilities, absentAbilities, spreadsEchoes
 
     package static let count = allCases.count
 
     package static func limit(_ rowIndex: Int) -> UInt64 {
         switch NodeField(rawValue: rowIndex) {
-        case .bytesIn, .bytesOut, .version, .linkFaults, .notReceivingFrom: MetricLimit.wide
+        case .bytesIn, .bytesOut, .version, .linkFaults, .notReceivingFrom, .presentAbilities, .absentAbilities:
+            MetricLimit.wide
         default: MetricLimit.count
         }
     }

@@ -15,6 +15,8 @@ package struct FitnessFact: Fact {
     package var gateway: String?
     /// The node reaches no server at all.
     package var reachesNone = false
+    /// What its low share of servers means for the VIP.
+    package var outlook = VIPOutlook.unaffected
     /// Why clients can't reach the node at a VIP.
     package var linkProblem: String?
     /// The node's route to the VIP goes through a router, unlike that of other nodes.
@@ -52,7 +54,8 @@ package struct FitnessFact: Fact {
     private func text(of fault: String) -> String {
         switch fault {
         case "gateway": "node \(id) doesn't reach the gateway \(gateway ?? "")"
-        case "servers": "node \(id) reaches \(reachesNone ? "none" : "few") of the servers that others reach"
+        case "servers":
+            "node \(id) reaches \(reachesNone ? "none" : "few") of the servers that others reach\(outlook.text)"
         default: linkProblem ?? "node \(id) can't answer clients: its fence, its listeners or its workers fail"
         }
     }

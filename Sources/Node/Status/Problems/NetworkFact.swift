@@ -1,21 +1,24 @@
-// NetworkFact: a node whose network is worse than that of the others, because it misses backends or loses packets.
+// NetworkFact: a node whose network is worse than that of the others, in its backends, its abilities or packet loss.
 
+package import Gossip
 import NodeSupport
 import Proxy
 
 /// What a node's network fault means for the VIP.
-package enum VIPOutlook: Sendable {
+package enum VIPOutlook: Equatable, Sendable {
     /// The node doesn't own the VIP, or is about to hand over.
     case unaffected
-    case noBetterNode, movedTooOften, needsAdaptive
+    case noBetterNode, needsAdaptive
+    /// Moves for such a fault pause for this long.
+    case paused(Duration)
 
-    fileprivate var text: String {
+    var text: String {
         switch self {
         case .unaffected: ""
         case .noBetterNode: "; it keeps the VIP, because no other node would serve clients better"
-        case .movedTooOften:
-            "; it keeps the VIP, which has moved twice for such a fault within an hour: the fault may follow the traffic. "
-                + "`triad handover` moves it anyway"
+        case .paused(let length):
+            "; the VIP has moved repeatedly for such a fault, so it stays until \(Quantity.text(length)) after the last move. "
+                + "`triad handover` moves it now"
         case .needsAdaptive: "; `triad handover` moves the VIP away, and `adaptive: true` does that automatically"
         }
     }
@@ -40,6 +43,33 @@ package struct MissedBackendsFact: Fact {
         let what = "node \(node) reaches no server of backend\(backends.count > 1 ? "s" : "") \(names.listed)"
         let why = "another node does, so check the routes, VLANs and firewalls between \(node) and those servers"
         return [Problem(.warning, "\(what): \(why)\(outlook.text)")]
+    }
+}
+
+package struct MissingAbilityFact: Fact {
+    let node: String
+    let ability: Ability
+    let outlook: VIPOutlook
+
+    package init(node: String, ability: Ability, outlook: VIPOutlook) {
+        self.node = node
+        self.ability = ability
+        self.outlook = outlook
+    }
+
+    package var problems: [Problem] {
+        [Problem(.warning, "node \(node) \(ability.lack), unlike another node: \(remedy)\(outlook.text)")]
+    }
+
+    private var remedy: String {
+        switch ability {
+        case .ipv4Route: "restore the route (ip route), or it can't respond to clients behind a router"
+        case .ipv6Route: "restore the route (ip -6 route), or it can't respond to clients behind a router"
+        case .ipv4NextHop, .ipv6NextHop: "check its VLAN and its neighbour table (ip neigh)"
+        case .ports: "find the program that holds the ports (ss -tanp), or widen net.ipv4.ip_local_port_range"
+        case .sockets: "check LimitNOFILE (ulimit -n), fs.file-max and the free memory"
+        case .names: "check its /etc/resolv.conf, and its routes to the name servers"
+        }
     }
 }
 
@@ -73,6 +103,10 @@ package struct LossyNodeFact: Fact {
         let readings = fault.paths.values
         let text: String
         switch fault.symptom {
+        case .randomLoss where readings.allSatisfy({ $0.lostNew * 10 >= $0.lost * 9 }):
+            text =
+                "node \(node) loses new connections: its probes of \(destinations) get lost only if they begin a flow, unlike "
+                + "those of other nodes; check its firewall, and whether its connection tracking table is full (dmesg)"
         case .randomLoss:
             let percent = Int((readings.map(\.loss).max() ?? 0) * 100)
             text =

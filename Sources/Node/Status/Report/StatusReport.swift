@@ -142,7 +142,10 @@ package struct StatusReport: Sendable, Equatable {
         /// The reasons why a node can be unfit to lead: a VIP's interface has no link, the node can't serve clients for
         /// another reason, it can't reach the gateway or most servers, it fails a leadership check, lacks the kernel's
         /// flows, misses a backend, or loses packets.
-        static let faults = ["link", "clients", "gateway", "servers", "checks", "flows", "backends", "loss"]
+        static let faults = [
+            "link", "clients", "gateway", "servers", "checks", "flows", "backends", "loss", "route", "names",
+            "resources",
+        ]
 
         package var id: String
         /// The URL of the node's status page.

@@ -17,6 +17,20 @@ import Testing
         try cluster.run { owner.view.ports.areReachable }
     }
 
+    @Test func probesThatFailedWhileTheOwnerStalledBlockNothing() throws {
+        let timing = "heartbeat: '100ms', lease: '4s', electionTimeout: ['5500ms', '6s']"
+        let cluster = try SimulatedCluster(SimulatedCluster.text(gossip: timing))
+        let owner = try cluster.settle()
+        try cluster.run(for: .seconds(3))
+        owner.process.isFrozen = true
+        owner.machine.blockedPorts = [80]
+        try cluster.run(for: .milliseconds(2_800))
+        owner.process.isFrozen = false
+        try cluster.run(for: .milliseconds(500))
+        #expect(owner.view.ports.areReachable)
+        try cluster.run("a lasting fault to count") { !owner.view.ports.areReachable }
+    }
+
     @Test func anAnswerOutlastsAChangeOfTheOwnerUntilTheNextProbe() throws {
         let cluster = try SimulatedCluster.settled()
         let bench = try ComponentBench(like: cluster.followers[0])

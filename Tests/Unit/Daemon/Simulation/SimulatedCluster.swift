@@ -27,6 +27,8 @@ final class SimulatedCluster {
 
     let world: SimulatedWorld
     private let wrap: (Component) -> Component
+    /// Sets up a node's machine before its first turn.
+    private let prepare: (SimulatedNode) -> Void
 
     /// A configuration for the nodes n1, n2, … at 10.0.0.11, 10.0.0.12, ….
     static func text(nodes count: Int = 3, _ sections: String = site, gossip: String = "") -> String {
@@ -42,8 +44,9 @@ final class SimulatedCluster {
     /// Starts all nodes of a configuration, which must include n1.
     init(
         _ text: String = text(), files: [String: String] = [:], seed: UInt64 = 1,
-        wrap: @escaping (Component) -> Component = { $0 }
+        wrap: @escaping (Component) -> Component = { $0 }, prepare: @escaping (SimulatedNode) -> Void = { _ in }
     ) throws {
+        self.prepare = prepare
         (world, self.wrap) = (SimulatedWorld(seed: seed), wrap)
         world.install(text, files, on: "n1")
         for node in try start("n1").start.file.nodes where node.id != "n1" {
@@ -70,6 +73,7 @@ final class SimulatedCluster {
     func start(_ id: String) throws -> SimulatedNode {
         let node = try SimulatedNode(id, world)
         world.nodes = (nodes.filter { $0.id != id } + [node]).sorted { $0.id < $1.id }
+        prepare(node)
         node.launch(wrap: wrap) { [unowned self] exit in
             if exit == .stop { return }
             world.schedule(at: world.time(withinMs: 200)) { [unowned self] in

@@ -3,20 +3,29 @@
 
 import Gossip
 import NodeConfiguration
+import NodeNetlink
 import NodeStatus
 import NodeSupport
 import Proxy
+
+struct PathState {
+    var lossyMembers: [MemberID] = []
+    /// By `isIPv6`: whether the router of the default route responds; missing if that is unknown.
+    var nextHopResponds: [Bool: Bool] = [:]
+    /// Lost echoes to `leadership.gateway` prove nothing: it has just answered others, or it limits those of all nodes.
+    var isGatewayExcused = false
+}
 
 final class PacketLoss: Component {
     /// How long a verdict outlasts its evidence, and the last report of a node whose reports get lost.
     private static let verdictHold = Duration.seconds(10)
     private static let targetsInterval = Duration.seconds(5)
-    /// Close rounds start at random times within this span, so that a host's rate limit treats all nodes alike.
-    private static let jitterMs: UInt64 = 600
+    /// A stall spoils the rounds that end within this span. The gossip that it lost is counted that late.
+    private static let stallShadow = (echoes: Duration.seconds(1), gossip: Duration.seconds(2))
 
     private let machine: any Machine
     private let clock: any NodeClock
-    @Output private var lossyMembers: [MemberID]
+    @Output private var state: PathState
     private var probes: [NetworkPath: PathProbe] = [:]
     private var histories: [NetworkPath: PathHistory] = [:]
     /// nil after the servers have changed.
@@ -29,28 +38,32 @@ final class PacketLoss: Component {
     private var isClose = false
     /// The members that the core was last told to avoid.
     private var avoided: [MemberID] = []
-    private var nextSend: Instant?
+    private var schedule = EchoSchedule()
+    /// The default routes whose routers are probed.
+    private var nextHops: [LinkCheck.Route] = []
 
-    init(_ drivers: Drivers, _ output: Output<[MemberID]>) {
+    init(_ drivers: Drivers, _ output: Output<PathState>) {
         machine = drivers.machine
         clock = drivers.clock
-        _lossyMembers = output
+        _state = output
     }
 
-    override func deadline(now: Instant) -> Instant? { nextSend }
+    override func deadline(now: Instant) -> Instant? { schedule.deadline }
 
     override func step(_ event: NodeEvent, _ view: NodeView) {
         switch event {
         case .secondElapsed:
-            finishRounds(now: view.now)
+            finishRounds(view)
             if view.now >= nextTargets { chooseTargets(view) }
             judge(view)
             report(view)
-            planRounds(now: view.now)
-        case .tick: if let nextSend, view.now >= nextSend { sendDueRounds(now: view.now) }
+            describeRouters(view)
+            schedule =
+                probes.isEmpty ? EchoSchedule() : EchoSchedule(from: view.now, isClose: isClose, random: clock.uniqueID)
+        case .tick: sendDueEchoes(view)
         case .serversPublished(isRebuilt: true): servers = nil
         case .gossipCounted(let member, let round):
-            guard let host = view.host(of: member) else { return }
+            guard let host = view.host(of: member), !view.hasStalled(within: Self.stallShadow.gossip) else { return }
             histories[NetworkPath(.gossip, host)]?.record(round, isClose: isClose, now: view.now)
         case .bulletin(.paths(let report), let sender, _):
             let before = received[sender]?.report.addresses ?? []
@@ -62,7 +75,10 @@ final class PacketLoss: Component {
         }
     }
 
-    override func addMetrics(to row: inout NodeRow, _ view: NodeView) { row[.measuresPaths] = 1 }
+    override func addMetrics(to row: inout NodeRow, _ view: NodeView) {
+        row[.measuresPaths] = 1
+        row[.spreadsEchoes] = 1
+    }
 
     override func addFacts(to situation: inout Situation, _ view: NodeView) {
         for fault in PathFault.Symptom.allCases.compactMap({ faults[$0]?.fault }) {
@@ -76,12 +92,14 @@ final class PacketLoss: Component {
     private func chooseTargets(_ view: NodeView) {
         nextTargets = view.now.advanced(by: Self.targetsInterval)
         own.addresses = PathTargets.clientSideAddresses(machine, view)
+        nextHops = PathTargets.nextHops(machine, view)
         let paths = paths(view)
         histories = histories.filter { paths.contains($0.key) }
         probes = probes.filter { paths.contains($0.key) }
         for path in paths where histories[path] == nil {
             histories[path] = PathHistory()
-            if path.kind != .gossip { probes[path] = PathProbe(host: path.host) }
+            let route = path.host.isLinkLocal ? nextHops.first { $0.router == path.host } : nil
+            if path.kind != .gossip { probes[path] = PathProbe(host: path.host, fixedRoute: route) }
         }
     }
 
@@ -95,29 +113,41 @@ final class PacketLoss: Component {
         if let gateway = view.configuration.leadership.gateway.flatMap({ SocketAddress(address: $0, port: 0) }) {
             paths.append(NetworkPath(.gateway, gateway))
         }
+        paths += nextHops.compactMap(\.router).map { NetworkPath(.gateway, $0) }
         let hosts = servers ?? PathTargets.servers(view)
         servers = hosts
         return paths + hosts.map { NetworkPath(.server, $0) }
     }
 
-    private func finishRounds(now: Instant) {
+    private func finishRounds(_ view: NodeView) {
         for path in probes.keys.sorted() {
-            guard let (round, wasClose) = probes[path]?.finishRound() else { continue }
-            histories[path]?.record(round, isClose: wasClose, now: now)
+            if view.hasStalled(within: Self.stallShadow.echoes) {
+                probes[path]?.discardRound()
+            } else if let round = probes[path]?.finishRound() {
+                histories[path]?.record(round, isClose: isClose, now: view.now)
+            }
         }
     }
 
-    private func planRounds(now: Instant) {
-        for path in probes.keys.sorted() {
-            let delay = Duration.milliseconds(isClose ? clock.uniqueID() % Self.jitterMs : 0)
-            probes[path]?.planRound(at: now.advanced(by: delay), isClose: isClose)
+    private func sendDueEchoes(_ view: NodeView) {
+        while let slot = schedule.next(now: view.now) {
+            // The echoes that a stall has delayed would be a burst.
+            if slot.at.duration(to: view.now) >= Member.stallMin { continue }
+            for path in probes.keys.sorted() { probes[path]?.send(slot, machine) }
         }
-        sendDueRounds(now: now)
     }
 
-    private func sendDueRounds(now: Instant) {
-        for path in probes.keys.sorted() { probes[path]?.sendIfDue(machine, now: now) }
-        nextSend = probes.values.compactMap(\.sendAt).min()
+    private func describeRouters(_ view: NodeView) {
+        let routers = probes.filter { $0.key.kind == .gateway }
+        state.nextHopResponds = [:]
+        for (path, probe) in routers where nextHops.contains(where: { $0.router == path.host }) {
+            state.nextHopResponds[path.host.isIPv6] = probe.responds
+        }
+        state.isGatewayExcused = routers.contains { path, probe in
+            let others = received.values.compactMap { $0.report.readings[path] }
+            let limitsAll = !others.isEmpty && others.allSatisfy { $0.loss > PathVerdict.cleanLossMax }
+            return limitsAll || probe.hasAnsweredLately
+        }
     }
 
     // MARK: Comparing
@@ -137,8 +167,10 @@ final class PacketLoss: Component {
     }
 
     private func publishVerdicts(_ view: NodeView) {
-        lossyMembers = view.members.filter { $0 == view.me ? !faults.isEmpty : received[$0]?.report.isLossy == true }
-        let toAvoid = view.configuration.adaptive ? lossyMembers : []
+        state.lossyMembers = view.members.filter {
+            $0 == view.me ? !faults.isEmpty : received[$0]?.report.isLossy == true
+        }
+        let toAvoid = view.configuration.adaptive ? state.lossyMembers : []
         if assign(toAvoid, to: &avoided) { feed(.lossy(toAvoid)) }
     }
 
@@ -149,6 +181,12 @@ final class PacketLoss: Component {
         own.isInDoubt = own.isLossy || histories.values.contains(where: \.isInDoubt)
         isClose = own.isInDoubt || received.values.contains { $0.report.isInDoubt }
         own.readings = isClose ? histories.mapValues(\.reading) : [:]
-        if isClose || wasClose || !own.addresses.isEmpty { send(.paths(own), to: view.peers(with: .measuresPaths)) }
+        guard isClose || wasClose || !own.addresses.isEmpty else { return }
+        let spreading = view.peers(with: .spreadsEchoes)
+        send(.paths(own), to: spreading)
+        // An older version sends bursts, which a host's rate limit treats worse. It would blame itself for that.
+        var limited = own
+        limited.readings = own.readings.filter { $0.key.kind == .gossip }
+        send(.paths(limited), to: view.peers(with: .measuresPaths).filter { !spreading.contains($0) })
     }
 }

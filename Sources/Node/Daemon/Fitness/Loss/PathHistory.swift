@@ -15,12 +15,23 @@ struct PathRound: Equatable, Sendable {
     var largeSent = 0
     var largeReceived = 0
     var largeBytes = 0
+    /// The lost small packets before which no packet of their flow got through.
+    var lostNew = 0
 
     /// The host is down or filters the probes, which says nothing about this node.
     var isSilent: Bool { received == 0 && largeReceived == 0 }
     var lost: Int { max(0, sent - received) }
     var lacksLarge: Bool { largeSent > 0 && largeReceived == 0 && received > lost }
     var isFaulty: Bool { !isSilent && (lost > 0 || lacksLarge) }
+
+    mutating func add(_ flow: PathRound) {
+        sent += flow.sent
+        received += flow.received
+        largeSent += flow.largeSent
+        largeReceived += flow.largeReceived
+        largeBytes = max(largeBytes, flow.largeBytes)
+        lostNew += flow.lostNew
+    }
 }
 
 struct PathHistory: Sendable {
@@ -47,6 +58,7 @@ struct PathHistory: Sendable {
             reading.rounds += 1
             reading.sent += round.sent
             reading.lost += round.lost
+            reading.lostNew += round.lostNew
             if round.lost > 0 { reading.lossyRounds += 1 }
             if round.lacksLarge { reading.roundsWithoutLarge += 1 }
             reading.largeBytes = round.largeBytes

@@ -8,6 +8,8 @@ enum PathVerdict {
     /// A shorter fault, such as a switch that reconverges, isn't worth a handover.
     static let faultyRoundsMin = 6
     private static let lossMin = 0.03
+    /// A host's rate limit can treat nodes unequally, but spares none. So the better node must be nearly lossless.
+    static let cleanLossMax = 0.01
     /// A node that has measured this many rounds fewer may have missed a fault that all nodes had.
     private static let roundsMissedMax = 3
 
@@ -37,7 +39,10 @@ enum PathVerdict {
             let isLossy = own.lossyRounds >= faultyRoundsMin && own.loss >= lossMin
             // A path to a node needs a second one, so each may be less certain.
             let isSignificant = zScore(own, other) >= (kind.endsAtNode ? 3 : 4.5)
-            return isLossy && other.loss * 3 < own.loss && isSignificant
+            // A node sends few echoes to a host that is often silent. Gossip differs anyway: a leader gets more of it.
+            let isComparable = kind == .gossip || other.sent * 2 >= own.sent
+            let isOtherClean = isComparable && other.loss <= cleanLossMax
+            return isLossy && isOtherClean && isSignificant
         }
     }
 

@@ -24,6 +24,11 @@ final class SimulatedMachine: Machine {
     var linkFaults: [String: LinkFault] = [:] { didSet { process.wake(.links) } }
     /// The firewall drops the other nodes' probes of these ports.
     var blockedPorts: Set<UInt16> = []
+    /// The router of the default route; nil: there is no such route.
+    var router = SocketAddress(address: "10.0.0.1", port: 0)
+    /// Whether a host answers an echo, which may begin a flow. With nil, only gossip shows packet loss.
+    var answersEcho: ((_ host: SocketAddress, _ isNew: Bool) -> Bool)?
+    var hasDescriptors = true
     var knowsRoutes = true
     var reachesGateway: Bool?
     var processor = ProcessorFact()
@@ -51,8 +56,11 @@ final class SimulatedMachine: Machine {
         return SimulatedSynSocket(process)
     }
 
-    /// The simulated network filters ICMP, so only gossip shows packet loss.
-    func openEchoes(to host: SocketAddress, from source: SocketAddress?) -> (any EchoDriver)? { nil }
+    func openEchoes(to host: SocketAddress, over route: LinkCheck.Route) -> (any EchoDriver)? {
+        answersEcho.map { SimulatedEchoes(host, isAnswered: $0) }
+    }
+
+    func canOpenSocket() -> Bool { hasDescriptors }
 
     func probeGateway(_ gateway: SocketAddress?, from source: SocketAddress?) throws(SystemError) {
         if let systemError { throw systemError }
@@ -60,6 +68,11 @@ final class SimulatedMachine: Machine {
     }
 
     func route(to host: SocketAddress) -> LinkCheck.Route? {
+        if host.host.hasPrefix("198.51.100.") {
+            return router.map {
+                LinkCheck.Route(interface: 2, isDirect: false, isLocal: false, source: hosts.first, router: $0)
+            }
+        }
         let isLocal = has([host])
         return LinkCheck.Route(
             interface: isLocal ? 1 : 2, isDirect: !distantHosts.contains(host), isLocal: isLocal, source: hosts.first)
@@ -96,6 +109,26 @@ final class SimulatedRouting: OutboundDriver {
     }
 
     func finish(_ vips: [FenceAddress], now: Instant) { role = nil }
+}
+
+private final class SimulatedEchoes: EchoDriver {
+    private let host: SocketAddress
+    private let isAnswered: (SocketAddress, Bool) -> Bool
+    private var round = PathRound(sent: 0, received: 0)
+
+    init(_ host: SocketAddress, isAnswered: @escaping (SocketAddress, Bool) -> Bool) {
+        self.host = host
+        self.isAnswered = isAnswered
+    }
+
+    func send(isLarge: Bool) {
+        let isNew = round.isSilent
+        let replies = isAnswered(host, isNew) ? 1 : 0
+        let small = PathRound(sent: 1, received: replies, lostNew: isNew ? 1 - replies : 0)
+        round.add(isLarge ? PathRound(sent: 0, received: 0, largeSent: 1, largeReceived: replies) : small)
+    }
+
+    func collect() -> PathRound { round }
 }
 
 private final class SimulatedSynSocket: SynDriver {

@@ -17,6 +17,10 @@ final class SimulatedScout: ScoutDriver {
     var isAutomatic = true
     /// The ids of the checks that fail on this node alone.
     var failing: Set<String> = []
+    /// While this errno is set, no check can run.
+    var shortage = 0
+    /// With false, every lookup fails on this node.
+    var reachesNameServers = true
     var changes: [ProbeChange] = []
     var answers: [HostName: NameAnswer]?
     var documentChanges: [DocumentChange] = []
@@ -86,6 +90,10 @@ final class SimulatedScout: ScoutDriver {
         for id in machine.ids { _ = check(id, at: machine.probes.first { $0.id == id }?.address ?? .nowhere) }
         let before = resolved
         for name in wanted {
+            guard reachesNameServers else {
+                resolved[name, default: NameAnswer()].problem = "no response"
+                continue
+            }
             let found = (node.world.names[name.name] ?? []).compactMap {
                 SocketAddress(address: $0, port: name.port ?? 0)
             }
@@ -99,6 +107,11 @@ final class SimulatedScout: ScoutDriver {
         let servers = node.world.failingServers
         let fails = failing.contains(id) || servers.contains(address.host) || servers.contains(address.description)
         var view = views[id] ?? ProbeView(id: id, address: address)
+        view.shortage = shortage
+        guard shortage == 0 else {
+            views[id] = view
+            return nil
+        }
         (view.verdict, view.reason) = fails ? (.down, "connection refused") : (.up, "connected")
         view.checkedNs = node.world.now.nanoseconds
         if fails { view.failures += 1 } else { view.passes += 1 }

@@ -1,0 +1,111 @@
+// AbilityReports: finds this node's routes, names and local resources once a second, exchanges them in the nodes' metrics,
+// and passes them to the core. It judges nothing: the core compares the nodes.
+
+import Glibc
+import Gossip
+import NodeConfiguration
+import NodeScout
+import NodeStatus
+import NodeSupport
+import Proxy
+
+final class AbilityReports: Component {
+    private let machine: any Machine
+    private let scout: any ScoutDriver
+    private var own = Abilities()
+    /// What the core was last told.
+    private var passedOn: [MemberID: Abilities] = [:]
+    /// The default routes that this node has had since its start, apart from those that come and go with the VIP.
+    private var knownRoutes = Abilities()
+    /// Whether each bucket of names resolves; nil after the names or their answers have changed.
+    private var nameBuckets: [Int: Bool]?
+
+    init(_ machine: any Machine, _ scout: any ScoutDriver) {
+        self.machine = machine
+        self.scout = scout
+    }
+
+    override func step(_ event: NodeEvent, _ view: NodeView) {
+        switch event {
+        case .namesResolved, .configurationChanged(.file): nameBuckets = nil
+        case .secondElapsed:
+            own = Abilities()
+            addRoutes(view)
+            addResources(view)
+            let buckets = nameBuckets ?? Self.buckets(of: view.configuration.names, answers: view.names)
+            nameBuckets = buckets
+            for (bucket, resolves) in buckets { own[.names(bucket: bucket)] = resolves }
+            for member in view.members {
+                let abilities = member == view.me ? own : view.abilities(of: member)
+                if passedOn.updateValue(abilities, forKey: member) != abilities {
+                    feed(.abilities(abilities, of: member))
+                }
+            }
+        default: break
+        }
+    }
+
+    override func addMetrics(to row: inout NodeRow, _ view: NodeView) {
+        row[.presentAbilities] = own.present
+        row[.absentAbilities] = own.absent
+    }
+
+    private func addRoutes(_ view: NodeView) {
+        guard machine.knowsRoutes else { return }
+        let others = view.otherMembers.filter { !view.isWitness($0) }
+        for (isIPv6, route) in PathTargets.defaultRoutes(machine, view) {
+            let ability: Ability = isIPv6 ? .ipv6Route : .ipv4Route
+            if route != nil {
+                if !view.core.holdsAddress, !view.core.keepsFlows { knownRoutes[ability] = true }
+                own[ability] = true
+                own[isIPv6 ? .ipv6NextHop : .ipv4NextHop] = view.paths.nextHopResponds[isIPv6]
+            } else if knownRoutes[ability] == true || others.allSatisfy({ view.abilities(of: $0)[ability] == true }) {
+                // Otherwise the site's clients are local, and some node has a default route for another purpose.
+                own[ability] = false
+            }
+        }
+    }
+
+    private func addResources(_ view: NodeView) {
+        own[.ports] = true
+        own[.sockets] = machine.canOpenSocket()
+        let checks = scout.views
+        guard checks.values.contains(where: { $0.shortage != 0 }) else { return }
+        for servers in view.servers.list.backends {
+            let results = servers.compactMap { checks[$0.id.description] }
+            guard let first = results.first, results.allSatisfy({ $0.shortage != 0 }) else { continue }
+            let lacksPorts = first.shortage == Int(EADDRNOTAVAIL) || first.shortage == Int(EAGAIN)
+            own[lacksPorts ? .ports : .sockets] = false
+            // With a long interval, the result of one bad moment would stand for too long.
+            scout.probeNow(first.id)
+        }
+    }
+
+    /// A bucket resolves if all of its names do. It is missing if it has no names, or if one has no result yet.
+    static func buckets(of names: Set<HostName>, answers: [HostName: NameAnswer]) -> [Int: Bool] {
+        func resolves(_ answer: NameAnswer) -> Bool { answer.problem == nil && !answer.latest.isEmpty }
+        // A removed name stays in other nodes' caches for a while. But a node that finds no name asks the wrong servers.
+        let trustsNegativeAnswers = names.contains { answers[$0].map(resolves) ?? false }
+        var buckets: [Int: Bool] = [:]
+        var undecided: Set<Int> = []
+        for name in names {
+            let bucket = name.name.utf8.reduce(0) { ($0 * 31 + Int($1)) % 65_521 } % Ability.nameBuckets
+            let answer = answers[name] ?? NameAnswer()
+            if answer.isGone, trustsNegativeAnswers { continue }
+            if answer.problem == nil, answer.latest.isEmpty {
+                undecided.insert(bucket)
+            } else {
+                buckets[bucket] = buckets[bucket] != false && resolves(answer)
+            }
+        }
+        return buckets.filter { !$0.value || !undecided.contains($0.key) }
+    }
+}
+
+extension NodeView {
+    /// As another member last reported them.
+    fileprivate func abilities(of member: MemberID) -> Abilities {
+        metrics(of: member).map { Abilities(present: $0[.presentAbilities], absent: $0[.absentAbilities]) }
+            ?? Abilities()
+    }
+}

@@ -1,0 +1,182 @@
+"""Ordinary life of a healthy cluster moves no VIP for fitness, blames no node, and reports no outage while clients are served.
+
+--seed chooses the network, the checks and the events. The configuration is the one that `triad init` writes.
+"""
+
+import contextlib
+import json
+import re
+import socket
+import threading
+import time
+
+import pytest
+
+from harness import VIP, wait
+
+pytestmark = pytest.mark.needs("nft")
+ROUTER = "10.80.0.1"
+BLAME = re.compile(r"node n\d (loses|reaches|doesn't reach|can't answer)|unlike|firewall")
+#: The status judges clients' outcomes over the last 20s.
+OUTAGE_SECONDS = 30
+
+
+class Life:
+    """A random healthy site, its clients, and what may happen to it."""
+
+    def __init__(self, cluster, chance):
+        self.cluster, self.chance = cluster, chance
+        self.story = []
+        self.unserved_at = -OUTAGE_SECONDS
+        self.is_over = threading.Event()
+        self.threads = []
+        self.hosts = [cluster.host(f"server{number}", f"10.80.0.2{number}") for number in range(1, chance.choice([2, 2, 3, 4]))]
+        self.router = cluster.host("router", ROUTER)
+        self.apis = {host: self.start_api(host) for host in self.hosts}
+        for node in cluster.add_nodes():
+            node.ip(f"route add default via {ROUTER}")
+        for host in [self.router, *self.hosts, *cluster.nodes]:
+            self.set_up_network(host)
+        self.start_nodes(self.configuration())
+
+    def start_api(self, host):
+        return host.spawn(host.name, self.cluster.binary, "api", "--id", "1", "--address", host.address, "--port", "8080")
+
+    def set_up_network(self, host):
+        chance = self.chance
+        mtu = chance.choice([1400, 1500, 1500, 9000])
+        self.cluster.switch.ip(f"link set {host.name}-eth0 mtu 9000")
+        host.ip(f"link set eth0 mtu {mtu}")
+        limit = f"limit rate over {chance.choice([1, 5, 10, 30, 50, 70, 100])}/second burst {chance.randint(1, 25)} packets"
+        rule = chance.choice(["accept", "drop", f"{limit} drop", f"{limit} drop"])
+        chains = (
+            f"chain blip {{ }}; chain input {{ type filter hook input priority 0; jump blip; icmp type echo-request {rule}; }}"
+        )
+        host.run("nft", f"table ip life {{ {chains}; }}").expect()
+        self.story.append(f"{host}: MTU {mtu}, pings: {rule}")
+
+    def configuration(self):
+        cluster, chance = self.cluster, self.chance
+        folder = cluster.folder / "init"
+        servers = ",".join(f"{host.address}:8080" for host in self.hosts)
+        cluster.nodes[0].triad("init", "--directory", folder, "--vip", f"{VIP}/24", "--servers", servers).expect()
+        kind = chance.choice([{"type": "tcp"}, {"type": "http", "path": "/health"}])
+        check = json.dumps(kind | {"interval": f"{chance.randint(1, 10)}s"})
+        self.story.append(f"check: {check}")
+        text = (folder / "triad.json5").read_text()
+        for pattern, replacement in {
+            r"nodes: \[[^]]*\]": f'data: "data", nodes: {json.dumps(cluster.config["nodes"])}',
+            r"gossip: \{.*\}": f"gossip: {json.dumps(cluster.config['gossip'])}",
+            r"servers: \[": f"check: {check}, servers: [",
+        }.items():
+            text, count = re.subn(pattern, replacement, text)
+            assert count == 1, text
+        return text
+
+    def start_nodes(self, text):
+        for node in self.cluster.nodes:
+            node.file.write_text(text)
+            node.start()
+            # The nodes' seconds begin at different times.
+            time.sleep(self.chance.random())
+        self.cluster.wait_until_healthy()
+        wait("the site", self.cluster.serves)
+
+    # Clients.
+
+    def repeat(self, pause, action):
+        def work():
+            while not self.is_over.wait(pause):
+                with contextlib.suppress(OSError):
+                    action()
+
+        self.threads.append(threading.Thread(target=work))
+        self.threads[-1].start()
+
+    def visit(self):
+        begun = time.monotonic()
+        if not self.cluster.serves() or time.monotonic() - begun > 1:
+            self.unserved_at = time.monotonic()
+
+    def send(self, data, patience, port=80):
+        with self.cluster.client.entered(), socket.create_connection((VIP, port), 1) as stream:
+            stream.sendall(data)
+            time.sleep(patience)
+
+    def scan(self):
+        for port in (22, 443, 8080):
+            with contextlib.suppress(OSError):
+                self.send(b"", 0, port)
+        for data in (b"", b"\x16\x03\x01\x00\x05hello", b"GET /.env HTTP/1.0\r\n\r\n", b"GET /../etc HTTP/1.1\r\n\r\n", b"GET /"):
+            self.send(data, 0.01)
+
+    def give_up(self):
+        self.send(b"GET /slow?bytes=100&seconds=5 HTTP/1.1\r\nHost: site\r\n\r\n", 0.1)
+        self.send(b"GET / HTTP/1.1\r\nHost: site\r\n\r\n", 0)
+
+    # Events.
+
+    def restart_servers(self, seconds):
+        hosts = self.chance.sample(self.hosts, self.chance.choice([1, len(self.hosts)]))
+        for host in hosts:
+            self.apis[host].kill()
+        self.watch(seconds)
+        self.apis |= {host: self.start_api(host) for host in hosts}
+
+    def lose_packets(self, seconds):
+        """A server or the router loses packets of all nodes, which makes them measure closely."""
+        host = self.chance.choice([self.router, *self.hosts])
+        host.run("nft", "add rule ip life blip numgen random mod 10 < 4 drop").expect()
+        self.watch(seconds / 4)
+        host.run("nft", "flush chain ip life blip").expect()
+
+    def occupy_a_core(self, seconds):
+        loop = self.router.spawn("busy", "sh", "-c", "while :; do :; done")
+        self.watch(seconds / 4)
+        loop.kill()
+
+    def watch(self, seconds):
+        end = time.monotonic() + seconds
+        while (left := end - time.monotonic()) > 0:
+            self.inspect(self.cluster.nodes[int(time.monotonic() * 2) % 3].status())
+            time.sleep(min(left, 0.5))
+
+    def inspect(self, status):
+        story = "\n".join(self.story)
+        assert not [problem for problem in status.get("problems", []) if BLAME.search(problem)], story
+        assert not {node["id"]: node["unfit"] for node in status.get("nodes", []) if node["unfit"]}, story
+        if outages := status.get("outages"):
+            # A request that is under way may still fail.
+            time.sleep(6)
+            assert time.monotonic() - self.unserved_at < OUTAGE_SECONDS + 6, f"{outages}\n{story}"
+
+    def live(self, seconds, events):
+        end = time.monotonic() + seconds
+        try:
+            self.repeat(0.2, self.visit)
+            self.repeat(self.chance.uniform(0.3, 5), self.scan)
+            self.repeat(self.chance.uniform(0.1, 2), self.give_up)
+            while time.monotonic() < end:
+                event, span = self.chance.choice(events), self.chance.uniform(0.2, 12)
+                self.story.append(f"{time.strftime('%T')} {event.__name__} {span:.1f}")
+                event(span)
+                self.watch(min(self.chance.uniform(1, 20), max(3, end - time.monotonic())))
+        finally:
+            self.is_over.set()
+            for thread in self.threads:
+                thread.join()
+        moves = [line for node in self.cluster.nodes for line in node.process.output.splitlines() if "less fit" in line]
+        assert not moves, "\n".join(self.story)
+
+
+def test_a_short_life(cluster, chance):
+    cluster.lengthen_lease()
+    life = Life(cluster, chance)
+    life.live(15, [life.restart_servers, life.lose_packets])
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("part", range(12))
+def test_an_hour_of_life(cluster, chance, part):
+    life = Life(cluster, chance)
+    life.live(300, [life.restart_servers, life.restart_servers, life.lose_packets, life.lose_packets, life.occupy_a_core])

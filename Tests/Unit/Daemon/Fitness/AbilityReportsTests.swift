@@ -1,0 +1,119 @@
+// AbilityReportsTests: an owner without a route, names or local resources is named, and replaced by a node that has them.
+
+import Glibc
+import Testing
+
+@testable import Gossip
+@testable import NodeAdminAPI
+@testable import NodeDaemon
+@testable import NodeScout
+@testable import NodeSupport
+@testable import Proxy
+
+@Suite struct AbilityReportsTests {
+    enum Fault: CaseIterable {
+        case route, nextHop, names, ports, descriptors
+
+        var report: (unfit: String, text: String) {
+            switch self {
+            case .route: ("route", "has no default route for IPv4")
+            case .nextHop: ("route", "gets no response from its IPv4 router")
+            case .names: ("names", "can't resolve host names")
+            case .ports: ("resources", "has no local port")
+            case .descriptors: ("resources", "is out of file descriptors")
+            }
+        }
+
+        fileprivate func strike(_ node: SimulatedNode) {
+            switch self {
+            case .route: node.machine.router = nil
+            case .nextHop: node.machine.answersEcho = { host, _ in host.host != "10.0.0.1" }
+            case .names: node.scout.reachesNameServers = false
+            case .ports: node.scout.shortage = Int(EADDRNOTAVAIL)
+            case .descriptors: node.machine.hasDescriptors = false
+            }
+        }
+    }
+
+    /// Slow heartbeats make long waits cheap.
+    private func cluster(_ keys: String = "") throws -> SimulatedCluster {
+        let site = SimulatedCluster.site.replacing("10.0.0.22", with: "b.test") + keys
+        let timing = "heartbeat: '100ms', lease: '500ms', electionTimeout: ['700ms', '900ms']"
+        let cluster = try SimulatedCluster(SimulatedCluster.text(site, gossip: timing))
+        cluster.world.names = ["b.test": ["10.0.0.22"]]
+        for node in cluster.nodes { node.machine.answersEcho = { _, _ in true } }
+        try cluster.settle()
+        try cluster.run(for: .seconds(7))
+        return cluster
+    }
+
+    @Test(arguments: Fault.allCases) func theVIPMovesToTheNodeWithoutTheFault(_ fault: Fault) throws {
+        let cluster = try cluster()
+        let owner = try #require(cluster.owner)
+        let (sick, sound) = (cluster.followers[0], cluster.followers[1])
+        for node in [owner, sick] { fault.strike(node) }
+        try cluster.run(within: .seconds(22)) { !owner.ownsVIP && cluster.owner != nil }
+        #expect(sound.ownsVIP && owner.events(.handover).mention(fault.report.text))
+        try cluster.run(for: .seconds(2))
+        #expect(try cluster.status(of: sound.id).nodes.first { $0.id == owner.id }?.unfit == [fault.report.unfit])
+        #expect(try cluster.problems(of: sound.id).mention("node \(sick.id) \(fault.report.text)"))
+        for target in [nil, sick.id] {
+            let response = try cluster.request(.handover(to: target))
+            #expect(response.status == 409 && response.bodyText.contains(fault.report.text))
+        }
+        #expect(try cluster.request(.evacuate(sound.id)).bodyText.contains("no other node is fit"))
+    }
+
+    @Test func faultsOfAllNodesMoveNothing() throws {
+        let cluster = try cluster()
+        let owner = try #require(cluster.owner)
+        for node in [owner] + cluster.followers {
+            for fault in Fault.allCases { fault.strike(node) }
+            try cluster.run(for: .seconds(1))
+        }
+        try cluster.run(for: .seconds(20))
+        #expect(owner.ownsVIP && owner.events(.handover).isEmpty)
+        #expect(try !cluster.problems().mention("unlike another node"))
+    }
+
+    @Test(arguments: [1, 2]) func aNodeThatNeverHadADefaultRouteLacksItOnlyIfAllOthersHaveOne(without: Int) throws {
+        let cluster = try SimulatedCluster(prepare: { node in
+            if ["n1", "n2"].prefix(without).contains(node.id) { node.machine.router = nil }
+        })
+        try cluster.settle()
+        try cluster.run(for: .seconds(7))
+        #expect(try cluster.problems().mention("node n1 has no default route") == (without == 1))
+    }
+
+    @Test func anOwnerThatLosesOnlyNewConnectionsIsReplaced() throws {
+        let cluster = try cluster("adaptive: true,")
+        let owner = try #require(cluster.owner)
+        owner.machine.answersEcho = { [unowned world = cluster.world] _, isNew in !isNew || world.number(below: 10) >= 3
+        }
+        try cluster.run { !owner.ownsVIP && cluster.owner != nil }
+        #expect(try cluster.problems(of: owner.id).mention("loses new connections"))
+    }
+
+    @Test func aGatewayThatAnswersOtherEchoesIsReachable() throws {
+        let cluster = try cluster("leadership: {gateway: '10.0.0.1'},")
+        let owner = try #require(cluster.owner)
+        owner.machine.reachesGateway = false
+        try cluster.run(for: .seconds(5))
+        #expect(owner.view.reachesGateway)
+        Fault.nextHop.strike(owner)
+        try cluster.run(within: .seconds(5)) { !owner.view.reachesGateway }
+    }
+
+    @Test func aRemovedNameCountsOnlyIfNoNameResolves() {
+        let (kept, removed) = (HostName(name: "kept.test"), HostName(name: "removed.test"))
+        let gone = NameAnswer(problem: "no such name", isGone: true)
+        func results(_ answer: NameAnswer?) -> [Bool] {
+            var answers = [removed: gone]
+            answers[kept] = answer
+            return Array(AbilityReports.buckets(of: [kept, removed], answers: answers).values)
+        }
+        #expect(results(NameAnswer(latest: [.nowhere])) == [true])
+        #expect(results(gone) == [false, false])
+        #expect(AbilityReports.buckets(of: [kept], answers: [:]).isEmpty)
+    }
+}
