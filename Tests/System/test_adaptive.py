@@ -118,10 +118,12 @@ def test_a_wait_for_the_login_service_does_not_shorten_the_wait_for_the_backend(
         return owner.status()["backends"][backend]["queue"]["length"]
 
     frontends = [FRONTENDS[0] | {"rules": [{"forwardAuth": {"backend": "sso", "path": "/hold"}}]}]
-    stopped = pool(9, balance="single", timeouts={"queue": "5m"})
+    server = site.cluster.start_api(1, 8090)
+    stopped = pool(8090, balance="single", timeouts={"queue": "5m"})
     site.start(frontends=frontends, backends=stopped + pool(GOOD, name="sso", maxConnections=1, timeouts={"queue": "5s"}))
     owner = site.cluster.owner()
-    wait("the login service", lambda: owner.servers("sso")[0]["health"] == "up")
+    server.kill()
+    wait("the stopped server", lambda: owner.servers("web")[0]["health"] == "down")
     with closing(Client(site)) as first, closing(Client(site)) as second:
         first.send_request()
         second.send_request()

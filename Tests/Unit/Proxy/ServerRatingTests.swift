@@ -17,7 +17,9 @@ import Testing
         #expect(backend.skipped == 0)
         backend.run(seconds: 20) { server, _ in server > 0 ? nil : cause == .errors ? .error : .never }
         #expect(backend.causes.compactMap(\.self) == [cause] && backend.restriction(of: 0).isReported)
-        #expect(6...25 ~= backend.requests[0])
+        // Without the shifting of turns, a frozen server gets its share until three requests have stalled.
+        let most = cause == .silent ? 45 : 25
+        #expect(6...most ~= backend.requests[0])
         backend.run(seconds: 10)
         #expect(backend.causes[0] == nil)
     }
