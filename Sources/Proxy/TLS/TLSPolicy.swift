@@ -43,8 +43,11 @@ extension TLSCiphers {
 
 enum TLSPolicy {
     /// The first list that OpenSSL accepts is used. The post-quantum key exchange, which protects recorded traffic,
-    /// needs OpenSSL 3.5. FIPS mode has no X25519.
-    private static let groups = ["X25519MLKEM768:X25519:P-256:P-384", "X25519:P-256:P-384", "P-256:P-384"]
+    /// needs OpenSSL 3.5. A client sends key shares for the groups with a star, so that servers with and without it need
+    /// no second ClientHello. FIPS mode has no X25519.
+    private static let groups = [
+        "*X25519MLKEM768:*X25519:P-256:P-384", "X25519MLKEM768:X25519:P-256:P-384", "X25519:P-256:P-384", "P-256:P-384",
+    ]
 
     /// Creates the SSL_CTX from which OpenSSL makes connections. The caller frees it.
     /// - Parameter method: TLS_server_method or TLS_client_method.
