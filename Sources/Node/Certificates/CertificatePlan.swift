@@ -28,8 +28,10 @@ package struct SitePlan: Sendable, Equatable {
 
     /// When the next attempt is due. The order holds the CA's suggested renewal time, or the backoff after a failure.
     package var dueMs: Int64 {
-        if let order { return order.order.notBeforeMs }
-        return certificate.map { Self.renewalMs($0.certificate) } ?? 0
+        let latest = certificate.map { Self.renewalMs($0.certificate) }
+        guard let order = order?.order else { return latest ?? 0 }
+        // Earlier versions stored the CA's suggestion however late it was.
+        return order.failures > 0 ? order.notBeforeMs : min(order.notBeforeMs, latest ?? .max)
     }
 
     /// New DNS settings may correct any failure of an order that used DNS, or that uses it from now on.
@@ -37,7 +39,7 @@ package struct SitePlan: Sendable, Equatable {
         failures > 0 && (site.challenge == .dns || site.challenge == nil)
     }
 
-    /// The default renewal time: when a third of the lifetime remains.
+    /// The latest renewal time: when a third of the lifetime remains.
     private static func renewalMs(_ certificate: TLSCertificate) -> Int64 {
         Int64(certificate.validUntil - (certificate.validUntil - certificate.validFrom) / 3) * 1_000
     }
@@ -47,11 +49,11 @@ package struct SitePlan: Sendable, Equatable {
 
     /// Picks a renewal time in the CA's suggested window (RFC 9773, 4.2). The fingerprint determines it, so renewals
     /// are spread out and every leader picks the same time. A new certificate is never renewed: a CA that always
-    /// suggests "now" would cause an endless loop.
+    /// suggests "now" would cause an endless loop. A late window doesn't postpone the renewal.
     static func renewalMs(from start: Int64, to end: Int64, of certificate: TLSCertificate) -> Int64 {
         let fraction = Double(UInt32(certificate.fingerprint.prefix(8), radix: 16) ?? 0) / Double(UInt32.max)
         let advised = start + Int64(Double(max(0, end - start)) * fraction)
-        return max(advised, Int64(certificate.validFrom + youthSeconds) * 1_000)
+        return min(max(advised, Int64(certificate.validFrom + youthSeconds) * 1_000), renewalMs(certificate))
     }
 
     /// The minimum age for a renewal. Some CAs backdate certificates by an hour.
@@ -103,14 +105,21 @@ enum OrderBackoff {
     private static let minutes = [1, 5, 15, 60, 180, 360, 720, 1_440]
     /// Steps after a transient failure, which doesn't count against rate limits.
     private static let seconds = [5, 10, 20, 40, 80, 160, 320, 600]
+    private static let shortest = Duration.seconds(5)
+    private static let shortestAfterExpiry = Duration.seconds(15 * 60)
 
     /// - Parameters:
     ///   - refusals: consecutive rejections, including this failure if it is one.
     ///   - silences: consecutive transient failures, counted the same way.
-    static func after(_ problem: ACMEError, refusals: Int, silences: Int) -> Duration {
+    ///   - lifeLeft: the time until the certificate in use expires, negative afterwards; nil if there is none.
+    static func after(_ problem: ACMEError, refusals: Int, silences: Int, lifeLeft: Duration? = nil) -> Duration {
         func pause(_ steps: [Int], _ count: Int) -> Duration { .seconds(steps[min(max(1, count), steps.count) - 1]) }
         let own = problem.isPassing ? pause(seconds, silences) : pause(minutes, refusals) * 60
         let limited = problem.kind == "rateLimited" && problem.retryAfter == nil ? Duration.seconds(3_600) : .zero
-        return max(own, limited, problem.retryAfter ?? .zero)
+        let asked = max(limited, problem.retryAfter ?? .zero)
+        guard let lifeLeft else { return max(own, asked) }
+        if lifeLeft > .zero { return min(max(own, asked), max(lifeLeft / 4, shortest)) }
+        // The attempts before the expiry have used up the steps, but the site is down now.
+        return max(min(own, max(lifeLeft / -4, shortestAfterExpiry)), asked)
     }
 }
