@@ -278,5 +278,6 @@ def test_disks_status_and_logs_contain_no_private_key(cluster, ca):
         # With this limit a crash writes no core dump, not even to a pipe.
         assert re.search(r"Max core file size +1 +1 ", Path(f"/proc/{node.process.popen.pid}/limits").read_text())
     certificates(cluster).expect("added.example")
+    assert "a backup lacks those for added.example." in cluster.nodes[0].triad("show", "--effective").text
     certificates(cluster, "remove", "added.example").expect("was removed from the cluster")
     assert "added.example" not in certificates(cluster).expect()

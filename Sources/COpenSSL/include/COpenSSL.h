@@ -20,6 +20,10 @@ typedef struct ossl_lib_ctx_st OSSL_LIB_CTX;
 typedef struct bio_st BIO;
 typedef struct bio_method_st BIO_METHOD;
 typedef struct x509_st X509;
+typedef struct X509_crl_st X509_CRL;
+typedef struct x509_revoked_st X509_REVOKED;
+typedef struct CMS_ContentInfo_st CMS_ContentInfo;
+typedef struct PKCS12_st PKCS12;
 typedef struct X509_name_st X509_NAME;
 typedef struct X509_name_entry_st X509_NAME_ENTRY;
 typedef struct x509_store_st X509_STORE;
@@ -41,6 +45,7 @@ typedef struct asn1_string_st ASN1_STRING;
 typedef struct asn1_string_st ASN1_TIME;
 typedef struct stack_st OPENSSL_STACK;
 typedef struct stack_st_X509 X509_STACK;
+typedef struct stack_st_X509_CRL X509_CRL_STACK;
 typedef struct GENERAL_NAME_st GENERAL_NAME;
 typedef struct stack_st_GENERAL_NAME GENERAL_NAMES;
 
@@ -153,9 +158,14 @@ typedef struct stack_st_GENERAL_NAME GENERAL_NAMES;
     F(crypto, BIO *, BIO_new_mem_buf, (const void *bytes, int length), (bytes, length)) \
     F(crypto, int, BIO_read, (BIO *bio, void *bytes, int length), (bio, bytes, length)) \
     /* Certificates and keys. */ \
-    F(crypto, X509 *, PEM_read_bio_X509, \
-      (BIO *bio, X509 **into, int (*password)(char *bytes, int length, int writes, void *argument), void *argument), \
-      (bio, into, password, argument)) \
+    F(crypto, X509 *, d2i_X509, (X509 **into, const unsigned char **bytes, long length), (into, bytes, length)) \
+    F(crypto, CMS_ContentInfo *, d2i_CMS_ContentInfo, (CMS_ContentInfo **into, const unsigned char **bytes, long length), \
+      (into, bytes, length)) \
+    F(crypto, X509_STACK *, CMS_get1_certs, (CMS_ContentInfo *bundle), (bundle)) \
+    F(crypto, X509_CRL_STACK *, CMS_get1_crls, (CMS_ContentInfo *bundle), (bundle)) \
+    F(crypto, void, CMS_ContentInfo_free, (CMS_ContentInfo *bundle), (bundle)) \
+    F(crypto, PKCS12 *, d2i_PKCS12, (PKCS12 **into, const unsigned char **bytes, long length), (into, bytes, length)) \
+    F(crypto, void, PKCS12_free, (PKCS12 *archive), (archive)) \
     F(crypto, EVP_PKEY *, PEM_read_bio_PrivateKey, \
       (BIO *bio, EVP_PKEY **into, int (*password)(char *bytes, int length, int writes, void *argument), void *argument), \
       (bio, into, password, argument)) \
@@ -165,6 +175,11 @@ typedef struct stack_st_GENERAL_NAME GENERAL_NAMES;
     F(crypto, const ASN1_TIME *, X509_get0_notAfter, (const X509 *certificate), (certificate)) \
     F(crypto, int, ASN1_TIME_to_tm, (const ASN1_TIME *time, struct tm *parts), (time, parts)) \
     F(crypto, int, X509_self_signed, (X509 *certificate, int verifies), (certificate, verifies)) \
+    F(crypto, int, X509_check_issued, (X509 *issuer, X509 *certificate), (issuer, certificate)) \
+    F(crypto, int, X509_verify, (X509 *certificate, EVP_PKEY *key), (certificate, key)) \
+    F(crypto, EVP_PKEY *, X509_get0_pubkey, (const X509 *certificate), (certificate)) \
+    F(crypto, uint32_t, X509_get_key_usage, (X509 *certificate), (certificate)) \
+    F(crypto, uint32_t, X509_get_extended_key_usage, (X509 *certificate), (certificate)) \
     F(crypto, int, X509_get_ext_by_NID, (const X509 *certificate, int kind, int after), (certificate, kind, after)) \
     F(crypto, void *, X509_get_ext_d2i, (const X509 *certificate, int kind, int *is_critical, int *index), \
       (certificate, kind, is_critical, index)) \
@@ -199,6 +214,21 @@ typedef struct stack_st_GENERAL_NAME GENERAL_NAMES;
       (rules, name, length)) \
     F(crypto, int, X509_VERIFY_PARAM_set1_ip_asc, (X509_VERIFY_PARAM *rules, const char *address), (rules, address)) \
     F(crypto, const char *, X509_verify_cert_error_string, (long code), (code)) \
+    /* Revocation lists. */ \
+    F(crypto, X509_CRL *, d2i_X509_CRL, (X509_CRL **into, const unsigned char **bytes, long length), \
+      (into, bytes, length)) \
+    F(crypto, void, X509_CRL_free, (X509_CRL *list), (list)) \
+    F(crypto, X509_NAME *, X509_CRL_get_issuer, (const X509_CRL *list), (list)) \
+    F(crypto, const ASN1_TIME *, X509_CRL_get0_nextUpdate, (const X509_CRL *list), (list)) \
+    F(crypto, int, X509_CRL_digest, \
+      (const X509_CRL *list, const EVP_MD *digest, unsigned char *bytes, unsigned int *length), \
+      (list, digest, bytes, length)) \
+    F(crypto, int, X509_CRL_get0_by_cert, (X509_CRL *list, X509_REVOKED **entry, X509 *certificate), \
+      (list, entry, certificate)) \
+    F(crypto, X509 *, X509_STORE_CTX_get_current_cert, (const X509_STORE_CTX *chain), (chain)) \
+    F(crypto, void, X509_STORE_CTX_set_error, (X509_STORE_CTX *chain, int code), (chain, code)) \
+    F(crypto, void *, X509_STORE_CTX_get_ex_data, (const X509_STORE_CTX *chain, int index), (chain, index)) \
+    F(ssl, int, SSL_get_ex_data_X509_STORE_CTX_idx, (void), ()) \
     /* Session ticket encryption. */ \
     F(crypto, int, RAND_bytes, (unsigned char *bytes, int length), (bytes, length)) \
     F(crypto, const EVP_MD *, EVP_sha256, (void), ()) \
@@ -295,7 +325,7 @@ typedef struct stack_st_GENERAL_NAME GENERAL_NAMES;
     C(SSL_CTRL_MODE, 33) C(SSL_CTRL_SET_READ_AHEAD, 41) C(SSL_CTRL_SET_SESS_CACHE_MODE, 44) \
     C(SSL_CTRL_SET_MAX_CERT_LIST, 51) C(SSL_CTRL_SET_TLSEXT_SERVERNAME_CB, 53) C(SSL_CTRL_SET_TLSEXT_HOSTNAME, 55) \
     C(SSL_CTRL_SET_GROUPS_LIST, 92) C(SSL_CTRL_SET_MIN_PROTO_VERSION, 123) \
-    C(ERR_LIB_SSL, 20) C(ERR_LIB_PEM, 9) C(PEM_R_NO_START_LINE, 108) C(ERR_LIB_OFFSET, 23) C(ERR_LIB_MASK, 0xff) C(ERR_REASON_MASK, 0x7fffff) \
+    C(ERR_LIB_SSL, 20) C(ERR_LIB_OFFSET, 23) C(ERR_LIB_MASK, 0xff) C(ERR_REASON_MASK, 0x7fffff) \
     C(SSL_R_CERTIFICATE_VERIFY_FAILED, 134) C(SSL_R_HTTPS_PROXY_REQUEST, 155) C(SSL_R_HTTP_REQUEST, 156) \
     C(SSL_R_NO_SHARED_CIPHER, 193) C(SSL_R_PEER_DID_NOT_RETURN_A_CERTIFICATE, 199) C(SSL_R_UNSUPPORTED_PROTOCOL, 258) \
     C(SSL_R_WRONG_VERSION_NUMBER, 267) C(SSL_R_UNEXPECTED_EOF_WHILE_READING, 294) C(SSL_R_NO_PROTOCOLS_AVAILABLE, 191) \
@@ -306,6 +336,8 @@ typedef struct stack_st_GENERAL_NAME GENERAL_NAMES;
     C(NID_commonName, 13) C(NID_subject_alt_name, 85) C(NID_info_access, 177) C(GEN_DNS, 2) C(GEN_IPADD, 7) \
     C(EVP_PKEY_RSA, 6) C(EVP_PKEY_EC, 408) C(EVP_PKEY_ED25519, 1087) C(EVP_PKEY_X25519, 1034) \
     C(EVP_CTRL_AEAD_GET_TAG, 0x10) C(EVP_CTRL_AEAD_SET_TAG, 0x11) \
+    C(KU_DIGITAL_SIGNATURE, 0x80) C(XKU_SSL_SERVER, 1) C(XKU_SSL_CLIENT, 2) C(XKU_SGC, 0x10) C(XKU_ANYEKU, 0x100) \
+    C(X509_V_OK, 0) C(X509_V_ERR_CERT_REVOKED, 23) \
     C(X509_CHECK_FLAG_NO_PARTIAL_WILDCARDS, 4) C(XN_FLAG_RFC2253, 0x1110317) \
     C(OPENSSL_INIT_NO_ATEXIT, 0x80000) C(OPENSSL_VERSION, 0)
 

@@ -103,7 +103,9 @@ struct ACMEOrder {
             (order.refusals, order.silences) = (order.refusals + 1, 0)
             (order.key, order.url, order.proofs) = ([], nil, [])
         }
-        let pause = OrderBackoff.after(problem, refusals: order.refusals, silences: order.silences)
+        let now = Int(clamping: System.wallMilliseconds() / 1_000)
+        let lifeLeft = plan.certificate.map { Duration.seconds($0.certificate.validUntil -| now) }
+        let pause = OrderBackoff.after(problem, refusals: order.refusals, silences: order.silences, lifeLeft: lifeLeft)
         order.notBeforeMs = System.wallMilliseconds() +| pause.nanoseconds / 1_000_000
         order.problem = problem.description
         try save()
@@ -322,6 +324,11 @@ struct ACMEOrder {
         let pem = String(decoding: chain, as: UTF8.self).trimmed + "\n" + (try key().pem)
         let certificate = try Self.own { () throws(TLSError) in
             try TLSCertificate("the CA's response", pem: Array(pem.utf8))
+        }
+        // The CA's clock may be slightly ahead.
+        let now = max(Int(clamping: System.wallMilliseconds() / 1_000), certificate.validFrom)
+        if let former = plan.certificate?.certificate, let flaw = certificate.regression(from: former, now: now) {
+            throw ACMEError(description: "the CA issued a certificate that can't replace the one in use: \(flaw)")
         }
         // The previous leader may have stored the certificate and died before it deleted the order.
         if store.state.certificate(plan.id)?.certificate != certificate {

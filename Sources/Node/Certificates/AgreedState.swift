@@ -118,6 +118,11 @@ package struct AgreedState: Sendable {
         }.sorted()
     }
 
+    /// The first name of each certificate from `triad certificates add`.
+    package var addedNames: [String] {
+        certificates.filter { $0.agreed.directory.isEmpty }.compactMap { $0.agreed.names.first }
+    }
+
     /// The challenge responses that every node serves.
     package var proofs: [ACMEProof] { orders.flatMap(\.order.proofs) }
 }

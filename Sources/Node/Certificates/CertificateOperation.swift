@@ -43,7 +43,12 @@ package enum CertificateOperation: Sendable, Equatable {
         do throws(TLSError) {
             certificate = try TLSCertificate("the file", pem: Array(pem.utf8))
         } catch { return Edit(status: 409, text: error.description) }
-        if let objection = certificate.objection(now: Int(wallMs / 1_000)) { return Edit(status: 409, text: objection) }
+        let now = Int(wallMs / 1_000)
+        if let objection = certificate.objection(now: now) { return Edit(status: 409, text: objection) }
+        let former = state.certificates.first { $0.certificate.names.contains(where: certificate.names.contains) }
+        if let former, let flaw = certificate.regression(from: former.certificate, now: now) {
+            return Edit(status: 409, text: "\(certificate.file): \(flaw)")
+        }
         // The ID includes the key type, so that RSA and ECDSA certificates for the same names can coexist.
         let id = DocumentID.make(["", certificate.keyKind.rawValue] + certificate.names.sorted())
         if state.certificate(id) == nil, state.certificates.count >= Limits.certificatesMax {

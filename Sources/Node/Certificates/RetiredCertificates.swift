@@ -1,5 +1,6 @@
-// RetiredCertificates: the ACME certificates that the configuration no longer orders. They are served until they expire,
-// which matters only if a frontend still routes one of their names. Pure.
+// RetiredCertificates: the certificates that may expire without a warning. An ACME certificate that the configuration no
+// longer orders is served until it expires, which matters only if a frontend still routes one of its names. No
+// certificate's expiry matters for the names that a wildcard certificate takes over. Pure.
 
 package import NodeConfiguration
 import Proxy
@@ -9,8 +10,12 @@ package struct RetiredCertificates {
     package private(set) var routed: Set<String> = []
     package private(set) var unused: Set<String> = []
 
-    package init(_ plans: [SitePlan], _ configuration: Configuration, _ state: AgreedState) {
+    /// - Parameter now: seconds since 1970.
+    package init(_ plans: [SitePlan], _ configuration: Configuration, _ state: AgreedState, now: Int) {
         let ordered = Set(plans.map(\.id))
+        let renewed = Set(plans.compactMap { $0.certificate?.certificate.fingerprint })
+        let exposed = Self.namesWithoutSuccessor(configuration, now: now).filter { !renewed.contains($0.key) }
+        unused = Set(exposed.filter(\.value.isEmpty).keys)
         let retired = state.certificates.filter { !$0.agreed.directory.isEmpty && !ordered.contains($0.id) }
         if retired.isEmpty { return }
         let hosts = Set(configuration.frontends.filter { $0.tlsOptions != nil }.flatMap(Self.hosts))
@@ -20,12 +25,36 @@ package struct RetiredCertificates {
             return name.hasPrefix("*") && hosts.contains { KeptCertificates.has($0, [name]) }
         }
         for certificate in retired.map(\.certificate) {
-            if certificate.names.contains(where: isRouted) {
+            if (exposed[certificate.fingerprint] ?? certificate.names).contains(where: isRouted) {
                 routed.insert(certificate.fingerprint)
             } else {
                 unused.insert(certificate.fingerprint)
             }
         }
+    }
+
+    /// By the fingerprint of each certificate that is due: its names that some frontend will have no certificate for.
+    private static func namesWithoutSuccessor(_ configuration: Configuration, now: Int) -> [String: [String]] {
+        var exposed: [String: [String]] = [:]
+        for frontend in configuration.frontends {
+            guard let own = frontend.settings.tls, let options = frontend.tlsOptions,
+                (own.certificates + configuration.agreedCertificates).contains(where: { $0.isDue(now: now) })
+            else { continue }
+            let presented = options.settings(own, with: configuration.agreedCertificates).certificates
+            let wildcards = WildcardCertificates(presented)
+            for certificate in presented where certificate.isDue(now: now) && !certificate.names.isEmpty {
+                let expiry = certificate.validUntil
+                // Clients get the certificate until it expires, even if they reject it.
+                let isRejected = now < expiry && certificate.objection(now: now) != nil
+                exposed[certificate.fingerprint, default: []] += certificate.names.filter { name in
+                    guard !isRejected, let successor = wildcards.successor(for: name, after: expiry) else {
+                        return true
+                    }
+                    return successor.from > max(now, expiry)
+                }
+            }
+        }
+        return exposed
     }
 
     /// The host patterns that a frontend passes on or redirects; `*` matches any.

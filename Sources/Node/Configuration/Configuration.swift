@@ -205,6 +205,8 @@ package struct ConfigurationSource: Sendable, Equatable {
     package var readPath: String?
     /// The files and directories that contain certificates, keys and CAs.
     package var files: [FileState] = []
+    /// The paths of each certificate and its key, or of a directory of certificates, as the keys pair them.
+    var certificateEntries: Set<[String]> = []
     /// Every file that a key names.
     package var namedFiles: [NamedFile] = []
     package var addressFiles: [AddressFile] = []
@@ -214,6 +216,7 @@ package struct ConfigurationSource: Sendable, Equatable {
     var misplacedFiles: [NamedFile] = []
     /// Why some certificates in these files were rejected (`KeptCertificates`); nil if all are in use.
     package var certificateProblem: String?
+    package internal(set) var awaitingConsent = FilesAwaitingConsent()
 
     package static func == (left: ConfigurationSource, right: ConfigurationSource) -> Bool { true }
 }

@@ -36,6 +36,8 @@ package struct NodeSnapshot: Sendable {
     /// The nodes that keep the file from ending an override.
     package var nodesWithoutOverrides: [String] = []
     package var agreed = BackendTable()
+    /// The first name of each certificate from `triad certificates add`.
+    package var addedCertificates: [String] = []
     /// Milliseconds since 1970.
     package var wallMs: Int64 = 0
     package var uptime = Duration.zero

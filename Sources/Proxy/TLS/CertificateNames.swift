@@ -1,11 +1,13 @@
 // CertificateNames: selects certificates by the server name (SNI) that a client sends (RFC 6066, 3; RFC 9525, 6.3).
-// Pure.
+// Pure, apart from reading the clock for a name that a wildcard will take over.
 
 struct CertificateNames: Sendable {
     /// Groups of indexes into the certificate list, with at most one certificate per key type in each group. The first
     /// group holds the default certificates and may be empty.
     private(set) var choices: [[Int]]
     private var byName: [String: Int] = [:]
+    /// By choice: the choice that replaces it from a time on, in seconds since 1970.
+    private var successors: [Int: (choice: Int, from: Int)] = [:]
 
     /// - Parameter certificates: lower-case names and the key type. If two share a name and key type, the first wins.
     /// - Parameter defaults: indexes of the certificates for all other names.
@@ -25,6 +27,26 @@ struct CertificateNames: Sendable {
         }
         // No certificate has a name. Clients without SNI still get the first one.
         if choices.count == 1, !certificates.isEmpty { choices.append([0]) }
+    }
+
+    /// Lets wildcard certificates take over the names whose own certificates expire.
+    /// - Parameter certificates: the start of the certificate list, without the default certificates.
+    mutating func addSuccessors(among certificates: [TLSCertificate]) {
+        let wildcards = WildcardCertificates(certificates)
+        for (name, choice) in byName {
+            let expiries = choices[choice].filter(certificates.indices.contains).map { certificates[$0].validUntil }
+            guard let expiry = expiries.min(), let successor = wildcards.successor(for: name, after: expiry) else {
+                continue
+            }
+            successors[choice] = (choices.count, successor.from)
+            choices.append([successor.index])
+        }
+    }
+
+    /// The choice itself, or its successor if a certificate in it has expired.
+    func current(_ choice: Int) -> Int {
+        guard let successor = successors[choice] else { return choice }
+        return System.wallMilliseconds() / 1_000 >= successor.from ? successor.choice : choice
     }
 
     /// Returns an index into `choices`, or nil if the client must be refused.
@@ -68,9 +90,10 @@ struct CertificateChoice: Sendable {
 
     init(_ settings: TLSServerSettings) {
         let certificates = [settings.certificates, settings.defaultCertificates].flatMap(\.self)
-        let names = CertificateNames(
+        var names = CertificateNames(
             certificates.map { ($0.names, $0.keyKind) },
             defaults: Array(certificates.indices.dropFirst(settings.certificates.count)))
+        names.addSuccessors(among: settings.certificates)
         let first = settings.defaultCertificates.isEmpty ? settings.firstHost.flatMap { names.choice(for: $0) } : nil
         self.names = names
         unnamed = settings.refusesUnnamed ? nil : first ?? names.unnamed
@@ -79,9 +102,9 @@ struct CertificateChoice: Sendable {
     /// An index into `names.choices`, and whether those certificates have the name; nil if the client is refused.
     /// - Parameter address: the local address, which counts if the client sent no server name.
     func choose(name: String?, address: String?) -> (choice: Int, isByName: Bool)? {
-        if let known = names.choice(for: name ?? address) { return (known, known > 0) }
+        if let known = names.choice(for: name ?? address) { return (names.current(known), known > 0) }
         // Some clients send the address that they connect to (mbedTLS), which names no host.
         let namesHost = name.map { SocketAddress(address: CertificateNames.plain($0), port: 0) == nil } ?? false
-        return namesHost ? nil : unnamed.map { ($0, false) }
+        return namesHost ? nil : unnamed.map { (names.current($0), false) }
     }
 }

@@ -1,4 +1,5 @@
-// PEMFile: reads certificates and keys from a file (RFC 7468). Each failure names the file, the cause and the remedy.
+// PEMFile: reads certificates, keys and revocation lists from a file in PEM, DER or PKCS #7. Each failure names the
+// file, the cause and the remedy.
 // Unsafe code is allowed in this file (see TidyTests).
 
 import COpenSSL
@@ -6,10 +7,13 @@ import Glibc
 
 struct PEMFile {
     let path: String
-    private let bytes: [UInt8]
+    private let blocks: [PEMBlock]
 
     /// Wraps PEM data that is already in memory. `path` names its source in messages.
-    init(_ path: String, bytes: [UInt8]) { (self.path, self.bytes) = (path, bytes) }
+    init(_ path: String, bytes: [UInt8]) {
+        self.path = path
+        blocks = PEMBlock.all(in: bytes)
+    }
 
     /// Reads the whole file at once, so that certificates and key match even if the file is replaced meanwhile.
     init(_ path: String) throws(TLSError) {
@@ -29,7 +33,7 @@ struct PEMFile {
                 throw TLSError("\(path): the file is too large to be a certificate file; specify a PEM file")
             }
         }
-        self.bytes = bytes
+        blocks = PEMBlock.all(in: bytes)
     }
 
     private typealias PasswordCallback =
@@ -46,65 +50,121 @@ struct PEMFile {
         return TLSError("\(TLSError.unreadableMark) \(path): \(System.explain(code)); \(remedy)")
     }
 
-    /// Runs `body` with a BIO that reads the file's bytes.
-    private func reading<Result>(_ body: (OpaquePointer) -> Result?) -> Result? {
-        bytes.withUnsafeBytes { bytes in
-            guard let bio = BIO_new_mem_buf(bytes.baseAddress, Int32(clamping: bytes.count)) else { return nil }
-            defer { BIO_free(bio) }
-            return body(bio)
-        }
+    // MARK: certificates and revocation lists
+
+    /// The public objects of a file, in file order.
+    struct Contents {
+        var certificates: [X509Certificate] = []
+        var revocationLists: [RevocationList] = []
+        /// A block that may be a revocation list can't be parsed.
+        var hasDamagedList = false
     }
 
+    private static let certificateLabels = ["CERTIFICATE", "X509 CERTIFICATE"]
+    private static let bundleLabels = ["PKCS7", "PKCS #7 SIGNED DATA", "CMS"]
+    private static let listLabel = "X509 CRL"
+
     /// Returns all certificates in file order; throws if there is none.
-    func certificates() throws(TLSError) -> [X509Certificate] {
-        var found: [X509Certificate] = []
-        let damage: UInt? = reading { bio in
-            while let certificate = PEM_read_bio_X509(bio, nil, nil, nil) {
-                found.append(X509Certificate(owning: certificate))
-            }
-            defer { ERR_clear_error() }
-            let error = Int(truncatingIfNeeded: ERR_peek_error())
-            let isEnd =
-                error >> ERR_LIB_OFFSET & ERR_LIB_MASK == ERR_LIB_PEM
-                && error & ERR_REASON_MASK == PEM_R_NO_START_LINE
-            return isEnd ? nil : UInt(truncatingIfNeeded: error)
+    func certificates() throws(TLSError) -> [X509Certificate] { try contents().certificates }
+
+    /// Throws if there is no certificate, or if a standard block is damaged. Other blocks may be comments.
+    func contents() throws(TLSError) -> Contents {
+        var contents = Contents()
+        var firstError: TLSError?
+        for block in blocks where !block.holdsKey {
+            let isCertificate = block.label.map(Self.certificateLabels.contains) ?? true
+            let isList = block.label == Self.listLabel || block.label == nil
+            let isWanted = isCertificate || isList || Self.bundleLabels.contains(block.label ?? "")
+            if block.damage == nil, !isWanted || Self.parse(block.bytes, into: &contents) { continue }
+            if block.label == nil, Self.binaryKey(block) != nil { continue }
+            try refuseArchive(block)
+            let subject = isCertificate ? "certificate \(contents.certificates.count + 1)" : "a block"
+            let error = TLSError(
+                "\(path): \(subject) in it is damaged (\(block.damage ?? "OpenSSL can't parse it")); copy the file again"
+            )
+            if block.isStandard, isCertificate || block.damage != nil { throw error }
+            firstError = firstError ?? error
+            contents.hasDamagedList = contents.hasDamagedList || isList
         }
-        if let damage {
-            throw TLSError(
-                "\(path): certificate \(found.count + 1) in it is damaged (\(TLSFailure.other(damage))); "
-                    + "copy the file again")
-        }
-        if found.isEmpty {
-            throw TLSError(
-                "\(path): there is no certificate in it; it has to begin with one in PEM form "
-                    + "(-----BEGIN CERTIFICATE-----)")
-        }
-        return found
+        if !contents.certificates.isEmpty { return contents }
+        let isRequest = blocks.contains { $0.label?.hasSuffix("CERTIFICATE REQUEST") ?? false }
+        let remedy =
+            isRequest
+            ? "it is a signing request (CSR), so use the certificate that the CA issued for it"
+            : "specify a file in PEM (-----BEGIN CERTIFICATE-----), DER or PKCS #7"
+        throw firstError ?? TLSError("\(path): there is no certificate in it; \(remedy)")
     }
+
+    /// Tries every kind of object, because Windows labels PKCS #7 bundles as certificates.
+    /// - Returns: false if the bytes are none of them.
+    private static func parse(_ bytes: [UInt8], into contents: inout Contents) -> Bool {
+        if let certificate = DER.decoded(bytes, { d2i_X509(nil, $0, $1) }) {
+            contents.certificates.append(X509Certificate(owning: certificate))
+        } else if let list = DER.decoded(bytes, { d2i_X509_CRL(nil, $0, $1) }) {
+            contents.revocationLists.append(RevocationList(owning: list))
+        } else if let bundle = DER.decoded(bytes, { d2i_CMS_ContentInfo(nil, $0, $1) }) {
+            contents.certificates.append(contentsOf: elements(CMS_get1_certs(bundle)).map(X509Certificate.init))
+            contents.revocationLists.append(contentsOf: elements(CMS_get1_crls(bundle)).map(RevocationList.init))
+            CMS_ContentInfo_free(bundle)
+            ERR_clear_error()
+        } else {
+            return false
+        }
+        return true
+    }
+
+    /// Frees a stack, and passes its elements' references to the caller.
+    private static func elements(_ stack: OpaquePointer?) -> [OpaquePointer] {
+        defer { OPENSSL_sk_free(stack) }
+        return (0..<max(0, OPENSSL_sk_num(stack))).compactMap { OpaquePointer(OPENSSL_sk_value(stack, $0)) }
+    }
+
+    /// Throws if the block is a PKCS #12 archive. Those need a password, and often ciphers that OpenSSL has disabled.
+    private func refuseArchive(_ block: PEMBlock) throws(TLSError) {
+        guard let archive = DER.decoded(block.bytes, { d2i_PKCS12(nil, $0, $1) }) else { return }
+        PKCS12_free(archive)
+        throw TLSError(
+            "\(path): it is a PKCS #12 archive (.pfx, .p12); convert it to PEM, with -legacy if OpenSSL reports an "
+                + "unsupported algorithm: openssl pkcs12 -in \(path) -nodes -out FILE")
+    }
+
+    // MARK: keys
 
     /// Returns the file's first private key, or nil if there is none.
     func privateKey() throws(TLSError) -> PrivateKey? {
-        guard String(decoding: bytes, as: UTF8.self).contains("PRIVATE KEY-----") else { return nil }
-        var isLocked = false
-        let key = withUnsafeMutablePointer(to: &isLocked) { isLocked in
-            reading { bio in
-                // OpenSSL calls this if the key needs a passphrase.
-                let refuse: PasswordCallback = { _, _, _, isLocked in
-                    isLocked?.storeBytes(of: true, as: Bool.self)
-                    return -1
-                }
-                return PEM_read_bio_PrivateKey(bio, nil, refuse, isLocked)
+        let keys = blocks.filter(\.holdsKey)
+        guard let block = keys.first(where: \.isStandard) ?? keys.first, let label = block.label else {
+            for block in blocks where block.label == nil {
+                if let key = Self.binaryKey(block) { return key }
+                try refuseArchive(block)
             }
+            return nil
         }
-        ERR_clear_error()
-        if let key { return PrivateKey(owning: key) }
-        if isLocked {
+        if block.isEncrypted || label.hasPrefix("ENCRYPTED") {
             throw TLSError(
                 "\(path): the key has a passphrase, and a node can't prompt for it at startup; remove the passphrase: "
                     + "openssl pkey -in \(path) -out FILE")
         }
-        throw TLSError("\(path): the private key in it is damaged; copy the file again")
+        // The label tells OpenSSL the key's format.
+        let key: OpaquePointer? = Array(PEMText.write(block.bytes, label).utf8).withUnsafeBytes { text in
+            guard let bio = BIO_new_mem_buf(text.baseAddress, Int32(clamping: text.count)) else { return nil }
+            defer { BIO_free(bio) }
+            // Without a callback, OpenSSL may prompt for a passphrase.
+            let refuse: PasswordCallback = { _, _, _, _ in -1 }
+            return PEM_read_bio_PrivateKey(bio, nil, refuse, nil)
+        }
+        ERR_clear_error()
+        guard let key else { throw TLSError("\(path): the private key in it is damaged; copy the file again") }
+        return PrivateKey(owning: key)
     }
+
+    private static func binaryKey(_ block: PEMBlock) -> PrivateKey? {
+        DER.decoded(block.bytes) { d2i_AutoPrivateKey(nil, $0, $1) }.map(PrivateKey.init)
+    }
+}
+
+extension PEMBlock {
+    fileprivate var holdsKey: Bool { label?.hasSuffix("PRIVATE KEY") ?? false }
 }
 
 extension TLSError {

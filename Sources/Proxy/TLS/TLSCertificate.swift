@@ -21,11 +21,15 @@ public struct TLSCertificate: Sendable, Equatable {
     /// The SHA-256 of the certificate, in hexadecimal. Equal on all nodes that serve the same certificate.
     public let fingerprint: String
     /// Why OpenSSL refuses to serve the certificate, such as `ee key too small`; nil if it is accepted.
-    private var refusal: String?
+    private(set) var refusal: String?
 
     let own: X509Certificate
-    /// The intermediate certificates in chain order, usually without the root.
+    /// The file's other certificates: `path`, and then the rest.
     let issuers: [X509Certificate]
+    /// The certificate's issuer, the issuer of that, and so on as far as the file has them.
+    let path: [X509Certificate]
+    /// When the intermediate certificate that issued this one expires; nil if the file has none.
+    let issuerValidUntil: Int?
     private let issuerFingerprints: [String]
     let key: PrivateKey
 
@@ -53,25 +57,39 @@ public struct TLSCertificate: Sendable, Equatable {
                 ? "add the key, or specify a separate key file" : "specify the file that contains the key"
             throw TLSError("\(keyPEM.path): there is no private key in it; \(remedy)")
         }
-        guard chain[0].fits(key) else {
-            let isLater = chain.contains { $0.fits(key) }
+        // CAs deliver chains in any order.
+        guard let own = chain.first(where: { $0.fits(key) }) else {
             throw TLSError(
-                isLater
-                    ? "\(file): the certificate that belongs to the key isn't the first; put it before the intermediate certificates"
-                    : "the key in \(keyPEM.path) doesn't belong to the certificate in \(file); use the key that the certificate was issued for"
+                "the key in \(keyPEM.path) doesn't belong to the certificate in \(file); use the key that the certificate was issued for"
             )
         }
         self.file = file
-        own = chain[0]
-        issuers = Array(chain.dropFirst())
+        self.own = own
+        let fingerprint = own.fingerprint
+        self.fingerprint = fingerprint
+        var others = chain.filter { $0.fingerprint != fingerprint }
+        // A cross-signed CA has several certificates.
+        let signers = others.filter { $0.hasIssued(own) }
+        issuerValidUntil = signers.contains(where: \.isSelfSigned) ? nil : signers.map(\.validUntil).max()
+        path = Self.takePath(of: own, from: &others)
+        issuers = path + others
         issuerFingerprints = issuers.map(\.fingerprint)
         self.key = key
         keyKind = key.kind
         names = own.names
         validFrom = own.validFrom
         validUntil = own.validUntil
-        fingerprint = own.fingerprint
         refusal = TLSPolicy.refusal(of: self)
+    }
+
+    private static func takePath(of own: X509Certificate, from others: inout [X509Certificate]) -> [X509Certificate] {
+        var path: [X509Certificate] = []
+        var last = own
+        while !last.isSelfSigned, let index = others.firstIndex(where: { $0.hasIssued(last) }) {
+            last = others.remove(at: index)
+            path.append(last)
+        }
+        return path
     }
 
     /// The issuer's organization, such as `Let's Encrypt`, or else its name.
@@ -84,40 +102,6 @@ public struct TLSCertificate: Sendable, Equatable {
     public var pem: String {
         ([own] + issuers).map { PEMText.write($0.bytes, "CERTIFICATE") }.joined()
             + PEMText.write(key.bytes, "PRIVATE KEY")
-    }
-
-    /// Why peers will reject this certificate although it loaded, with the remedy; nil if no problem is known.
-    /// - Parameters:
-    ///   - now: seconds since 1970.
-    ///   - isServer: a server certificate needs names. A client certificate may identify its owner otherwise.
-    public func objection(now: Int, isServer: Bool = true) -> String? {
-        if now >= validUntil { return "\(file): the certificate expired on \(Self.day(validUntil)); renew it" }
-        if now < validFrom {
-            return "\(file): the certificate is valid from \(Self.day(validFrom)) on; "
-                + "use the previous certificate until then, or correct this machine's clock"
-        }
-        if let refusal {
-            return "\(file): OpenSSL refuses it on this machine (\(refusal)), so no client can connect; "
-                + "order one with an ECDSA key, or an RSA key of 2048 bits"
-        }
-        if names.isEmpty, isServer {
-            return
-                "\(file): the certificate has no names (subjectAltName), without which clients refuse it; order one that lists the host names"
-        }
-        return issuers.isEmpty && !own.isSelfSigned && own.hasAuthorityInfoAccess ? chainIsMissing : nil
-    }
-
-    private var chainIsMissing: String {
-        "\(file): the intermediate certificates are missing, so many clients will reject it; "
-            + "use the file with the whole chain (certbot: fullchain.pem)"
-    }
-
-    /// Why this certificate would be worse for peers than `former`, which is in use; nil if it wouldn't be.
-    public func objection(insteadOf former: TLSCertificate, now: Int, isServer: Bool = true) -> String? {
-        if former.objection(now: now, isServer: isServer) != nil { return nil }
-        // The former chain included the certificate of the same issuer.
-        let lacksChain = issuers.isEmpty && former.issuers.contains { $0.subject == own.issuerName }
-        return objection(now: now, isServer: isServer) ?? (lacksChain ? chainIsMissing : nil)
     }
 
     /// Returns `objection`, or else a renewal warning in the last 21 days or the last quarter of the validity period,
@@ -140,30 +124,10 @@ public struct TLSCertificate: Sendable, Equatable {
     }
 
     /// Formats a date in UTC, such as `2026-03-01`.
-    private static func day(_ seconds: Int) -> String {
+    static func day(_ seconds: Int) -> String {
         var (time, parts) = (time_t(seconds), tm())
         gmtime_r(&time, &parts)
         func two(_ number: Int32) -> String { (number < 10 ? "0" : "") + String(number) }
         return "\(1_900 + parts.tm_year)-\(two(1 + parts.tm_mon))-\(two(parts.tm_mday))"
-    }
-}
-
-/// The CAs that are trusted to issue a peer's certificate.
-public struct CABundle: Sendable, Equatable {
-    public let file: String
-    let certificates: [X509Certificate]
-
-    /// See `TLSCertificate.fingerprint`. Computed once, because every server's settings are compared by them.
-    public let fingerprints: [String]
-
-    public init(file: String) throws(TLSError) {
-        try TLSLibrary.require()
-        self.file = file
-        certificates = try PEMFile(file).certificates()
-        fingerprints = certificates.map(\.fingerprint)
-    }
-
-    public static func == (left: CABundle, right: CABundle) -> Bool {
-        left.fingerprints == right.fingerprints
     }
 }

@@ -15,6 +15,7 @@ public final class TLSServer: @unchecked Sendable {
     private let tickets: TLSTicketRing?
     private let challenges: TLSChallenges?
     private let askedNames: TLSAskedNames?
+    private let revocationLists: [RevocationList]
     /// The frontend has one certificate, and connections inherit it from `template`. Setting a certificate on a
     /// connection would compare it with its key in every handshake.
     private let inheritsCertificate: Bool
@@ -28,6 +29,7 @@ public final class TLSServer: @unchecked Sendable {
         tickets = settings.tickets
         challenges = settings.challenges
         askedNames = settings.askedNames
+        revocationLists = settings.clientCertificates.caBundle?.revocationLists ?? []
         template = try TLSPolicy.template(
             TLS_server_method(), versionMin: settings.versionMin, ciphers: settings.ciphers)
         let isOnlyOne = identities.allSatisfy { [identities] in $0.isSame(as: identities[0]) }
@@ -189,10 +191,19 @@ public final class TLSServer: @unchecked Sendable {
         case .optional(let caBundle), .required(let caBundle):
             var mode = SSL_VERIFY_PEER
             if case .required = asked { mode |= SSL_VERIFY_FAIL_IF_NO_PEER_CERT }
-            SSL_CTX_set_verify(template, Int32(mode), nil)
+            // Called for each certificate of a client's chain, so a revoked intermediate CA locks out its clients.
+            SSL_CTX_set_verify(template, Int32(mode)) { isValid, chain in
+                let ssl = OpaquePointer(X509_STORE_CTX_get_ex_data(chain, SSL_get_ex_data_X509_STORE_CTX_idx()))
+                guard isValid == 1, let server = TLSServer.own(ssl)?.server,
+                    let certificate = X509_STORE_CTX_get_current_cert(chain)
+                else { return 0 }
+                guard server.revocationLists.contains(where: { $0.revokes(certificate) }) else { return 1 }
+                X509_STORE_CTX_set_error(chain, Int32(X509_V_ERR_CERT_REVOKED))
+                return 0
+            }
             TLSPolicy.trust(caBundle, template)
             for authority in caBundle.certificates { SSL_CTX_add_client_CA(template, authority.pointer) }
-            return "\(mode) " + caBundle.certificates.map(\.fingerprint).joined(separator: " ")
+            return "\(mode) " + (caBundle.fingerprints + caBundle.revocationFingerprints).joined(separator: " ")
         }
     }
 

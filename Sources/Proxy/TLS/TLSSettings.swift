@@ -55,6 +55,13 @@ public struct TLSServerSettings: Sendable, Equatable {
         /// A client may present no certificate, but not an invalid one.
         case optional(CABundle)
         case required(CABundle)
+
+        public var caBundle: CABundle? {
+            switch self {
+            case .ignored: nil
+            case .optional(let caBundle), .required(let caBundle): caBundle
+            }
+        }
     }
 
     public init(certificates: [TLSCertificate]) { self.certificates = certificates }

@@ -79,7 +79,7 @@ final class X509Certificate: @unchecked Sendable {
     /// The certificate in DER.
     var bytes: [UInt8] { DER.encoded { i2d_X509(pointer, $0) } }
 
-    private static func text(_ name: OpaquePointer?) -> String {
+    static func text(_ name: OpaquePointer?) -> String {
         guard let text = BIO_new(BIO_s_mem()) else { return "" }
         defer { BIO_free(text) }
         X509_NAME_print_ex(text, name, 0, UInt(XN_FLAG_RFC2253))
@@ -90,10 +90,13 @@ final class X509Certificate: @unchecked Sendable {
     }
 
     /// The SHA-256 of the whole certificate, in hexadecimal.
-    var fingerprint: String {
+    var fingerprint: String { Self.digest { X509_digest(pointer, EVP_sha256(), $0, $1) } }
+
+    /// Returns the output of one of OpenSSL's digest functions, in hexadecimal.
+    static func digest(_ compute: (UnsafeMutablePointer<UInt8>?, UnsafeMutablePointer<UInt32>) -> Int32) -> String {
         withUnsafeTemporaryAllocation(of: UInt8.self, capacity: 64) { digest in
             var length: UInt32 = 0
-            guard X509_digest(pointer, EVP_sha256(), digest.baseAddress, &length) == 1 else { return "" }
+            guard compute(digest.baseAddress, &length) == 1 else { return "" }
             return digest.prefix(Int(clamping: length)).hexadecimal()
         }
     }
@@ -102,12 +105,30 @@ final class X509Certificate: @unchecked Sendable {
     var validFrom: Int { Self.seconds(X509_get0_notBefore(pointer)) }
     var validUntil: Int { Self.seconds(X509_get0_notAfter(pointer)) }
 
-    private static func seconds(_ time: OpaquePointer?) -> Int {
+    static func seconds(_ time: OpaquePointer?) -> Int {
         var parts = tm()
         return ASN1_TIME_to_tm(time, &parts) == 1 ? timegm(&parts) : 0
     }
 
     var isSelfSigned: Bool { X509_self_signed(pointer, 0) == 1 }
+
+    /// Whether this CA certificate has issued `other`.
+    func hasIssued(_ other: X509Certificate) -> Bool {
+        defer { ERR_clear_error() }
+        guard X509_check_issued(pointer, other.pointer) == X509_V_OK else { return false }
+        // The key identifiers have been compared. That spares a site with thousands of certificates their signatures.
+        if X509_get0_authority_key_id(other.pointer) != nil { return true }
+        return X509_get0_pubkey(pointer).map { X509_verify(other.pointer, $0) != 0 } ?? false
+    }
+
+    /// Whether extendedKeyUsage is absent or allows this side of a TLS connection (RFC 5280, 4.2.1.12).
+    func hasPurpose(isServer: Bool) -> Bool {
+        let wanted = XKU_ANYEKU | (isServer ? XKU_SSL_SERVER | XKU_SGC : XKU_SSL_CLIENT)
+        return Int(clamping: X509_get_extended_key_usage(pointer)) & wanted != 0
+    }
+
+    /// Whether keyUsage is absent or allows signatures, which all of Triad's ciphers need.
+    var maySign: Bool { Int(clamping: X509_get_key_usage(pointer)) & KU_DIGITAL_SIGNATURE != 0 }
 
     /// Whether the certificate has an Authority Information Access extension, as those from public CAs do.
     var hasAuthorityInfoAccess: Bool { X509_get_ext_by_NID(pointer, Int32(clamping: NID_info_access), -1) >= 0 }
@@ -147,6 +168,17 @@ extension X509Certificate {
 }
 
 extension DER {
+    /// Returns the object that one of OpenSSL's d2i functions makes of `bytes`. The caller frees it.
+    static func decoded(
+        _ bytes: [UInt8], _ read: (UnsafeMutablePointer<UnsafePointer<UInt8>?>, Int) -> OpaquePointer?
+    ) -> OpaquePointer? {
+        defer { ERR_clear_error() }
+        return bytes.withUnsafeBufferPointer { buffer in
+            var cursor = buffer.baseAddress
+            return buffer.isEmpty ? nil : read(&cursor, buffer.count)
+        }
+    }
+
     /// Returns the output of one of OpenSSL's i2d functions.
     static func encoded(_ write: (UnsafeMutablePointer<UnsafeMutablePointer<UInt8>?>?) -> Int32) -> [UInt8] {
         var bytes = [UInt8](repeating: 0, count: Int(clamping: max(0, write(nil))))

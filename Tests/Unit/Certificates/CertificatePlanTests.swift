@@ -89,6 +89,10 @@ import Testing
         let advised = try document(AgreedOrder.name(of: Self.id), order.bytes, revision: 40)
         #expect(plan([issued, advised]).next(nowMs: now + 9 * days) == nil)
         #expect(plan([issued, advised]).next(nowMs: now + 11 * days) != nil)
+        order.notBeforeMs = now + 80 * days
+        let late = try document(AgreedOrder.name(of: Self.id), order.bytes, revision: 40)
+        #expect(plan([issued, late]).next(nowMs: now + 59 * days) == nil)
+        #expect(plan([issued, late]).next(nowMs: now + 61 * days) != nil)
     }
 
     @Test("what the file no longer orders is served until something else covers it, or it is over") func superfluous()
@@ -112,9 +116,9 @@ import Testing
             "certificates: [{ file: 'blog.pem', keyFile: 'blog.key' }],")
         let issued = try certificate(Self.id, "site", from: Self.directory, revision: 30)
         let state = AgreedState([issued], vault, former: AgreedState())
-        let retired = RetiredCertificates([], configuration, state)
+        let retired = RetiredCertificates([], configuration, state, now: 0)
         #expect(retired.unused.isEmpty == isRouted && retired.routed.isEmpty != isRouted)
-        #expect(RetiredCertificates(plan([issued]).sites, configuration, state).unused.isEmpty)
+        #expect(RetiredCertificates(plan([issued]).sites, configuration, state, now: 0).unused.isEmpty)
     }
 
     @Test("pauses keep to Let's Encrypt's five failures an hour, and to what the authority asks") func patience() {
@@ -129,12 +133,54 @@ import Testing
         #expect(seconds(ACMEError(description: "", kind: "rateLimited", retryAfter: .seconds(7_000)), 1) == 7_000)
     }
 
+    @Test(arguments: [240, 8 * 3_600, 30 * 86_400]) func noPauseExceedsAQuarterOfTheRemainingLife(seconds: Int) {
+        let problems = [
+            ACMEError(description: ""), ACMEError(description: "", isPassing: true),
+            ACMEError(description: "", kind: "rateLimited", retryAfter: .seconds(7 * 86_400)),
+        ]
+        for problem in problems {
+            var left = Duration.seconds(seconds)
+            var failures = 0
+            while left > .zero {
+                failures += 1
+                let pause = OrderBackoff.after(problem, refusals: failures, silences: failures, lifeLeft: left)
+                #expect(pause <= max(left / 4, .seconds(5)) && pause >= .seconds(5))
+                left -= pause
+            }
+            let pause = OrderBackoff.after(problem, refusals: failures, silences: failures, lifeLeft: left)
+            #expect(pause == problem.retryAfter ?? .seconds(problem.isPassing ? 600 : 900))
+        }
+    }
+
+    @Test(arguments: [("*.example", 200, true), ("*.example", 80, false), ("*.blog.example", 200, false)])
+    func aWildcardSilencesTheFormerCertificate(name: String, days: Int, isSilent: Bool) throws {
+        let made = runShell(
+            """
+            cd \(files.scratch.path) && openssl req -x509 -nodes -newkey ec -pkeyopt ec_paramgen_curve:P-256 -days \(days) \
+            -subj /CN=a -addext 'subjectAltName=DNS:\(name)' -keyout wild.key -out wild.pem 2>openssl.log
+            """)
+        try #require(made == 0)
+        var configuration = try files.load(
+            frontends: "{ name: 'https', port: 443, tls: true, backend: 'api' }",
+            "certificates: [{ file: 'wild.pem', keyFile: 'wild.key' }],")
+        for directory in [Self.directory, ""] {
+            let document = try certificate(Self.id, "site", from: directory, revision: 30)
+            let state = AgreedState([document], vault, former: AgreedState())
+            configuration.agreedCertificates = state.certificates.map(\.certificate)
+            let former = configuration.agreedCertificates[0]
+            let retired = RetiredCertificates([], configuration, state, now: former.validUntil - 86_400)
+            #expect(retired.unused.contains(former.fingerprint) == isSilent)
+        }
+    }
+
     @Test("an authority's window is used somewhere in it, and never at once for a new certificate") func window() throws
     {
         let certificate = try TLSCertificate(file: files.scratch.file("whole.pem"))
         let start = Int64(certificate.validFrom) * 1_000 + 40 * 86_400_000
         let place = SitePlan.renewalMs(from: start, to: start + 1_000_000, of: certificate)
         #expect((start...start + 1_000_000).contains(place))
+        let end = Int64(certificate.validUntil) * 1_000
+        #expect(SitePlan.renewalMs(from: end - 1_000, to: end, of: certificate) == end - 30 * 86_400_000)
         #expect(SitePlan.renewalMs(from: 0, to: 1, of: certificate) == Int64(certificate.validFrom + 7_200) * 1_000)
     }
 

@@ -202,9 +202,8 @@ private struct Bench {
         let problem = #expect(throws: ChangeError.self) {
             try changes.preview(Array(text.utf8), of: bench.file) { try $0.get() }
         }
-        let read = ["kept", "new", "removed"].filter {
-            (problem?.description ?? "").contains(bench.scratch.file("sites/\($0).pem"))
-        }
+        let errors = (problem?.description ?? "").replacing("/./", with: "/")
+        let read = ["kept", "new", "removed"].filter { errors.contains(bench.scratch.file("sites/\($0).pem")) }
         #expect(read == ["kept", "new"])
         #expect(bench["other/file"] == "x" && bench["sites/new.pem"] == nil)
         #expect(Disk.names(in: bench.file.history.folder)?.count == 1)

@@ -164,6 +164,7 @@ enum Readers {
         "Proxy/TLS/AnnouncedLength": "the first records of a handshake",
         "Proxy/TLS/ClientHello": "the first bytes of clients",
         "Proxy/TLS/DER": "signatures",
+        "Proxy/TLS/PEMBlock": "certificate files",
         "Proxy/TLS/PEMFile": "certificates and keys",
         "Proxy/TLS/SealedBytes": "sealed documents and tickets",
         "Proxy/TLS/X509Certificate": "certificates",

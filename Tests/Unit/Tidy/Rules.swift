@@ -111,6 +111,7 @@ enum Rules {
         "Sources/Proxy/TLS/SigningKey.swift",  // OpenSSL's objects
         "Sources/Proxy/TLS/TLSChallenges.swift",  // a list of protocols that belongs to OpenSSL
         "Sources/Proxy/TLS/PEMFile.swift",  // OpenSSL reads an array's bytes
+        "Sources/Proxy/TLS/RevocationList.swift",  // OpenSSL's objects
         "Sources/Proxy/TLS/TLSClient.swift",  // OpenSSL's objects and callbacks
         "Sources/Proxy/TLS/TLSPolicy.swift",  // OpenSSL's objects
         "Sources/Proxy/TLS/TLSServer.swift",  // OpenSSL's objects and callbacks

@@ -19,7 +19,7 @@ package enum LocalNode {
                     CertificateFolder.entries(path, $0) { Disk.names(in: $0) ?? [] }.map(\.file)
                 }
                 ?? [path]
-            return files.compactMap { try? CABundle(file: $0).fingerprints.first }
+            return files.flatMap { (try? CABundle(file: $0).fingerprints) ?? [] }
         }
     }
 

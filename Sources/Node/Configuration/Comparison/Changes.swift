@@ -108,10 +108,12 @@ extension Configuration {
 
     /// The configuration that a node running this one uses after it reloads `fresh`.
     /// - Parameter connectionsMax: the highest `limits.connections` that is possible without a restart.
-    package func after(_ fresh: Configuration, connectionsMax: Int) -> Configuration {
+    package func after(
+        _ fresh: Configuration, connectionsMax: Int, cause: CertificateReading = .reload
+    ) -> Configuration {
         var after = self
         after.adopt(fresh, connectionsMax: connectionsMax)
-        after.keepCertificates(of: self)
+        after.keepCertificates(of: self, cause: cause, unreadable: fresh.source.certificateProblem)
         after.discover(from: discovery.source)
         // Sticky cookies are derived from the gossip keys too.
         if canAdoptKeys(of: fresh) { after.gossip.keys = fresh.gossip.keys }

@@ -314,7 +314,7 @@ extension Configuration {
         guard named.key.hasSuffix(".clientCA"), !other.source.namedFiles.contains(where: { $0.name == named.name }),
             let index = frontends.indices.first(where: { named.key.hasPrefix("frontends[\($0)]") })
         else { return 0 }
-        return frontends[index].tlsOptions?.clientCABundle?.fingerprints.hashValue ?? 0
+        return frontends[index].tlsOptions?.clientCABundle?.clientFingerprints.hashValue ?? 0
     }
 
     private func entries(of named: NamedFile, beside other: Configuration, _ replaced: [String], _ side: Int) -> Set<

@@ -8,7 +8,7 @@
 import Glibc
 import Gossip
 package import NodeSupport
-package import Proxy
+import Proxy
 
 package struct ConfigurationReader {
     let file: String
@@ -29,6 +29,7 @@ package struct ConfigurationReader {
     var docker: Configuration.DockerSection?
     /// The certificate and key files and directories that a running node polls for changes.
     var watchedFiles: [FileState] = []
+    var certificateEntries: Set<[String]> = []
     package internal(set) var namedFiles: [NamedFile] = []
     var guardsFiles = true
     /// By path, since several rules may name one large file.
@@ -41,14 +42,15 @@ package struct ConfigurationReader {
     package var addressFiles: [AddressFile] = []
     /// Whether the last good copy may replace the address list at this path if that is damaged.
     package var allowsLastGoodList: (String) -> Bool = { _ in false }
-    /// A list without a good copy may be read as earlier versions did, so that an upgraded node starts.
+    /// An address list without a good copy, or a damaged revocation list, may be read as earlier versions did, so that
+    /// an upgraded node starts.
     package var allowsAmbiguousLists = false
     /// Unusable DNS credentials only stop certificate orders, so they must not keep a node from starting.
     package var allowsBadDNSCredentials = false
     /// The data directory, known before the frontends are read.
     var dataDirectory = ""
-    /// Set for a renewal: a certificate file that can't be loaded is then no error. The one in use stands in for it.
-    package var certificatesInUse: [TLSCertificate]?
+    /// If set, a damaged certificate or CA file is no error where the node already uses that file.
+    package var certificatesInUse: CertificatesInUse?
     /// The errors of those files.
     var skipped: ConfigurationReport
 
@@ -170,6 +172,8 @@ package struct ConfigurationReader {
         completeDocker(fields.optional("docker"), of: &configuration, backends, hasKey: hasKey)
         checkScopedTokens(fields.optional("status")?.member("tokens"), of: configuration)
         configuration.source.files = watchedFiles
+        configuration.source.certificateEntries = certificateEntries
+        configuration.source.certificateProblem = skippedCertificates?.description
         configuration.source.namedFiles = namedFiles
         configuration.source.addressFiles = addressFiles
         completeLeadershipChecks(fields.optional("leadership")?.member("checks"), of: &configuration)

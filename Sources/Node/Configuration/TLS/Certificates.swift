@@ -63,24 +63,55 @@ extension Form where Value == String {
 }
 
 extension Form where Value == CABundle {
+    /// The CAs of servers.
     static var caBundle: Form {
         Form("PATH", files: .pem, digested: { .list($0.fingerprints) }) { setting, reader in
-            guard let name = setting.string("the path of a PEM file, such as \"ca.pem\"", &reader.report) else {
-                return nil
+            let caBundle = reader.caBundle(setting, isForClients: false)
+            if let caBundle, !caBundle.revocationFingerprints.isEmpty {
+                reader.report.warn(
+                    setting, "\(caBundle.file): its revocation lists have no effect; only clientCA checks them")
             }
-            let path = reader.resolve(name)
-            reader.watchedFiles.append(FileState(path))
-            do throws(TLSError) {
-                return try CABundle(file: path)
-            } catch {
-                reader.report.add(setting, error.description)
-                return nil
+            return caBundle
+        }
+    }
+
+    /// The CAs of clients, with their revocation lists.
+    static var clientCABundle: Form {
+        Form("PATH", files: .pem, digested: { .list($0.clientFingerprints) }) { setting, reader in
+            let caBundle = reader.caBundle(setting, isForClients: true)
+            for problem in caBundle?.revocationProblems(now: Int(System.wallMilliseconds() / 1_000)) ?? [] {
+                reader.report.warn(setting, problem)
             }
+            return caBundle
         }
     }
 }
 
+extension CABundle {
+    /// Identifies the clients that the bundle admits.
+    var clientFingerprints: [String] { fingerprints + revocationFingerprints }
+}
+
 extension ConfigurationReader {
+    fileprivate mutating func caBundle(_ setting: Setting, isForClients: Bool) -> CABundle? {
+        guard let name = setting.string("the path of a PEM file, such as \"ca.pem\"", &report) else { return nil }
+        let path = resolve(name)
+        watchedFiles.append(FileState(path))
+        let problem: String
+        do throws(TLSError) {
+            let caBundle = try CABundle(file: path)
+            guard let damage = caBundle.damage, isForClients, !allowsAmbiguousLists else { return caBundle }
+            problem = damage
+        } catch { problem = error.description }
+        let standIn = certificatesInUse?.caBundle(at: path)
+        reportUnusable(setting, problem, hasStandIn: standIn != nil)
+        return standIn
+    }
+
+    private mutating func reportUnusable(_ setting: Setting, _ problem: String, hasStandIn: Bool) {
+        if hasStandIn { skipped.add(setting, problem) } else { report.add(setting, problem) }
+    }
+
     mutating func certificates(_ setting: Setting?) -> [TLSCertificate] {
         guard let setting, let elements = setting.elements("a list: certificates: [{ file: \"site.pem\" }]", &report)
         else {
@@ -95,14 +126,27 @@ extension ConfigurationReader {
             guard let origin = fields.optional("file"), !entry.file.isEmpty else { return [] }
             watchedFiles.append(FileState(entry.file))
             guard entry.keyFile == nil, let names = Disk.names(in: entry.file) else {
-                return certificate(entry, at: origin).map { [$0] } ?? []
+                return certificates(entry, at: origin)
             }
-            let found = CertificateFolder.entries(entry.file, names) { Disk.names(in: $0) ?? [] }
-            if found.isEmpty {
-                report.add(
-                    origin, "the directory \(entry.file) has no certificates (.pem, .crt or .cer files)")
-            }
-            return found.compactMap { certificate($0, at: origin) }
+            return certificates(inDirectory: locate(JSONValue(origin.value).text ?? ""), names, at: origin)
+        }
+    }
+
+    /// - Parameter directory: its real path. `readPath` applies to each file, because a change may replace only some.
+    private mutating func certificates(
+        inDirectory directory: String, _ names: [String], at setting: Setting
+    ) -> [TLSCertificate] {
+        certificateEntries.insert([directory])
+        let found = CertificateFolder.entries(directory, names) { Disk.names(in: readPath($0)) ?? [] }
+        if found.isEmpty {
+            let standIns = certificatesInUse?.certificates(at: readPath(directory), entry: [readPath(directory)])
+            let problem = "the directory \(directory) has no certificates (.pem, .crt or .cer files)"
+            reportUnusable(setting, problem, hasStandIn: standIns != nil)
+            return standIns ?? []
+        }
+        return found.flatMap { real -> [TLSCertificate] in
+            let files = Configuration.CertificateFile(file: readPath(real.file), keyFile: real.keyFile.map(readPath))
+            return load(files, at: setting, entry: files == real ? [directory] : files.paths, isServer: true)
         }
     }
 
@@ -135,25 +179,29 @@ extension ConfigurationReader {
         if orderedNames.insert(site.names).inserted { orderedSites.append(site) }
     }
 
-    /// Loads a certificate, and reports errors at `setting`.
+    /// Loads the certificate of an entry that names its files, and reports errors at `setting`.
     /// - Parameter isServer: false for a client certificate that is presented to servers.
-    mutating func certificate(
-        _ entry: Configuration.CertificateFile, at setting: Setting, isServer: Bool = true
-    ) -> TLSCertificate? {
-        watchedFiles += entry.paths.map { FileState($0) }
+    mutating func certificates(
+        _ files: Configuration.CertificateFile, at setting: Setting, isServer: Bool = true
+    ) -> [TLSCertificate] {
+        certificateEntries.insert(files.paths)
+        return load(files, at: setting, entry: files.paths, isServer: isServer)
+    }
+
+    /// - Returns: the certificate, or else those that stand in for it.
+    private mutating func load(
+        _ files: Configuration.CertificateFile, at setting: Setting, entry: [String], isServer: Bool
+    ) -> [TLSCertificate] {
+        watchedFiles += files.paths.map { FileState($0) }
         do throws(TLSError) {
-            let certificate = try TLSCertificate(file: entry.file, keyFile: entry.keyFile)
-            if let concern = certificate.concern(now: Int(System.wallMilliseconds() / 1_000), isServer: isServer) {
-                report.warn(setting, concern)
-            }
-            return certificate
+            let certificate = try TLSCertificate(file: files.file, keyFile: files.keyFile)
+            let concern = certificate.concern(now: Int(System.wallMilliseconds() / 1_000), isServer: isServer)
+            if let warning = concern ?? certificate.chainWarning { report.warn(setting, warning) }
+            return [certificate]
         } catch {
-            if isServer, let certificatesInUse {
-                skipped.add(setting, error.description)
-                return certificatesInUse.first { $0.file == entry.file }
-            }
-            report.add(setting, error.description)
-            return nil
+            let standIns = certificatesInUse?.certificates(at: files.file, entry: entry)
+            reportUnusable(setting, error.description, hasStandIn: standIns != nil)
+            return standIns ?? []
         }
     }
 }

@@ -72,9 +72,11 @@ extension Configuration {
                 onChange: .harmless
             )
             Key(
-                "clientCA", optional: \.clientCABundle, .caBundle,
-                "Mutual TLS (mTLS): clients must present a certificate from one of the CAs in this PEM file.",
-                onChange: .sample.consent(if: .altered, Impact.altersGuard))
+                "clientCA", optional: \.clientCABundle, .clientCABundle,
+                """
+                Mutual TLS (mTLS): clients must present a certificate from one of the CAs in this PEM file. Revocation
+                lists (CRLs) in the file lock out the certificates that they name.
+                """, onChange: .sample.consent(if: .altered, Impact.altersGuard))
             Key(
                 "clientCertificate", \.isClientCertificateOptional,
                 .words("required", "optional", "value of clientCertificate"),
@@ -111,6 +113,10 @@ extension Configuration {
 }
 
 extension Configuration.TLSOptions {
+    func clientCertificates(from caBundle: CABundle) -> TLSServerSettings.ClientCertificates {
+        isClientCertificateOptional ? .optional(caBundle) : .required(caBundle)
+    }
+
     /// Adds the replicated certificates to a frontend's settings. The newest certificate for a name wins.
     package func settings(_ settings: TLSServerSettings, with agreed: [TLSCertificate]) -> TLSServerSettings {
         let wanted = orderedNames.map(Set.init)
@@ -250,8 +256,7 @@ extension ConfigurationReader {
             )
         }
         if let caBundle = options.clientCABundle {
-            settings.clientCertificates =
-                options.isClientCertificateOptional ? .optional(caBundle) : .required(caBundle)
+            settings.clientCertificates = options.clientCertificates(from: caBundle)
         }
         settings.protocols = protocols ?? options.protocols
         if protocols != nil {
@@ -266,9 +271,9 @@ extension ConfigurationReader {
                 $0.file == resolve(name) || $0.names.contains(name.lowercased())
             }
             if settings.defaultCertificates.isEmpty {
-                let directory = resolve(name).hasSuffix("/") ? resolve(name) : resolve(name) + "/"
+                let directories = [resolve(name), locate(name)].map { $0.hasSuffix("/") ? $0 : $0 + "/" }
                 settings.defaultCertificates = Array(
-                    settings.certificates.filter { $0.file.hasPrefix(directory) }.prefix(1))
+                    settings.certificates.filter { directories.contains(where: $0.file.hasPrefix) }.prefix(1))
             }
             let listed = options.orderedNames ?? orderedSites.flatMap(\.names)
             let routed = options.acme == nil ? [] : frontend.routedNames

@@ -1,13 +1,39 @@
 // KeptCertificates: keeps a good certificate in use when its file is replaced by a worse one or removed. The status and
 // the log report why the new one was rejected. Does no I/O except for reading the clock.
 
+import NodeSupport
 package import Proxy
+
+/// Why a node reads its certificate files. That decides whether it takes a file that has lost names or revocation lists.
+package enum CertificateReading: Sendable {
+    /// An operator has asked for it, and so consents.
+    case reload
+    /// The files have changed.
+    /// - Parameter asked: the hosts that clients requested recently.
+    case renewal(asked: [String])
+    /// The cluster has a new configuration, which is no consent to the files that were held back before.
+    case revision(FilesAwaitingConsent)
+}
+
+/// The files that a node holds back until an operator reloads it.
+package struct FilesAwaitingConsent: Sendable {
+    /// The reasons for certificates that lack requested names, by fingerprint.
+    var certificates: [String: String] = [:]
+    /// The `clientCA` files that have lost a revocation list.
+    var caFiles: Set<String> = []
+
+    package init() {}
+}
 
 package struct KeptCertificates {
     private static let orGiveUp = "or run `triad reload` to stop serving these names"
 
     /// Why certificates were rejected, each with its file and a remedy.
     private(set) var reasons: [String] = []
+
+    /// See `FilesAwaitingConsent.certificates`.
+    fileprivate var awaitingConsent: [String: String] = [:]
+    fileprivate var formerlyAwaitingConsent: [String: String] = [:]
 
     /// The certificates in use, by file.
     private let used: [String: TLSCertificate]
@@ -41,16 +67,23 @@ package struct KeptCertificates {
 
     private mutating func choose(_ fresh: TLSCertificate) -> TLSCertificate {
         guard let former = used[fresh.file], fresh != former else { return fresh }
-        if let objection = fresh.objection(insteadOf: former, now: now, isServer: isServer) {
-            add(objection)
+        if let regression = fresh.regression(from: former, now: now, isServer: isServer) {
+            add("\(fresh.file): \(regression)")
             return former
         }
-        let lost = lost(former)
-        if lost.isEmpty || former.objection(now: now) != nil { return fresh }
-        add(
-            "\(fresh.file): the certificate lacks \(list(lost)), which clients still request; install the right certificate, "
-                + Self.orGiveUp)
+        guard let loss = formerlyAwaitingConsent[fresh.fingerprint] ?? loss(from: former),
+            former.objection(now: now) == nil
+        else { return fresh }
+        awaitingConsent[fresh.fingerprint] = loss
+        add("\(fresh.file): \(loss)")
         return former
+    }
+
+    private func loss(from former: TLSCertificate) -> String? {
+        let lost = lost(former)
+        if lost.isEmpty { return nil }
+        return "the certificate lacks \(list(lost)), which clients still request; install the right certificate, "
+            + Self.orGiveUp
     }
 
     /// The requested hosts that `former` covers and no new certificate does.
@@ -95,12 +128,13 @@ extension Configuration {
     }
 
     /// Keeps the certificates in use wherever the new files have worse ones.
-    /// - Parameter asked: the hosts that clients requested recently.
     /// - Parameter unreadable: the errors of files that the reader has skipped already.
-    package mutating func keepCertificates(of used: Configuration, asked: [String] = [], unreadable: String? = nil) {
+    package mutating func keepCertificates(of used: Configuration, cause: CertificateReading, unreadable: String?) {
+        let asked: [String] = if case .renewal(let asked) = cause { asked } else { [] }
         var kept = KeptCertificates(
             used: used.fileCertificates, fresh: fileCertificates, asked: asked,
             now: Int(System.wallMilliseconds() / 1_000))
+        if case .revision(let files) = cause { kept.formerlyAwaitingConsent = files.certificates }
         certificates = kept.choose(certificates, used.certificates)
         for index in frontends.indices {
             let former = used.frontends.first { $0.name == frontends[index].name }
@@ -116,8 +150,37 @@ extension Configuration {
                 frontends[index].settings.tls = settings
             }
         }
-        let reasons = [unreadable].compactMap(\.self) + kept.reasons + keepOwnCertificates(of: used)
+        source.awaitingConsent = FilesAwaitingConsent()
+        source.awaitingConsent.certificates = kept.awaitingConsent
+        var reasons = [unreadable].compactMap(\.self) + kept.reasons
+        reasons += keepOwnCertificates(of: used)
+        reasons += keepRevocationLists(of: used, cause: cause)
         source.certificateProblem = reasons.isEmpty ? nil : reasons.joined(separator: "; ")
+    }
+
+    /// Keeps the revocation lists that `clientCA` files have lost, as after a failed download, and returns the reasons.
+    private mutating func keepRevocationLists(of used: Configuration, cause: CertificateReading) -> [String] {
+        var reasons: Set<String> = []
+        let bundles = used.frontends.compactMap { $0.tlsOptions?.clientCABundle }
+        for index in frontends.indices {
+            guard let options = frontends[index].tlsOptions, var fresh = options.clientCABundle,
+                let former = bundles.first(where: { $0.file == fresh.file })
+            else { continue }
+            switch cause {
+            case .reload: continue
+            case .revision(let files) where !files.caFiles.contains(fresh.file): continue
+            case .revision, .renewal: break
+            }
+            let issuers = fresh.keepRevocationLists(of: former)
+            if issuers.isEmpty { continue }
+            frontends[index].tlsOptions?.clientCABundle = fresh
+            frontends[index].settings.tls?.clientCertificates = options.clientCertificates(from: fresh)
+            source.awaitingConsent.caFiles.insert(fresh.file)
+            reasons.insert(
+                "\(fresh.file): the revocation list of \(issuers.listed) is missing; restore it, "
+                    + "or run `triad reload` to admit the revoked clients")
+        }
+        return reasons.sorted()
     }
 
     /// Keeps the client certificates for servers likewise, and returns the reasons.
@@ -144,11 +207,7 @@ extension Configuration {
 
 extension Configuration.Backend {
     /// The client certificates that are presented to the backend's servers.
-    fileprivate var ownCertificates: [TLSCertificate] {
-        var all = [settings.tls?.certificate]
-        if case .own(let settings) = checkTLS { all.append(settings.certificate) }
-        return all.compactMap(\.self)
-    }
+    var ownCertificates: [TLSCertificate] { tlsClients.compactMap(\.certificate) }
 }
 
 extension Configuration {

@@ -129,7 +129,7 @@ extension ConfigurationReader {
         }
         if let file = options.certificate, let origin = fields.optional("certificate") {
             let entry = Configuration.CertificateFile(file: file, keyFile: options.keyFile)
-            settings.certificate = certificate(entry, at: origin, isServer: false)
+            settings.certificate = certificates(entry, at: origin, isServer: false).first
         }
         return checked(settings, at: setting)
     }

@@ -17,7 +17,8 @@ final class ConfigurationLoader: Sendable {
         /// The configuration in use with new certificates, from the cluster or from files.
         case certificates(PreparedConfiguration, areAgreed: Bool)
         case containers(PreparedConfiguration)
-        case unchangedCertificates(error: String?)
+        /// nil: the files that await consent are the same as before.
+        case unchangedCertificates(error: String?, FilesAwaitingConsent?)
         case candidate(session: UInt64, Result<Candidate, ChangeError>)
     }
 
@@ -37,12 +38,16 @@ final class ConfigurationLoader: Sendable {
         (self.used, workers, connectionsMax) = (used, dataPlane.workers, dataPlane.connectionSlots)
     }
 
-    func readFile(after previous: FileProposal, _ keyring: Keyring, _ servers: AgreedServers?) -> Outcome {
-        switch NodeFile(used).load() {
+    func readFile(
+        after previous: FileProposal, _ keyring: Keyring, _ servers: AgreedServers?, cause: CertificateReading
+    ) -> Outcome {
+        // A deploy hook learns from a failed `triad reload` that its certificate is damaged.
+        let loaded = if case .reload = cause { NodeFile(used).load() } else { NodeFile(used).loadRevision() }
+        switch loaded {
         case .failure(let problems): return .invalidFile(Self.text(problems))
         case .success(let fresh):
             if let objection = used.objection(toFilesOf: fresh) { return .invalidFile(objection) }
-            var (before, after) = (used, used.after(fresh, connectionsMax: connectionsMax))
+            var (before, after) = (used, used.after(fresh, connectionsMax: connectionsMax, cause: cause))
             keyring.remember(after.gossip.keys, in: used.data)
             let keys = after.whatNeedsRestart(comparedTo: fresh)
             after.adoptDigests(of: fresh, without: Configuration.sections(named: keys))
@@ -62,9 +67,10 @@ final class ConfigurationLoader: Sendable {
         }
     }
 
-    func prepareCandidate(_ session: UInt64, text: () throws -> [UInt8]) -> Outcome {
+    func prepareCandidate(_ session: UInt64, _ held: FilesAwaitingConsent, text: () throws -> [UInt8]) -> Outcome {
         let result = Result {
-            var after = used.after(try Configuration.read(text(), of: used.file).get(), connectionsMax: connectionsMax)
+            let fresh = try Configuration.read(text(), of: used.file, keeping: CertificatesInUse(used)).get()
+            var after = used.after(fresh, connectionsMax: connectionsMax, cause: .revision(held))
             // Sticky cookies are signed with the keys, and must stay valid on the other nodes.
             after.gossip.keys = used.gossip.keys
             return Candidate(after, agreed: used, workers: workers)
@@ -78,14 +84,14 @@ final class ConfigurationLoader: Sendable {
         var reader = ConfigurationReader(file: used.file) { Environment.variable($0) }
         // Neither a damaged address list nor another certificate's file may hold up a renewed certificate.
         reader.addressFiles = used.source.addressFiles
-        reader.certificatesInUse = used.fileCertificates
+        reader.certificatesInUse = CertificatesInUse(used)
         reader.allowsBadDNSCredentials = true
         let result = reader.read(used.source.text)
         let unreadable = reader.skippedCertificates.map { Self.text($0.explained(by: used.source.namedFiles)) }
         switch result {
         case .failure(let problems):
             return .unchangedCertificates(
-                error: unreadable ?? Self.text(problems.explained(by: used.source.namedFiles)))
+                error: unreadable ?? Self.text(problems.explained(by: used.source.namedFiles)), nil)
         case .success(let fresh):
             var after = used
             after.adoptCertificates(of: fresh)
@@ -93,14 +99,14 @@ final class ConfigurationLoader: Sendable {
             let isOwners = ownersDigest.map { UInt64(fresh.digest, radix: 16) == $0 } ?? false
             let asked = Configuration.askedNames.lately
             let standing = asked.isEmpty ? used.servedCertificates.flatMap(\.names) : asked
-            after.keepCertificates(of: used, asked: isOwners ? [] : standing, unreadable: unreadable)
+            after.keepCertificates(of: used, cause: .renewal(asked: isOwners ? [] : standing), unreadable: unreadable)
             // Standby nodes take the owner's digest as confirmation that all of these files are good.
             if after.source.certificateProblem != nil { after.adoptDigests(of: used, without: []) }
             guard
                 (after.certificates, after.frontends, after.backends) != (
                     used.certificates, used.frontends, used.backends
                 )
-            else { return .unchangedCertificates(error: after.source.certificateProblem) }
+            else { return .unchangedCertificates(error: after.source.certificateProblem, after.source.awaitingConsent) }
             return certificates(of: after, areAgreed: false)
         }
     }

@@ -57,6 +57,9 @@ final class Reload: Component {
     /// The changed settings that need a restart.
     private var awaitsRestart: [String] = []
     private var certificateError: String?
+    private var awaitingConsent = FilesAwaitingConsent()
+    /// `ReloadState.requested` when the file was last read.
+    private var requestsSeen = 0
     private var certificateRetryAt = Instant(nanoseconds: 0)
     /// The configuration digest of the VIP's owner when the certificates were last read.
     private var ownersDigest: UInt64?
@@ -142,13 +145,19 @@ final class Reload: Component {
                 view.hasQuorum
                 ? ConfigurationLoader.AgreedServers(table: view.core.table, names: view.names, log: view.revisions.log)
                 : nil
-            if task.start({ [keyring, file = view.file] in loader.readFile(after: file, keyring, servers) }) { return }
+            let isRequested = assign(state.requested, to: &requestsSeen)
+            let cause: CertificateReading = isRequested ? .reload : .revision(awaitingConsent)
+            let isStarted = task.start { [keyring, file = view.file] in
+                loader.readFile(after: file, keyring, servers, cause: cause)
+            }
+            if isStarted { return }
             finish(problem: "the file can't be read now: \(noThread)")
         case .candidate:
             guard view.servers.canary.loading == .loading, let (session, text) = canary, let hash = session.text else {
                 break
             }
-            if task.start({ loader.prepareCandidate(session.id) { try text(hash) } }) { return }
+            let held = awaitingConsent
+            if task.start({ loader.prepareCandidate(session.id, held) { try text(hash) } }) { return }
             announce(.candidatePrepared(session: session.id, .failure(ChangeError(description: noThread))))
         case .certificateFiles:
             ownersDigest = view.ownersDigest
@@ -175,7 +184,9 @@ final class Reload: Component {
         case .containers(let prepared):
             installing = outcome
             announce(.install(prepared, from: .containers))
-        case .unchangedCertificates(let error): setCertificateError(error, view)
+        case .unchangedCertificates(let error, let files):
+            awaitingConsent = files ?? awaitingConsent
+            setCertificateError(error, view)
         case .candidate(let session, let result): announce(.candidatePrepared(session: session, result))
         // Another reload was requested meanwhile, so this result may be out of date.
         case _ where waiting.contains(.file): break
@@ -233,11 +244,11 @@ final class Reload: Component {
         switch installing.take() {
         case .certificates(let prepared, let areAgreed):
             announce(.discard(exchange(&statusPort.tls, with: prepared.statusTLS)))
-            if !areAgreed { setCertificateError(prepared.configuration.source.certificateProblem, view) }
+            if !areAgreed { recordHeldBackFiles(of: prepared.configuration, view) }
             record(areAgreed ? .certificate : .reload, prepared.changes)
         case .file(let file, let prepared, let keys):
             announce(.discard(exchange(&statusPort.tls, with: prepared.statusTLS)))
-            setCertificateError(prepared.configuration.source.certificateProblem, view)
+            recordHeldBackFiles(of: prepared.configuration, view)
             certificateFiles.watch(file.source.files)
             if view.configuration.hasPrivateKeys { System.forbidCoreDumps() }
             awaitsRestart = keys
@@ -272,6 +283,11 @@ final class Reload: Component {
         record(.reload, text, level: problem == nil ? .info : .error)
         for ticket in exchange(&tickets, with: []) { respond(ticket, problem == nil ? 200 : 409, text) }
         announce(.reloadFinished(problem: problem))
+    }
+
+    private func recordHeldBackFiles(of configuration: Configuration, _ view: NodeView) {
+        awaitingConsent = configuration.source.awaitingConsent
+        setCertificateError(configuration.source.certificateProblem, view)
     }
 
     /// - Parameter error: why some certificate files aren't used; nil: all are.

@@ -43,6 +43,7 @@ extension NodeView {
         node.nodesWithoutSelections = support(for: WireVersion.selections).lacking.map(name)
         node.nodesWithoutOverrides = support(for: WireVersion.overrides).lacking.map(name)
         node.agreed = servers.forced?.table ?? core.table
+        node.addedCertificates = certificates.addedNames
         return node
     }
 }

@@ -38,7 +38,7 @@ struct HAProxyBindTLS: Sendable, Equatable {
         case "crl-file":
             _ = words.read()
             opening = "revoked client certificates would be accepted"
-            lose("CRLs aren't supported; all clients are denied until you resolve the DECIDE comment")
+            lose("append the CRL to the clientCA file; all clients are denied until you resolve the DECIDE comment")
         case "ca-verify-file":
             _ = words.read()
             lose("clientCA is used both to request and to verify client certificates")
@@ -111,7 +111,8 @@ struct HAProxyServerTLS: Sendable, Equatable {
             }
         case "check-alpn": annotate(words.read(), .notConverted("checks use HTTP/1.1"))
         case "crl-file":
-            annotate(words.read(), .notConverted("CRLs aren't supported, so revoked server certificates are accepted"))
+            annotate(
+                words.read(), .notConverted("revoked server certificates are accepted; CRLs apply only to clients"))
         case "ssl-reuse", "no-ssl-reuse", "renegotiate", "no-renegotiate", "allow-0rtt":
             annotate(nil, .notNeeded("TLS session reuse has no effect on requests"))
         default:

@@ -126,6 +126,7 @@ package struct Examiner: Sendable {
             ?? used.objection(toFilesOf: fresh)?.replacing("\(fresh.file):", with: "\(proposal.name):")
             ?? dataPlane.objection(to: effective.ownProxySettings(workers: dataPlane.workers))?.description
         if let objection { throw ChangeError(description: objection) }
+        try judgeCertificates(of: effective)
 
         let startup = StartupCheck(node: node.id, addresses: machine.addresses)
         var problems = startup.problems(of: fresh, with: files, replacing: used)
@@ -141,6 +142,17 @@ package struct Examiner: Sendable {
             throw ChangeError(description: reason.text(backend: single.name))
         }
         return Candidate(file: fresh, effective: effective, files: files)
+    }
+
+    /// Refuses a certificate only if clients would get it and fail.
+    private mutating func judgeCertificates(of effective: Configuration) throws {
+        let regressions = node.configuration.certificateRegressions(in: effective, now: Int(node.wallMs / 1_000))
+        if let harmful = regressions.first(where: { !$0.isHeldBack }), !proposal.isAtOnce, !isRollback {
+            throw ChangeError(description: harmful.text)
+        }
+        let kept = "the last good certificate stays in use"
+        findings.warnings += regressions.prefix(5).map { $0.isHeldBack ? "\(kept): \($0.text)" : $0.text }
+        if let problem = effective.source.certificateProblem { findings.warnings.append("\(kept): \(problem)") }
     }
 
     // MARK: Servers and VIPs

@@ -69,12 +69,18 @@ package struct FileChanges: Sendable, Equatable {
         // A damaged list that comes with the change is an error.
         let written = Set(paths.map { Disk.target(of: Disk.absolute("\(file.folder)/\($0)")) })
         reader.allowsLastGoodList = { !written.contains(Disk.target(of: Disk.absolute($0))) }
+        reader.certificatesInUse = file.certificatesInUse
         if byPath.isEmpty { return try body(reader.read(text)) }
         let (home, copy) = (Disk.absolute(file.folder), "\(file.history.folder)/\(UInt32.random(in: 1...UInt32.max))")
         defer { Self.removeTree(copy) }
         try after.write(to: copy)
         try link("", of: home, into: copy)
-        reader.readPath = { path in Disk.relative(path, to: home).map { "\(copy)/\($0)" } ?? path }
+        // Other files keep their paths, by which the certificates in use are found.
+        reader.readPath = { [paths] path in
+            guard let name = Disk.relative(path, to: home) else { return path }
+            let isChanged = name.isEmpty || paths.contains { $0 == name || $0.hasPrefix("\(name)/") }
+            return isChanged ? "\(copy)/\(name)" : path
+        }
         do { return try body(reader.read(text)) } catch {
             throw ChangeError(description: "\(error)".replacing(copy, with: home))
         }

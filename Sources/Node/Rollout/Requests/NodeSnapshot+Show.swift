@@ -36,6 +36,12 @@ extension NodeSnapshot {
                 "a file can't express \(effective.omissions.listed(atMost: Self.namedServersMax)). "
                     + "An apply keeps these settings; after a restore, repeat their commands")
         }
+        if !addedCertificates.isEmpty {
+            notes.append(
+                "a file can't hold the certificates from `triad certificates add`, so a backup lacks those for "
+                    + "\(Set(addedCertificates).sorted().listed(atMost: 20)). Keep their files, and add them again after a restore"
+            )
+        }
         if !hasQuorum { notes.append("\(id) has no quorum, so it may have missed changes; see `triad status`") }
         return Self.response(effective.text, notes: notes)
     }

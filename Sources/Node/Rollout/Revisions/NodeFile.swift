@@ -18,6 +18,8 @@ package struct NodeFile: Sendable {
     package let usual: String
     package let history: History
     package let standIn: String
+    /// The configuration of the running node; nil at a start.
+    private var used: Configuration?
     private let disk = Disk()
 
     /// - Parameter data: the node's data directory.
@@ -27,7 +29,12 @@ package struct NodeFile: Sendable {
         standIn = "\(data)/triad.json5"
     }
 
-    package init(_ configuration: Configuration) { self.init(configuration.file, data: configuration.data) }
+    package init(_ configuration: Configuration) {
+        self.init(configuration.file, data: configuration.data)
+        used = configuration
+    }
+
+    var certificatesInUse: CertificatesInUse? { used.map(CertificatesInUse.init) }
 
     /// The directory that relative paths in the configuration resolve against.
     var folder: String { Disk.parent(of: usual) }
@@ -56,6 +63,14 @@ package struct NodeFile: Sendable {
     package func load(isStarting: Bool = false) -> Result<Configuration, ConfigurationProblems> {
         guard let text = standInText(history.record) else { return loadUsual(isStarting: isStarting) }
         return Configuration.read(text, of: usual, readPath: standIn)
+    }
+
+    /// Loads the effective file like `load`, but a certificate file that was damaged while in use is no error.
+    package func loadRevision() -> Result<Configuration, ConfigurationProblems> {
+        guard let text = standInText(history.record) else {
+            return Configuration.loadExplaining(usual, asNode: true, keeping: certificatesInUse)
+        }
+        return Configuration.read(text, of: usual, readPath: standIn, keeping: certificatesInUse)
     }
 
     private func loadUsual(isStarting: Bool) -> Result<Configuration, ConfigurationProblems> {
@@ -183,10 +198,12 @@ extension Configuration {
     /// - Parameter isStarting: without such a copy, accept the ambiguous lines that earlier versions accepted. Also
     ///   accept unusable DNS credentials.
     package static func loadExplaining(
-        _ file: String, fallback: String? = nil, asNode: Bool = ServiceUnit.isOwn, isStarting: Bool = false
+        _ file: String, fallback: String? = nil, asNode: Bool = ServiceUnit.isOwn, isStarting: Bool = false,
+        keeping certificatesInUse: CertificatesInUse? = nil
     ) -> Result<Configuration, ConfigurationProblems> {
         var reader = ConfigurationReader(file: file) { Environment.variable($0) }
         reader.allowsLastGoodList = { _ in asNode }
+        reader.certificatesInUse = certificatesInUse
         (reader.allowsAmbiguousLists, reader.allowsBadDNSCredentials) = (isStarting, isStarting)
         reader.readPath = { path in
             guard let fallback, Disk.mode(of: path) == nil, let name = Disk.relative(path, to: Disk.parent(of: file)),
@@ -201,11 +218,12 @@ extension Configuration {
     /// Parses `text` as if it were the content of the configuration file.
     /// - Parameter readPath: the path where the text really is, if that differs.
     package static func read(
-        _ text: [UInt8], of file: String, readPath: String? = nil
+        _ text: [UInt8], of file: String, readPath: String? = nil, keeping certificatesInUse: CertificatesInUse? = nil
     ) -> Result<Configuration, ConfigurationProblems> {
         var reader = ConfigurationReader(file: file) { Environment.variable($0) }
         reader.allowsLastGoodList = { _ in true }
         reader.allowsBadDNSCredentials = true
+        reader.certificatesInUse = certificatesInUse
         return reader.read(text).map { configuration in
             var placed = configuration
             placed.source.readPath = readPath

@@ -26,6 +26,8 @@ package struct CertificateFact: Fact {
     var late: [String] = []
     /// The TXT records of challenges that couldn't be deleted.
     var leftoverRecords: [String] = []
+    /// Why revoked clients may be admitted. Each text names the file.
+    var revocations: [String] = []
     /// Names whose orders fail, and why.
     var failing: [(name: String, problem: String)] = []
 
@@ -46,7 +48,7 @@ package struct CertificateFact: Fact {
                 return Problem(.warning, "the certificate for \(name) has to be renewed: \($0)")
             }
         }
-        problems += (agreed + leftoverRecords.prefix(10)).map { Problem(.warning, $0) }
+        problems += (agreed + revocations + leftoverRecords.prefix(10)).map { Problem(.warning, $0) }
         if !late.isEmpty {
             problems.append(
                 Problem(
@@ -84,7 +86,7 @@ extension CertificateFact {
         // A name that no client requests causes no outage. A standby node sees no requests, so it assumes all are used.
         let asked = Configuration.askedNames.lately
         let plans = configuration.orderedSites.map { SitePlan($0, directory: configuration.acme.url, state) }
-        let retired = RetiredCertificates(plans, configuration, state)
+        let retired = RetiredCertificates(plans, configuration, state, now: now)
         served = certificates.filter { !retired.unused.contains($0.fingerprint) }.map { certificate in
             guard var concern = certificate.concern(now: now) else { return Served(names: certificate.names) }
             if retired.routed.contains(certificate.fingerprint), let name = certificate.names.first {
@@ -99,6 +101,8 @@ extension CertificateFact {
         }
         (agreed, unreadable, hasAged) = (state.problems, state.unreadable, !state.aged.isEmpty)
         (self.late, leftoverRecords) = (late, state.leftoverRecords)
+        let clientCAs = configuration.frontends.compactMap { $0.settings.tls?.clientCertificates.caBundle }
+        revocations = Set(clientCAs.flatMap { $0.revocationProblems(now: now) }).sorted()
         failing = plans.filter { $0.failures > 0 }.map { ($0.site.names[0], $0.problem) }
     }
 }

@@ -75,7 +75,8 @@ package struct ReportDraft: Sendable {
             .init(file: $0.list.name, networks: $0.list.set.count)
         }
         whole.orders = configuration.orderedSites.map { SitePlan($0, directory: configuration.acme.url, agreed) }
-        whole.unusedCertificates = RetiredCertificates(whole.orders, configuration, agreed).unused
+        let wallSeconds = Int(System.wallMilliseconds() / 1_000)
+        whole.unusedCertificates = RetiredCertificates(whole.orders, configuration, agreed, now: wallSeconds).unused
         let failed = FailedOrders(whole.orders, configuration)
         whole.containers = configuration.docker.map { _ in
             configuration.discovery.sites.containers.map { failed.applied(to: $0.checked(by: servers)) }

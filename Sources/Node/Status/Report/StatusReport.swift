@@ -77,7 +77,7 @@ package struct StatusReport: Sendable, Equatable {
     package var refusals: [StatusEvent] = []
     /// The certificates that can be presented to clients.
     package var certificates: [TLSCertificate] = []
-    /// The fingerprints of those that may expire, because nothing orders or routes their names.
+    /// The fingerprints of those that may expire, because no client will need them (`RetiredCertificates`).
     package var unusedCertificates: Set<String> = []
     /// The certificates that the cluster is configured to order.
     package var orders: [SitePlan] = []

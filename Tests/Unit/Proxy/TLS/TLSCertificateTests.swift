@@ -41,7 +41,8 @@ import Testing
         #expect(shop.validFrom <= now && now - shop.validFrom < 3_600)
     }
 
-    @Test(arguments: ["shop.pem+ca.pem+shop.key", "shop.key+shop.pem+ca.pem"]) func oneFile(contents: String) throws {
+    @Test(arguments: ["shop.pem+ca.pem+shop.key", "shop.key+shop.pem+ca.pem", "ca.pem+shop.pem+shop.key"])
+    func oneFile(contents: String) throws {
         let shop = try load(contents)
         #expect(shop.fingerprint == certificates.shop.fingerprint)
         #expect(shop.issuers.count == 1)
@@ -62,7 +63,6 @@ import Testing
                 "the key in site.key doesn't belong to the certificate in site.pem; use the key that the certificate was issued for"
             ),
             ("shop.pem+blog.key", nil, "the key in site.pem doesn't belong to the certificate in site.pem; "),
-            ("ca.pem+shop.pem+shop.key", nil, "site.pem: the certificate that belongs to the key isn't the first; "),
             ("shop.pem", "locked.key", "site.key: the key has a passphrase, "),
         ]
         for (contents, key, expected) in cases {

@@ -44,7 +44,7 @@ import Testing
     /// Two declarations of one function that differ don't compile.
     @Test(.enabled(if: canCompile, "needs gcc and libssl-dev")) func prototypes() throws {
         let files = try ScratchFiles()
-        let headers = ["err", "hmac", "param_build", "pem", "rand", "ssl", "x509v3"].map {
+        let headers = ["cms", "err", "hmac", "param_build", "pem", "pkcs12", "rand", "ssl", "x509v3"].map {
             "#include <openssl/\($0).h>\n"
         }
         .joined()

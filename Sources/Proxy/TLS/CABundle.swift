@@ -1,0 +1,66 @@
+// CABundle: the CAs that are trusted to issue a peer's certificate, and the revocation lists in their file.
+
+public struct CABundle: Sendable, Equatable {
+    public let file: String
+    let certificates: [X509Certificate]
+    /// Only `TLSServer` checks them, for client certificates.
+    private(set) var revocationLists: [RevocationList]
+
+    /// See `TLSCertificate.fingerprint`. Computed once, because every server's settings are compared by them.
+    public let fingerprints: [String]
+    /// Names the file and the remedy if a revocation list in it can't be parsed.
+    public let damage: String?
+
+    public init(file: String) throws(TLSError) {
+        try TLSLibrary.require()
+        try self.init(PEMFile(file))
+    }
+
+    /// - Parameter origin: the source of the certificates, used in place of a file name.
+    public init(_ origin: String, pem: [UInt8]) throws(TLSError) {
+        try TLSLibrary.require()
+        try self.init(PEMFile(origin, bytes: pem))
+    }
+
+    private init(_ pem: PEMFile) throws(TLSError) {
+        let contents = try pem.contents()
+        file = pem.path
+        certificates = contents.certificates
+        revocationLists = contents.revocationLists
+        fingerprints = certificates.map(\.fingerprint)
+        damage = contents.hasDamagedList ? "\(pem.path): a revocation list in it is damaged; copy the list again" : nil
+        // OpenSSL sorts a list at its first lookup, which must not happen in two workers at once.
+        for list in revocationLists { _ = list.revokes(certificates[0].pointer) }
+    }
+
+    /// The CAs in the PEM form that `init(_:pem:)` reads, for passing them to another process.
+    public var pem: String { certificates.map { PEMText.write($0.bytes, "CERTIFICATE") }.joined() }
+
+    public var revocationFingerprints: [String] { revocationLists.map(\.fingerprint) }
+
+    /// Why clients that were revoked may be admitted, each reason with the file and the remedy.
+    /// - Parameter now: seconds since 1970.
+    public func revocationProblems(now: Int) -> [String] {
+        let expiries = Dictionary(revocationLists.map { ($0.issuerName, $0.validUntil) }, uniquingKeysWith: max)
+        let expired = expiries.filter { $0.value <= now }.map { issuer, expiry in
+            "\(file): the revocation list of \(issuer) expired on \(TLSCertificate.day(expiry)), so clients that "
+                + "were revoked since then are admitted; replace it with the CA's current list"
+        }
+        return [damage].compactMap(\.self) + expired.sorted()
+    }
+
+    /// Adds the revocation lists that `former` has and this bundle has lost, unless their CA is gone too.
+    /// - Returns: the names of the CAs whose lists were added.
+    public mutating func keepRevocationLists(of former: CABundle) -> [String] {
+        if former.revocationLists.isEmpty { return [] }
+        let removed = Set(former.certificates.map(\.subject)).subtracting(certificates.map(\.subject))
+        let settled = removed.union(revocationLists.map(\.issuerName))
+        let lost = former.revocationLists.filter { !settled.contains($0.issuerName) }
+        revocationLists += lost
+        return Set(lost.map(\.issuerName)).sorted()
+    }
+
+    public static func == (left: CABundle, right: CABundle) -> Bool {
+        left.fingerprints == right.fingerprints && left.revocationFingerprints == right.revocationFingerprints
+    }
+}

@@ -1,0 +1,30 @@
+// RevocationList: a reference-counted wrapper of OpenSSL's certificate revocation list (CRL; RFC 5280, 5).
+//
+// The list's signature isn't verified: the list comes from the file that also says which CAs are trusted.
+// Unsafe code is allowed in this file (see TidyTests).
+
+import COpenSSL
+
+// WHY: @unchecked: the first lookup sorts the entries, and `CABundle` makes it before it shares the list.
+final class RevocationList: @unchecked Sendable {
+    private let pointer: OpaquePointer
+    /// In the format of `X509Certificate.subject`.
+    let issuerName: String
+    /// When the CA will have issued the next list, in seconds since 1970.
+    let validUntil: Int
+    /// The SHA-256 of the whole list, in hexadecimal.
+    let fingerprint: String
+
+    /// Takes over the caller's reference.
+    init(owning pointer: OpaquePointer) {
+        self.pointer = pointer
+        issuerName = X509Certificate.text(X509_CRL_get_issuer(pointer))
+        validUntil = X509_CRL_get0_nextUpdate(pointer).map { X509Certificate.seconds($0) } ?? .max
+        fingerprint = X509Certificate.digest { X509_CRL_digest(pointer, EVP_sha256(), $0, $1) }
+    }
+
+    deinit { X509_CRL_free(pointer) }
+
+    /// Whether the list has the issuer and serial number of one of OpenSSL's certificates.
+    func revokes(_ certificate: OpaquePointer) -> Bool { X509_CRL_get0_by_cert(pointer, nil, certificate) == 1 }
+}

@@ -1,0 +1,90 @@
+// TLSCertificate+Flaws: why peers would reject a certificate that has loaded, and whether it may replace another one.
+//
+// Triad doesn't know which roots its peers trust. So a chain counts as broken only with evidence that the certificate's
+// own issuer is an intermediate CA, and a replacement is rejected only for a flaw that the certificate in use lacks.
+
+extension TLSCertificate {
+    private enum Flaw {
+        case expired, notYetValid, refused, nameless, wrongPurpose, expiredIssuer, brokenChain, cannotSign
+
+        /// No peer accepts the certificate. The other flaws depend on what the peer verifies.
+        var isFatal: Bool { self == .expired || self == .notYetValid || self == .refused }
+    }
+
+    /// Why peers will reject this certificate, with the file and the remedy; nil if no problem is known.
+    /// - Parameters:
+    ///   - now: seconds since 1970.
+    ///   - isServer: false for a client certificate that is presented to servers.
+    public func objection(now: Int, isServer: Bool = true) -> String? {
+        flaws(now: now, isServer: isServer).first.map { "\(file): \(describe($0, isServer: isServer))" }
+    }
+
+    /// Why this certificate would be worse for peers than `former`, which is in use; nil if it wouldn't be. The text
+    /// has the remedy, but not the file.
+    public func regression(from former: TLSCertificate, now: Int, isServer: Bool = true) -> String? {
+        let known = former.flaws(now: now, isServer: isServer)
+        if known.contains(where: \.isFatal) { return nil }
+        var found = flaws(now: now, isServer: isServer).filter { $0 != .brokenChain }
+        if breaksChain(of: former) { found.append(.brokenChain) }
+        if former.own.maySign, !own.maySign { found.append(.cannotSign) }
+        return found.first { !known.contains($0) }.map { describe($0, isServer: isServer) }
+    }
+
+    /// A warning if the file has a chain that doesn't belong to the certificate. That is harmless only if peers trust
+    /// the certificate's issuer directly.
+    public var chainWarning: String? {
+        lacksIssuer && !issuers.isEmpty ? "\(file): \(describe(.brokenChain, isServer: true))" : nil
+    }
+
+    private var lacksIssuer: Bool { path.isEmpty && !own.isSelfSigned }
+
+    private func flaws(now: Int, isServer: Bool) -> [Flaw] {
+        var flaws: [Flaw] = []
+        if now >= validUntil { flaws.append(.expired) }
+        if now < validFrom { flaws.append(.notYetValid) }
+        if refusal != nil { flaws.append(.refused) }
+        if names.isEmpty, isServer { flaws.append(.nameless) }
+        if !own.hasPurpose(isServer: isServer) { flaws.append(.wrongPurpose) }
+        if now >= issuerValidUntil ?? .max { flaws.append(.expiredIssuer) }
+        // Public CAs always issue through an intermediate.
+        if lacksIssuer, own.hasAuthorityInfoAccess { flaws.append(.brokenChain) }
+        return flaws
+    }
+
+    private func breaksChain(of former: TLSCertificate) -> Bool {
+        guard lacksIssuer else { return false }
+        // Peers that accept `former` trust the CA at the end of its chain.
+        let issuer = own.issuerName
+        if issuer == (former.path.last ?? former.own).issuerName { return false }
+        return !issuers.isEmpty || own.hasAuthorityInfoAccess || former.path.first?.subject == issuer
+    }
+
+    private func describe(_ flaw: Flaw, isServer: Bool) -> String {
+        let peers = isServer ? "clients" : "servers"
+        return switch flaw {
+        case .expired: "the certificate expired on \(lastDay); renew it"
+        case .notYetValid:
+            "the certificate is valid from \(Self.day(validFrom)) on; "
+                + "use the previous certificate until then, or correct this machine's clock"
+        case .refused:
+            "OpenSSL refuses it on this machine (\(refusal ?? "")), so no client can connect; "
+                + "order one with an ECDSA key, or an RSA key of 2048 bits"
+        case .nameless:
+            "the certificate has no names (subjectAltName), without which clients refuse it; order one that lists the host names"
+        case .wrongPurpose:
+            "the certificate's extendedKeyUsage lacks \(isServer ? "serverAuth" : "clientAuth"), so \(peers) will reject it; "
+                + "order one with that purpose\(isServer ? "" : ", from a private CA if yours no longer offers it")"
+        case .cannotSign:
+            "the certificate's keyUsage lacks digitalSignature, so \(peers) will reject it; order one with that usage"
+        case .expiredIssuer:
+            "the intermediate certificate expired on \(Self.day(issuerValidUntil ?? 0)), so \(peers) will reject the chain; "
+                + "use the CA's current chain"
+        case .brokenChain where issuers.isEmpty:
+            "the intermediate certificates are missing, so many \(peers) will reject it; "
+                + "use the file with the whole chain (certbot: fullchain.pem)"
+        case .brokenChain:
+            "the chain lacks the certificate's issuer (\(own.issuerName)), so many \(peers) will reject it; "
+                + "use the chain that came with this certificate"
+        }
+    }
+}

@@ -1,0 +1,235 @@
+// CertificateDeliveryTests: the forms in which CAs deliver certificates, and which renewals may replace a working one.
+
+import Foundation
+import Testing
+
+@testable import Proxy
+
+/// Two roots, their intermediates, and certificates for `shop.example`. All of those have the key `shop.key`, except `rsa`.
+private struct Hierarchy: Sendable {
+    private let contents: [String: [UInt8]]
+
+    static let shared = Result { try Hierarchy() }
+
+    private static let script = """
+        set -e
+        printf '[req]\\ndistinguished_name=d\\n[d]\\n[ca]\\ndefault_ca=c\\n[c]\\ndatabase=index\\ndefault_md=sha256\\n' >own.cnf
+        export OPENSSL_CONF=own.cnf
+        for key in root other i1 i2 rekeyed deep shop; do openssl ecparam -name prime256v1 -genkey -noout -out $key.key; done
+        openssl genrsa -out rsa.key 2048
+        issue() { # NAME KEY SUBJECT ISSUER OPTIONS...
+            name=$1 key=$2 subject=$3 signer=${4:+-CA $4.pem -CAkey $4.key}; shift 4
+            openssl req -x509 -key $key.key -out $name.pem -subj /CN=$subject -days 90 $signer "$@"
+        }
+        ca="-addext basicConstraints=CA:TRUE"
+        names="-addext subjectAltName=DNS:shop.example"
+        public="$names -addext authorityInfoAccess=caIssuers;URI:http://ca.example/"
+        issue root root root "" $ca
+        issue other other other "" $ca
+        issue cross root root other $ca -days 5
+        issue i1 i1 i1 root $ca
+        issue i1-brief i1 i1 root $ca -days 5
+        issue i2 i2 i2 root $ca
+        issue rekeyed rekeyed i1 root $ca
+        issue deep deep deep i1 $ca
+        for issuer in root other i1 i2 rekeyed deep; do
+            issue by-$issuer shop shop $issuer $names
+            issue public-$issuer shop shop $issuer $public
+        done
+        issue self shop shop "" $names
+        issue by-rsa rsa shop i1 $names
+        issue server shop shop i1 $names -addext extendedKeyUsage=serverAuth -addext keyUsage=digitalSignature
+        issue client shop shop i1 $names -addext extendedKeyUsage=clientAuth
+        issue both shop shop i1 $names -addext extendedKeyUsage=serverAuth,clientAuth
+        issue unsigning shop shop i1 $names -addext keyUsage=keyAgreement
+        issue wild shop wild i1 -addext 'subjectAltName=DNS:*.example' -days 200
+        openssl x509 -in by-i1.pem -outform der -out leaf.der
+        openssl x509 -in i1.pem -outform der -out i1.der
+        openssl pkey -in shop.key -outform der -out key.der
+        cat i1.pem by-i1.pem >reversed.pem
+        openssl crl2pkcs7 -nocrl -certfile reversed.pem -out text.p7b
+        openssl crl2pkcs7 -nocrl -certfile reversed.pem -outform der -out binary.p7b
+        openssl pkcs12 -export -in by-i1.pem -inkey shop.key -passout pass:secret -out shop.pfx
+        openssl req -new -key shop.key -subj /CN=shop -out shop.csr
+        openssl ec -in shop.key -aes128 -passout pass:secret -out locked.key
+        : >index
+        signer="-config own.cnf -cert i1.pem -keyfile i1.key"
+        openssl ca $signer -gencrl -crldays 1 -out first.crl
+        openssl ca $signer -revoke client.pem
+        openssl ca $signer -gencrl -crldays 9 -out second.crl
+        openssl crl -in second.crl -outform der -out crl.der
+        """
+
+    private init() throws {
+        let files = try ScratchFiles()
+        let made = try files.run(Self.script)
+        try #require(made.status == 0, "\(made.output)")
+        var contents: [String: [UInt8]] = [:]
+        for name in try FileManager.default.contentsOfDirectory(atPath: files.folder.path) {
+            contents[name] = Array(try Data(contentsOf: URL(filePath: files.path(name))))
+        }
+        self.contents = contents
+    }
+
+    /// The files `a b c`, joined. The default suffix is `.pem`.
+    func bytes(_ names: String) throws -> [UInt8] {
+        try names.split(separator: " ").flatMap { try #require(contents[String($0)] ?? contents["\($0).pem"]) }
+    }
+
+    func text(_ names: String) throws -> String { String(decoding: try bytes(names), as: UTF8.self) }
+
+    func certificate(_ names: String) throws -> TLSCertificate {
+        try TLSCertificate("site", pem: bytes("\(names) \(names.contains("rsa") ? "rsa" : "shop").key"))
+    }
+}
+
+@Suite struct CertificateDeliveryTests {
+    private let files: Hierarchy
+    /// The certificates with a brief life have expired by then.
+    private let now = Int(System.wallMilliseconds() / 1_000) + 7 * 86_400
+
+    init() throws { files = try Hierarchy.shared.get() }
+
+    // MARK: forms
+
+    @Test func textAsItArrives() throws {
+        let text = try files.text("by-i1 i1 shop.key")
+        let forms = [
+            "joined": text.replacing("-----\n-----", with: "----------"),
+            "indented": "  " + text.replacing("\n", with: "\n \t"),
+            "CRLF": text.replacing("\n", with: "\r\n"),
+            "CR": text.replacing("\n", with: "\r"),
+            "double-spaced": text.replacing("\n", with: "\n\n"),
+            "one line": text.replacing("\n", with: " "),
+            "byte-order marks": text.replacing("-----BEGIN", with: "\u{feff}-----BEGIN"),
+            "no-break spaces": text.replacing("\n", with: "\u{a0}\n\u{a0}"),
+            "comments": "0 Grüße\n  -----BEGIN CERTIFICATE----- starts a block\n\(text)Regards\n",
+        ]
+        let expected = try files.certificate("by-i1 i1")
+        for (form, text) in forms { #expect(try TLSCertificate(form, pem: Array(text.utf8)) == expected, "\(form)") }
+        let utf16: [UInt8] = [0xff, 0xfe] + text.utf8.flatMap { [$0, 0] }
+        #expect(try TLSCertificate("UTF-16", pem: utf16) == expected)
+    }
+
+    @Test(arguments: ["leaf.der i1.der", "leaf.der i1", "by-i1 i1.der", "text.p7b", "binary.p7b", "by-i1 by-i1 i1"])
+    func otherFormats(names: String) throws {
+        #expect(try files.certificate(names) == files.certificate("by-i1 i1"))
+    }
+
+    @Test func aBinaryKeyAndABundleFromWindows() throws {
+        let key = try PEMFile("key", bytes: files.bytes("key.der")).privateKey()
+        #expect(try key?.bytes == files.certificate("self").key.bytes)
+        let text = try files.text("text.p7b shop.key").replacing("PKCS7", with: "CERTIFICATE")
+        #expect(try TLSCertificate("site", pem: Array(text.utf8)) == files.certificate("by-i1 i1"))
+    }
+
+    @Test func theChainIsSentInOrder() throws {
+        let subjects = try files.certificate("root i1 by-deep deep").issuers.map(\.subject)
+        #expect(subjects == ["CN=deep", "CN=i1", "CN=root"])
+    }
+
+    @Test(arguments: [
+        ("shop.pfx", "openssl pkcs12 -in site -nodes"), ("shop.csr shop.key", "signing request"),
+        ("self locked.key", "has a passphrase"),
+    ])
+    func refusalsNameTheCause(names: String, cause: String) throws {
+        let bytes = try files.bytes(names)
+        let error = #expect(throws: TLSError.self) { try TLSCertificate("site", pem: bytes) }
+        #expect(error?.description.contains(cause) == true, "\(String(describing: error))")
+    }
+
+    @Test func aCAThatIsCommentedOutIsNotTrusted() throws {
+        let text = try "#" + files.text("other") + files.text("root")
+        #expect(try CABundle("ca", pem: Array(text.utf8)) == CABundle("ca", pem: files.bytes("root")))
+    }
+
+    // MARK: renewals
+
+    /// The flaw that keeps `fresh` from replacing `former`.
+    private func regression(_ former: String, _ fresh: String, isServer: Bool = true) throws -> String? {
+        try files.certificate(fresh).regression(from: files.certificate(former), now: now, isServer: isServer)
+    }
+
+    /// Public and private CAs, old and new intermediates, with the root, cross-signed, self-signed, another key type.
+    private static let working = [
+        "public-i1 i1", "public-i2 i2", "public-i1 i1 root", "public-i1 i1 cross", "public-i1 i1-brief i1",
+        "public-rekeyed rekeyed", "public-deep deep i1", "public-i2 i1 i2", "public-root root", "by-i1 i1", "by-i2 i2",
+        "by-root", "by-root root", "by-other", "self", "by-rsa i1", "server i1", "both i1",
+    ]
+
+    @Test func everyWorkingCertificateReplacesEveryOther() throws {
+        let all = try Self.working.map { (name: $0, certificate: try files.certificate($0)) }
+        for fresh in all {
+            #expect(
+                fresh.certificate.objection(now: now) == nil && fresh.certificate.chainWarning == nil, "\(fresh.name)")
+            for former in all {
+                let flaw = fresh.certificate.regression(from: former.certificate, now: now)
+                #expect(flaw == nil, "\(fresh.name) after \(former.name)")
+            }
+        }
+    }
+
+    @Test(arguments: [
+        ("public-i2 i1", "lacks the certificate's issuer (CN=i2)"), ("by-i2 i1 root", "lacks the certificate's issuer"),
+        ("public-rekeyed i1", "lacks the certificate's issuer"), ("by-deep i1", "lacks the certificate's issuer"),
+        ("public-i2", "intermediate certificates are missing"), ("by-i1", "intermediate certificates are missing"),
+        ("by-i1 i1-brief", "intermediate certificate expired"), ("client i1", "lacks serverAuth"),
+        ("unsigning i1", "lacks digitalSignature"),
+    ])
+    func aFaultyOneReplacesNoWorkingOne(fresh: String, flaw: String) throws {
+        #expect(try regression("public-i1 i1", fresh)?.contains(flaw) == true)
+        // Peers that accept the flaw today will accept it tomorrow.
+        #expect(try regression(fresh, fresh) == nil)
+        #expect(try regression(fresh, "public-i1 i1") == nil)
+    }
+
+    @Test func aRootThatPeersTrustNeedsNoChain() throws {
+        #expect(try regression("public-root root", "public-root") == nil)
+        #expect(try regression("by-i1 i1", "by-root i1") == nil)
+    }
+
+    @Test func aClientCertificateNeedsItsPurpose() throws {
+        #expect(try regression("both i1", "server i1", isServer: false)?.contains("lacks clientAuth") == true)
+        for fresh in ["client i1", "by-i1 i1"] { #expect(try regression("both i1", fresh, isServer: false) == nil) }
+    }
+
+    @Test func aWildcardTakesOverWhenACertificateExpires() throws {
+        let own = try files.certificate("by-i1 i1")
+        let certificates = [own, try files.certificate("wild i1")]
+        let wildcards = WildcardCertificates(certificates)
+        #expect(wildcards.successor(for: "shop.example", after: own.validUntil)?.index == 1)
+        #expect(wildcards.successor(for: "www.shop.example", after: own.validUntil) == nil)
+        #expect(wildcards.successor(for: "shop.example", after: certificates[1].validUntil) == nil)
+        let choice = CertificateChoice(TLSServerSettings(certificates: certificates))
+        #expect(choice.choose(name: "shop.example", address: nil).map { choice.names.choices[$0.choice] } == [0])
+    }
+
+    // MARK: revocation lists
+
+    @Test(arguments: ["second.crl", "crl.der", "first.crl second.crl"]) func revocationLists(lists: String) throws {
+        let bundle = try CABundle("ca", pem: files.bytes("root i1 \(lists)"))
+        func isRevoked(_ name: String) throws -> Bool {
+            let certificate = try files.certificate(name)
+            return withExtendedLifetime(certificate) {
+                bundle.revocationLists.contains { $0.revokes(certificate.own.pointer) }
+            }
+        }
+        #expect(try isRevoked("client") && !isRevoked("both"))
+        #expect(bundle.revocationProblems(now: now) == [])
+        #expect(bundle.revocationProblems(now: now + 3 * 86_400).first?.contains("list of CN=i1 expired") == true)
+    }
+
+    @Test func aDamagedListIsNeverIgnored() throws {
+        #expect(try CABundle("ca", pem: Array(files.bytes("i1 crl.der").dropLast(9))).damage != nil)
+        let truncated = Array(try files.bytes("i1 second.crl").dropLast(40))
+        #expect(throws: TLSError.self) { try CABundle("ca", pem: truncated) }
+    }
+
+    @Test func aLostListIsKeptUnlessItsCAIsGone() throws {
+        let former = try CABundle("ca", pem: files.bytes("root i1 first.crl"))
+        for (names, kept) in [("root i1", ["CN=i1"]), ("root i1 second.crl", []), ("root i2", [])] {
+            var fresh = try CABundle("ca", pem: files.bytes(names))
+            #expect(fresh.keepRevocationLists(of: former) == kept)
+        }
+    }
+}
