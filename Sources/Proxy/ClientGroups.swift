@@ -1,5 +1,5 @@
-// ClientGroups: events counted by groups of client addresses, so that the status can tell one client's failures from
-// everybody's. The number of groups is fixed, so a worker needs no table of clients.
+// ClientGroups: events counted by groups of client addresses, so that the status and a canary can tell one client's
+// failures from everybody's. The number of groups is fixed, so a worker needs no table of clients.
 
 /// The events that are counted by group.
 public enum ClientEvent: Int, CaseIterable, Sendable {
@@ -11,13 +11,18 @@ public enum ClientEvent: Int, CaseIterable, Sendable {
     case gaveUp
     /// A TLS handshake failed, other than by a peer that disconnected or didn't speak TLS.
     case rejected
+    /// A frontend's 3xx and 4xx responses, from servers and to invalid requests.
+    case redirected, refused
+
+    /// Only frontends count the other events.
+    static let ofBackends: [ClientEvent] = [.served, .failed, .gaveUp]
 }
 
 /// A snapshot of the counters of one backend or frontend.
 public struct ClientGroups: Sendable, Equatable {
     public static var count: Int { 64 }
     /// The number of counters. Those of one event are adjacent, so a healthy site touches few cache lines.
-    static var words: Int { count &* (ClientEvent.rejected.rawValue &+ 1) }
+    static var words: Int { count &* (ClientEvent.refused.rawValue &+ 1) }
 
     /// Empty until something is counted.
     private var values: [Int] = []
@@ -26,20 +31,21 @@ public struct ClientGroups: Sendable, Equatable {
 
     public subscript(event: ClientEvent, group group: Int) -> Int {
         get { values.isEmpty ? 0 : values[Self.offset(of: event, group: group)] }
-        set { add(newValue - self[event, group: group], at: Self.offset(of: event, group: group)) }
+        set {
+            if values.isEmpty, newValue == 0 { return }
+            if values.isEmpty { values = Array(repeating: 0, count: Self.words) }
+            values[Self.offset(of: event, group: group)] = newValue
+        }
     }
 
-    mutating func add(_ amount: Int, at offset: Int) {
-        guard amount != 0 else { return }
-        if values.isEmpty { values = Array(repeating: 0, count: Self.words) }
-        values[offset] += amount
-    }
+    /// The counts of all groups.
+    public subscript(event: ClientEvent) -> [Int] { (0..<Self.count).map { self[event, group: $0] } }
 
     @inline(__always) static func offset(of event: ClientEvent, client: SocketAddress) -> Int {
         offset(of: event, group: group(of: client))
     }
 
-    @inline(__always) private static func offset(of event: ClientEvent, group: Int) -> Int {
+    @inline(__always) static func offset(of event: ClientEvent, group: Int) -> Int {
         event.rawValue &* count &+ group
     }
 

@@ -22,8 +22,7 @@ final class Counters: @unchecked Sendable {
     fileprivate static let perServer = aligned(latencyAt + 1 + LatencyMetrics.bucketCount)
     private static let frontendsAt = serversAt + perServer * ProxyLimits.serversMax
     private static let backendsAt = frontendsAt + FrontendMetric.allCases.count * ProxyLimits.frontendsMax
-    private static let clientGroupsAt = backendsAt + BackendMetric.allCases.count * ProxyLimits.backendsMax
-    private static let groupsAt = aligned(clientGroupsAt + 2 * RefusalGroups.count * ProxyLimits.frontendsMax)
+    private static let groupsAt = aligned(backendsAt + BackendMetric.allCases.count * ProxyLimits.backendsMax)
     private static let count = groups(ofBackend: ProxyLimits.backendsMax)
 
     private let block: UnsafeMutableRawPointer
@@ -65,11 +64,6 @@ final class Counters: @unchecked Sendable {
 
     fileprivate static func index(_ metric: BackendMetric, _ slot: Int) -> Int {
         backendsAt + slot * BackendMetric.allCases.count + metric.rawValue
-    }
-
-    /// A frontend has the groups' 3xx, and then their 4xx.
-    fileprivate static func index(clientGroup: Int, isRefusal: Bool, frontend slot: Int) -> Int {
-        clientGroupsAt + (2 * slot + (isRefusal ? 1 : 0)) * RefusalGroups.count + clientGroup
     }
 
     /// The index of the first counter of a frontend's `ClientGroups`.
@@ -144,28 +138,26 @@ final class Counters: @unchecked Sendable {
         for metric in FrontendMetric.allCases { counted[metric] += read(metric, frontend: slot) }
     }
 
-    /// Adds a frontend's responses to `groups`.
-    func add(to groups: inout RefusalGroups, frontend slot: Int) {
-        func load(_ group: Int, isRefusal: Bool) -> Int {
-            words[Self.index(clientGroup: group, isRefusal: isRefusal, frontend: slot)].load(ordering: .relaxed)
-        }
-        for group in 0..<RefusalGroups.count {
-            groups.redirected[group] += load(group, isRefusal: false)
-            groups.refused[group] += load(group, isRefusal: true)
-        }
-    }
-
     /// Adds a backend's metrics to `counted`.
     func add(to counted: inout Tally<BackendMetric>, backend slot: Int) {
         for metric in BackendMetric.allCases { counted[metric] += read(metric, backend: slot) }
     }
 
-    func add(to groups: inout ClientGroups, frontend slot: Int) { add(to: &groups, at: Self.groups(ofFrontend: slot)) }
+    func add(to groups: inout ClientGroups, frontend slot: Int) {
+        add(ClientEvent.allCases, to: &groups, at: Self.groups(ofFrontend: slot))
+    }
 
-    func add(to groups: inout ClientGroups, backend slot: Int) { add(to: &groups, at: Self.groups(ofBackend: slot)) }
+    func add(to groups: inout ClientGroups, backend slot: Int) {
+        add(ClientEvent.ofBackends, to: &groups, at: Self.groups(ofBackend: slot))
+    }
 
-    private func add(to groups: inout ClientGroups, at start: Int) {
-        for offset in 0..<ClientGroups.words { groups.add(words[start + offset].load(ordering: .relaxed), at: offset) }
+    private func add(_ events: [ClientEvent], to groups: inout ClientGroups, at start: Int) {
+        for event in events {
+            for group in 0..<ClientGroups.count {
+                let counted = words[start + ClientGroups.offset(of: event, group: group)].load(ordering: .relaxed)
+                if counted != 0 { groups[event, group: group] += counted }
+            }
+        }
     }
 
     /// Adds a server's metrics to `counted`.
@@ -269,12 +261,6 @@ struct CounterWriter {
         let kind = Self.kind(of: status)
         add(WorkerMetric.responses0.rawValue + kind, 1)
         add(Counters.index(FrontendMetric.responses1, Int(frontend)) + kind - 1, 1)
-    }
-
-    /// Counts a 3xx or 4xx in `RefusalGroups`.
-    func response(status: Int, toClient hash: UInt64, frontend: Int32) {
-        let group = Int(hash % UInt64(RefusalGroups.count))
-        add(Counters.index(clientGroup: group, isRefusal: status >= 400, frontend: Int(frontend)), 1)
     }
 
     @inline(__always) func response(status: Int, backend: Int) {

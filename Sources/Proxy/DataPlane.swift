@@ -351,9 +351,6 @@ public final class DataPlane: Sendable {
             var counted = Tally<FrontendMetric>()
             for block in counters { block.add(to: &counted, frontend: slot) }
             metrics.frontends[frontend.name] = counted
-            var groups = RefusalGroups()
-            for block in counters { block.add(to: &groups, frontend: slot) }
-            metrics.clientGroups[frontend.name] = groups
             var clients = ClientGroups()
             for block in counters where counted[.accepted] > 0 { block.add(to: &clients, frontend: slot) }
             metrics.frontendClients[frontend.name] = clients

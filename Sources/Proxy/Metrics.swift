@@ -173,22 +173,11 @@ public struct Metrics: Sendable, Equatable {
     public var backends: [String: BackendMetrics] = [:]
     public var frontends: [String: Tally<FrontendMetric>] = [:]
     /// By the name of the frontend.
-    public var clientGroups: [String: RefusalGroups] = [:]
     public var frontendClients: [String: ClientGroups] = [:]
 
     public init() {}
 
     public subscript(metric: WorkerMetric) -> Int { totals[metric] }
-}
-
-/// One frontend's 3xx and 4xx responses from servers and to invalid requests, by a hash of the client's address.
-public struct RefusalGroups: Sendable, Equatable {
-    public static let count = 64
-
-    public var redirected = [Int](repeating: 0, count: Self.count)
-    public var refused = [Int](repeating: 0, count: Self.count)
-
-    public init() {}
 }
 
 /// A backend's counters and the age of its queue.

@@ -50,7 +50,7 @@ extension Worker {
     /// Lets a canary tell the 3xx and 4xx of a few busy clients from those of many.
     @inline(__always) mutating func countByClient(_ slot: ExchangeSlot, status: Int) {
         guard 300..<500 ~= status, !exchanges[slot].login.isPending else { return }
-        counters.response(
-            status: status, toClient: StableHash.of(exchanges[slot].client), frontend: exchanges[slot].frontend)
+        let event = status < 400 ? ClientEvent.redirected : .refused
+        counters.add(event, of: exchanges[slot].client, frontend: Int(exchanges[slot].frontend))
     }
 }

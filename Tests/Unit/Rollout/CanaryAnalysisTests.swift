@@ -129,7 +129,7 @@ import Testing
 
     @Test func aFewClientsFailACanaryOnlyIfNobodyIsServed() {
         var canary = Counts(requests: 600, refused: 600)
-        canary.byClient.refused[7] = 600
+        canary.refusedByClient[7] = 600
         var writer = ByteWriter()
         TrafficStats(ports: [Self.http: canary]).write(to: &writer)
         var reader = ByteReader(writer.bytes)

@@ -184,16 +184,16 @@ extension ServerTraffic {
 
 extension TrafficStats.Counts {
     fileprivate mutating func count(_ request: RandomSite.Request) {
-        let group = Int(request.client % UInt64(RefusalGroups.count))
+        let group = Int(request.client % UInt64(ClientGroups.count))
         requests += 1
         latency.counts[LatencyMetrics.bucket(us: request.us)] += 1
         switch request.status {
         case 300..<400:
             redirected += 1
-            byClient.redirected[group] += 1
+            redirectedByClient[group] += 1
         case 400..<500:
             refused += 1
-            byClient.refused[group] += 1
+            refusedByClient[group] += 1
         case 500...: failed += 1
         default: break
         }

@@ -83,7 +83,8 @@ struct BypassSearch {
         var searched: [String: Set<Target>] = [:]
         var tried: Set<[String]> = []
         for origin in routesByFrontend[frontend] ?? [] where budget > 0 {
-            let (host, path) = (host ?? origin.exampleHost ?? Self.unknownHost, path ?? origin.examplePath ?? "/")
+            let host = host ?? origin.exampleHost ?? Self.unknownHost
+            let path = path ?? origin.examplePath ?? "/"
             guard tried.insert([host, path]).inserted, let target = target(frontend, host, path),
                 !logins.contains(target.backend), Self.applies(number, in: run(guarded, frontend, host, path))
             else { continue }

@@ -47,7 +47,8 @@ final class ConfigurationLoader: Sendable {
         case .failure(let problems): return .invalidFile(Self.text(problems))
         case .success(let fresh):
             if let objection = used.objection(toFilesOf: fresh) { return .invalidFile(objection) }
-            var (before, after) = (used, used.after(fresh, connectionsMax: connectionsMax, cause: cause))
+            var before = used
+            var after = used.after(fresh, connectionsMax: connectionsMax, cause: cause)
             keyring.remember(after.gossip.keys, in: used.data)
             let keys = after.whatNeedsRestart(comparedTo: fresh)
             after.adoptDigests(of: fresh, without: Configuration.sections(named: keys))

@@ -128,7 +128,8 @@ struct Inspection: Sendable, Equatable {
         var labels = Labels(all.filter { Labels.isTraefik($0.key) && imageLabels[$0.key] != $0.value })
         let inherited = all.keys.filter { Labels.isTraefik($0) && labels.all[$0] == nil }.sorted()
         let isEnabled = labels.isEnabled ?? (!defaults.requiresEnable && labels.firstRouter != nil)
-        let (project, service) = (all["com.docker.compose.project"], all[Self.serviceLabel])
+        let project = all["com.docker.compose.project"]
+        let service = all[Self.serviceLabel]
         let name = container.name
         let loginPorts = defaults.loginPorts(ofNames: [name, service ?? name])
         if !isEnabled, !loginPorts.isEmpty {

@@ -187,9 +187,9 @@ struct CanaryAnalysis {
 extension TrafficStats.Counts {
     /// The responses below 400.
     fileprivate var served: Int { max(0, notRefused -| failed -| configured) }
-    fileprivate var busiestClientsRefusals: Int { min(refused, Self.busiest(of: byClient.refused)) }
+    fileprivate var busiestClientsRefusals: Int { min(refused, Self.busiest(of: refusedByClient)) }
     /// The 3xx beyond those of the clients that got the most.
-    fileprivate var commonRedirects: Int { max(0, redirected -| Self.busiest(of: byClient.redirected)) }
+    fileprivate var commonRedirects: Int { max(0, redirected -| Self.busiest(of: redirectedByClient)) }
 
     fileprivate var withoutBusiestClientsRefusals: Self {
         var rest = self

@@ -37,8 +37,9 @@ package struct TrafficStats: Sendable, Equatable {
         /// The decisions of login services, and the denials among them. Both are 0 from older versions.
         var logins = 0
         var deniedLogins = 0
-        /// All 0 from older versions.
-        var byClient = RefusalGroups()
+        /// `redirected` and `refused` by `ClientGroups`. All are 0 from older versions.
+        var redirectedByClient = [Int](repeating: 0, count: ClientGroups.count)
+        var refusedByClient = [Int](repeating: 0, count: ClientGroups.count)
 
         package init(
             requests: Int = 0, configured: Int = 0, redirected: Int = 0, refused: Int = 0, failed: Int = 0,
@@ -98,7 +99,9 @@ extension TrafficStats {
         for frontend in configuration.frontends where !tcp.contains(frontend.port) && !frontend.isUDP {
             guard let counted = metrics.frontends[frontend.name] else { continue }
             var counts = Counts(counted)
-            counts.byClient = metrics.clientGroups[frontend.name] ?? RefusalGroups()
+            let clients = metrics.frontendClients[frontend.name] ?? ClientGroups()
+            counts.redirectedByClient = clients[.redirected]
+            counts.refusedByClient = clients[.refused]
             var backends = Set(frontend.routes.map(\.backend))
             backends.formUnion(frontend.settings.requestRules.flatMap(\.backends))
             if !frontend.backendName.isEmpty { backends.insert(frontend.settings.backend) }
@@ -130,7 +133,7 @@ extension TrafficStats.Counts {
 
     /// Sent after the logins of all ports.
     fileprivate static var groupCounters: [WritableKeyPath<Self, [Int]>] {
-        [\.byClient.redirected, \.byClient.refused]
+        [\.redirectedByClient, \.refusedByClient]
     }
 
     /// The counters and the gauges, in the order in which they are sent.
@@ -204,7 +207,7 @@ extension TrafficStats {
         guard reader.remaining > 0 else { return }
         for port in order {
             for groups in Counts.groupCounters {
-                let counts = (0..<RefusalGroups.count).map { _ in reader.count(limit: 1 << 62) }
+                let counts = (0..<ClientGroups.count).map { _ in reader.count(limit: 1 << 62) }
                 ports[port]?[keyPath: groups] = counts
             }
         }
