@@ -120,10 +120,10 @@ import Testing
         let used = try load(until: "20900101000000Z")
         var renewed = try load(until: "20910101000000Z")
         let fresh = renewed.backends
-        renewed.keepCertificates(of: used)
+        renewed.keepCertificates(of: used, cause: .reload, unreadable: nil)
         #expect(renewed.backends == fresh && fresh != used.backends && renewed.source.certificateProblem == nil)
         var ended = try load(until: "20200201000000Z")
-        ended.keepCertificates(of: used)
+        ended.keepCertificates(of: used, cause: .reload, unreadable: nil)
         #expect(ended.backends == used.backends)
         #expect(ended.source.certificateProblem?.contains("client.pem: the certificate expired on 2020-02-01") == true)
     }
