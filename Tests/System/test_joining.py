@@ -122,6 +122,16 @@ def test_refusals_give_the_reason(cluster):
     n2.triad("join", code).expect("already")
 
 
+def test_a_second_rollback_removes_no_joined_nodes(cluster):
+    found(cluster)
+    n1 = cluster.nodes[0]
+    cluster.wait_until_joined(cluster.nodes[2])
+    text = n1.triad("show").out.replace("cluster:", 'timeouts: { server: "41s" },\n  cluster:', 1)
+    n1.sh("cat >/etc/triad/new.json5; triad apply /etc/triad/new.json5 --at-once", text).expect()
+    n1.triad("rollback").expect()
+    n1.triad("rollback").expect("would remove them", code=1)
+
+
 def test_a_script_that_was_applied_reaches_a_machine_that_joins_later(cluster):
     found(cluster)
     n1, _, _, n4 = *cluster.nodes, install(cluster, 4)

@@ -137,10 +137,13 @@ extension NodeSnapshot {
     private static func rollbackTarget(_ number: Int?, in log: RevisionLog) throws(ChangeError) -> Revision {
         if let number { return try log.revision(number) }
         if let former = log.former {
-            guard log.last?.from == JoinServer.author else { return former }
+            // After a rollback, the next one undoes the revision that the first returned to.
+            guard let undone = log.last.flatMap({ log[$0.textNumber] }), undone.from == JoinServer.author else {
+                return former
+            }
             throw ChangeError(
                 description:
-                    "the last revision added nodes, and a rollback would remove them. If that is intended, run `triad rollback \(former.number)`"
+                    "revision \(undone.number) added nodes, and a rollback would remove them. If that is intended, run `triad rollback \(former.number)`"
             )
         }
         throw ChangeError(

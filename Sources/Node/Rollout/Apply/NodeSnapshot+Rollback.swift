@@ -36,21 +36,28 @@ extension NodeSnapshot {
             new.backends.contains { $0.name == plan.backend && $0.serversDigest != plan.fileDigest }
         }
         let replaced = Set(running.map(\.backend) + new.undoneDeploys(of: configuration, agreed).map(\.backend))
-        if !replaced.isEmpty, !isForced { throw Self.refusal(proposal, replacing: replaced.sorted()) }
+        if !replaced.isEmpty, !isForced { throw Self.refusal(of: target, replacing: replaced.sorted()) }
         guard proposal.text != target.text else { return [] }
 
         let original = try load(try content(target.text, .text, from: target.node), proposal)
-        let kept = original.undoneDeploys(of: configuration, agreed).map(\.backend)
+        let kept = original.undoneDeploys(of: configuration, agreed)
         let hasEffect = changesFiles || TextDifference.changesSettings(from: configuration.source.text, to: text)
-        guard hasEffect || isForced else { throw Self.refusal(proposal, replacing: kept) }
-        return kept.map { "backend \($0) keeps its deployed servers; `triad deploy \($0) --back` undoes a deploy" }
+        guard hasEffect || isForced else { throw Self.refusal(of: target, replacing: kept.map(\.backend)) }
+        return kept.map { change in
+            let isDown = !change.before.contains { $0.isEligible && $0.health == .up }
+            let next =
+                isDown
+                ? ", and none of them is up; `triad rollback \(target.number) --overwrite` returns to the revision's servers"
+                : "; `triad deploy \(change.backend) --back` undoes a deploy"
+            return "backend \(change.backend) keeps its deployed servers\(next)"
+        }
     }
 
-    private static func refusal(_ proposal: Proposal, replacing backends: [String]) -> ChangeError {
+    private static func refusal(of target: Revision, replacing backends: [String]) -> ChangeError {
         ChangeError(
             description:
-                "\(proposal.name) has other `servers` for \(backends.listed), which would replace the deployed ones. "
-                + "To return to those servers, start them and use --overwrite. "
+                "revision \(target.number) has other `servers` for \(backends.listed), which would replace the deployed ones. "
+                + "To return to those servers, run `triad rollback \(target.number) --overwrite` while they are running. "
                 + "To undo an earlier change, name a revision from `triad history`")
     }
 }

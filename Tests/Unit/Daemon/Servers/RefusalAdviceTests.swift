@@ -65,11 +65,21 @@ import Testing
         #expect(cluster["n1"].dataPlane.settings.timeouts.serverMs == 30_000)
     }
 
+    @Test func aRollbackSaysHowToLeaveDeployedServersThatAreDown() throws {
+        try deployGreen()
+        try expect(apply(Self.greenSite + Self.timeout), leaves: Self.green)
+        cluster.world.failingServers = .init(Self.green)
+        try cluster.run(for: .seconds(10))
+        let response = try cluster.request(.change(.rollback))
+        #expect(response.text.contains("none of them is up; `triad rollback 1 --overwrite`"))
+        try expect(.change(.rollback, ["revision": 1, "overwrite": true]), leaves: Self.blue)
+    }
+
     @Test func aRollbackOfServersAloneNeedsThemRunning() throws {
         try deployGreen()
         cluster.world.failingServers = .init(Self.blue)
         try expect(apply(Self.greenSite), leaves: Self.green)
-        try expectRefusal(.change(.rollback), "start them and use --overwrite")
+        try expectRefusal(.change(.rollback), "`triad rollback 1 --overwrite`")
         try expectRefusal(.change(.rollback, ["overwrite": true]), "Start these servers first", "`triad show 1`")
         cluster.world.failingServers = []
         try expect(.change(.rollback, ["overwrite": true]), leaves: Self.blue)
