@@ -70,7 +70,7 @@ def test_a_standbys_bad_files_block_neither_apply_nor_rollback(cluster, issuer):
     standby.write("blog.pem", issuer.site("other", host="other.example"))
     standby.write("sites/shop.pem", issuer.read("shop.crt") + issuer.read("blog.key"))
     standby.write("clients.pem", "")
-    wait("the status", lambda: all(standby.reports(name) for name in ("shop.pem", "lacks blog.example", "clients.pem")))
+    wait("the log", lambda: all(name in standby.process.output for name in ("shop.pem", "lacks blog.example", "clients.pem")))
     standby.triad("reload").expect("shop.pem", code=1)
 
     warning = f"{standby}: the last good certificate stays in use"
@@ -78,7 +78,7 @@ def test_a_standbys_bad_files_block_neither_apply_nor_rollback(cluster, issuer):
     standby.apply("--with-files", "--yes", timeouts={"server": "41s"}).expect(warning, "shop.pem", "clients.pem")
     assert cluster.uses(timeouts={"server": "41s"}) and "API #1" in get(cluster, issuer, standby, host="wiki.example")
     cluster.owner().triad("rollback").expect(warning)
-    assert cluster.uses() and standby.reports("shop.pem")
+    assert cluster.uses() and standby.reports("the old ones stay in use")
     for host in ("shop.example", "blog.example"):
         assert "API #1" in get(cluster, issuer, standby, host=host)
 
@@ -96,10 +96,11 @@ def test_a_wrong_chain_replaces_no_working_certificate(cluster, issuer):
     cluster.start(vip=None, frontends=[HTTPS], certificates=[{"file": "shop.pem"}])
     renewed = issuer.site("new", "second")
     node.write("next.pem", renewed + first)
-    node.apply("--yes", certificates=[{"file": "next.pem"}]).expect("lacks the certificate's issuer", "--at-once", code=1)
+    node.apply("--yes", certificates=[{"file": "next.pem"}]).expect("lacks the certificate's issuer", code=1)
     node.write("shop.pem", renewed + first)
     wait("the status", lambda: node.reports("shop.pem: the chain lacks the certificate's issuer (CN=second)"))
     node.triad("reload").expect("previous ones stay in use")
+    node.triad("restart").expect("would lose its working certificate", code=1)
     assert "API #1" in get(cluster, issuer, node)
 
     node.write("shop.pem", renewed.rstrip() + second)
@@ -108,16 +109,17 @@ def test_a_wrong_chain_replaces_no_working_certificate(cluster, issuer):
 
 
 def test_a_wildcard_takes_over_from_an_expired_certificate_without_an_alarm(cluster, issuer):
-    issuer.issue("old", host="shop.example", options="-new")
+    host = "shop.example.com"
+    issuer.issue("old", host=host, options="-new")
     issuer.ca(
         "-batch -notext -rand_serial -outdir . -startdate 20200101000000Z -enddate 20200401000000Z -in old.crt -out expired"
     )
     (node,) = cluster.add_nodes(1)
     node.write("old.pem", issuer.read("expired") + issuer.read("old.key"))
-    node.write("wild.pem", issuer.site("wild", host="*.example"))
+    node.write("wild.pem", issuer.site("wild", host="*.example.com"))
     cluster.start(vip=None, frontends=[HTTPS], certificates=[{"file": "old.pem"}, {"file": "wild.pem"}])
-    assert "API #1" in get(cluster, issuer, node)
-    assert not node.reports("old.pem") and 'certificate_due{name="shop.example"} 0' in node.get(f"{node.url}/metrics")
+    assert "API #1" in get(cluster, issuer, node, host=host)
+    assert not node.reports("old.pem") and f'certificate_due{{name="{host}"}} 0' in node.get(f"{node.url}/metrics")
 
 
 def test_revoked_clients_are_locked_out(cluster, issuer, tmp_path):

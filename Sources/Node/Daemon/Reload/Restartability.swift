@@ -83,6 +83,15 @@ final class Restartability: Component {
     }
 }
 
+extension Configuration {
+    /// Why the certificates on the disk, which a start would load, are worse than those in use; nil if they aren't. Blocks.
+    var heldBackCertificates: String? {
+        guard case .success(var fresh) = NodeFile(self).load(isStarting: true) else { return nil }
+        fresh.keepCertificates(of: self, cause: .reload, unreadable: nil)
+        return fresh.source.certificateProblem
+    }
+}
+
 extension Installation {
     /// Follows `NodeFile.start`, but writes nothing.
     func restartFact(_ used: Configuration, node: String) -> RestartFact {

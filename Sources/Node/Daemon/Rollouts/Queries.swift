@@ -73,6 +73,9 @@ final class Queries: Component {
             if let error = installation.restartFact(used, node: node.id).failureReason {
                 throw PeerRequestError(description: "it wouldn't start again: \(error)")
             }
+            if let problem = used.heldBackCertificates {
+                throw PeerRequestError(description: "a restart would lose its working certificate: \(problem)")
+            }
             let file = node.fileDigest() == node.running ? used.file : nil
             try node.inspectors.machine.checkBinary(file: file, data: used.data)
             return .text(version)
