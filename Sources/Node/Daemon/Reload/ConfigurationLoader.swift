@@ -96,10 +96,11 @@ final class ConfigurationLoader: Sendable {
         case .success(let fresh):
             var after = used
             after.adoptCertificates(of: fresh)
-            // A standby sees no SNI names but may have to serve all of them soon. Only the owner knows which are in use.
+            // A standby sees few SNI names but may have to serve all of them soon. Only the owner knows which are in use.
             let isOwners = ownersDigest.map { UInt64(fresh.digest, radix: 16) == $0 } ?? false
             let asked = Configuration.askedNames.lately
-            let standing = asked.isEmpty ? used.servedCertificates.flatMap(\.names) : asked
+            let isStandby = ownersDigest != nil
+            let standing = isStandby || asked.isEmpty ? used.servedCertificates.flatMap(\.names) : asked
             after.keepCertificates(of: used, cause: .renewal(asked: isOwners ? [] : standing), unreadable: unreadable)
             // Standby nodes take the owner's digest as confirmation that all of these files are good.
             if after.source.certificateProblem != nil { after.adoptDigests(of: used, without: []) }
