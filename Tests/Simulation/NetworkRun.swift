@@ -158,8 +158,10 @@ final class NetworkRun {
         func isAllowed(_ fault: NetworkFault) -> Bool { member.pause(for: fault) == nil }
         return faults.indices.first { node in
             let other = faults[node]
-            if other.missed & ~own.missed != 0 { return false }
-            let gained = own.missed & ~other.missed
+            let names: UInt64 = 32
+            let deciding = own.missed & ~other.missed & ~names != 0 ? ~names : .max
+            if other.missed & ~own.missed & deciding != 0 { return false }
+            let gained = own.missed & ~other.missed & deciding
             if gained & 7 != 0, isAllowed(.missedBackend) { return true }
             if gained >> 3 != 0, isAllowed(.missingAbility) { return true }
             return own.isLossy && !other.isLossy && NetworkFault.allCases.allSatisfy(isAllowed)

@@ -30,6 +30,9 @@ enum Need: Comparable, Sendable {
         case .backend: .missedBackend
         }
     }
+
+    /// Clients don't suffer yet: a member that can't resolve host names keeps using their last addresses.
+    var isMinor: Bool { if case .ability(.names) = self { true } else { false } }
 }
 
 struct Gaps: Sendable {
@@ -88,6 +91,14 @@ struct Gaps: Sendable {
     /// The member's confirmed gaps that `other` is known not to have.
     func missed(by member: MemberID, unlike other: MemberID, now: Instant) -> [Need] {
         missed(by: member, now: now).filter { gap(of: other, $0) == nil }
+    }
+
+    /// The gaps that decide whether a member should replace `leader`. Minor ones don't, if that would end a major one.
+    func deciding(for member: MemberID, against leader: MemberID, now: Instant) -> Gaps {
+        if missed(by: leader, unlike: member, now: now).allSatisfy(\.isMinor) { return self }
+        var major = self
+        for index in [member.index, leader.index] { major.gaps[index].removeAll(where: \.need.isMinor) }
+        return major
     }
 
     /// How many needs the member misses, however briefly.

@@ -149,9 +149,11 @@ extension Member {
         let isDisputed = leader == me && fitness.dispute.isOpen(at: now.advanced(by: hold))
         if isDisputed || !allowsMove(for: .missedBackend) { offered.reach = min(offered.reach, current.reach) }
         if offered.standing != current.standing { return offered.standing > current.standing }
-        if has(member, .missedBackend, unlike: leader) || has(member, .missingAbility, unlike: leader) { return false }
-        let losesNothing = fitness.gaps.canReplace(leader, with: member)
-        let gains = fitness.gaps.missed(by: leader, unlike: member, now: now)
+        let gaps = fitness.gaps.deciding(for: member, against: leader, now: now)
+        let hasOwnGap = NetworkFault.allCases.contains { gaps.has(member, $0, unlike: leader) }
+        if hasOwnGap { return false }
+        let losesNothing = gaps.canReplace(leader, with: member)
+        let gains = gaps.missed(by: leader, unlike: member, now: now)
         if losesNothing, gains.contains(where: { allowsMove(for: $0.fault) }) { return true }
         if offered.rank != current.rank { return offered.rank > current.rank }
         return losesNothing && has(leader, .packetLoss, unlike: member) && allowsMove(for: .packetLoss)

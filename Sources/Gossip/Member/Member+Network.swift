@@ -10,10 +10,10 @@ extension Member {
         fitness.gaps.missed(by: member, now: now).compactMap { if case .backend(let name) = $0 { name } else { nil } }
     }
 
-    /// The abilities that this member lacks, and that `other` has, or any other member if it is nil. Sorted, and with only
-    /// one of the buckets of names.
+    /// The abilities that this member lacks, and that `other` has, or any other member if it is nil. Sorted, and with at most
+    /// one of the buckets of names. Those are omitted if `other` lacks something more important.
     public func missingAbilities(of member: MemberID, unlike other: MemberID? = nil, now: Instant) -> [Ability] {
-        let gaps = fitness.gaps
+        let gaps = other.map { fitness.gaps.deciding(for: member, against: $0, now: now) } ?? fitness.gaps
         let needs = other.map { gaps.missed(by: member, unlike: $0, now: now) } ?? gaps.missed(by: member, now: now)
         var abilities: [Ability] = []
         for case .ability(let ability) in needs {

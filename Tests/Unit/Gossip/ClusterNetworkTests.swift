@@ -108,6 +108,12 @@ import Testing
         #expect(run.run(seconds: 20) == 0)
     }
 
+    @Test(arguments: [Lack.route, Backend.pay]) func namesAreGivenUpForAnythingElse(_ missed: UInt64) throws {
+        let run = try cluster()
+        run.faults = [missed, Lack.names, Lack.names].map { NetworkRun.Faults(missed: $0) }
+        #expect(run.run(seconds: 30) == 1)
+    }
+
     @Test(arguments: [Backend.pay, Lack.names]) func anyHandoverAvoidsANodeWithANewGap(_ missed: UInt64) throws {
         let run = try cluster()
         run.faults[1].missed = missed

@@ -92,7 +92,9 @@ final class HandoverRequests: Component {
             if view.isEvacuated(member) { return "\(view.name(member)) can't take over: it is evacuated" }
             let check = view.failedCheck(of: member).map { "it fails the check \($0.summary)" }
             let revision = isLeaderCurrent ? revisionProblem(of: member, view) : nil
-            let reason = check ?? revision ?? view.handicap(of: member, unlike: leader)
+            // If each node lacks something that the other has, only the operator knows which matters more.
+            let isChoice = target != nil && !view.core.isFitter(leader, than: member, now: view.now)
+            let reason = check ?? revision ?? (isChoice ? nil : view.handicap(of: member, unlike: leader))
             return reason.map { "\(view.name(member)) can't take over: \($0)" }
         }
         return reasons.isEmpty || reasons.count < candidates.count ? nil : reasons.joined(separator: "; ")

@@ -64,6 +64,17 @@ import Testing
         #expect(try cluster.request(.evacuate(sound.id)).bodyText.contains("no other node is fit"))
     }
 
+    @Test func theOperatorChoosesBetweenDifferentFaults() throws {
+        let cluster = try cluster()
+        let owner = try #require(cluster.owner)
+        let chosen = cluster.followers[0]
+        Fault.route.strike(owner)
+        for node in cluster.followers { Fault.descriptors.strike(node) }
+        try cluster.run(for: .seconds(10))
+        try #require(owner.ownsVIP)
+        #expect(try cluster.request(.handover(to: chosen.id)).status == 200)
+    }
+
     @Test func faultsOfAllNodesMoveNothing() throws {
         let cluster = try cluster()
         let owner = try #require(cluster.owner)
