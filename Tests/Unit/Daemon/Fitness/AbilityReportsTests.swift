@@ -75,6 +75,15 @@ import Testing
         #expect(try cluster.request(.handover(to: chosen.id)).status == 200)
     }
 
+    @Test func aRouteToADeadRouterMovesTheVIP() throws {
+        let cluster = try cluster()
+        let owner = try #require(cluster.owner)
+        owner.machine.router = SocketAddress(address: "10.0.0.9", port: 0)
+        owner.machine.answersEcho = { host, _ in host.host != "10.0.0.9" }
+        try cluster.run(within: .seconds(27)) { !owner.ownsVIP && cluster.owner != nil }
+        #expect(owner.events(.handover).mention(Fault.nextHop.report.text))
+    }
+
     @Test func faultsOfAllNodesMoveNothing() throws {
         let cluster = try cluster()
         let owner = try #require(cluster.owner)

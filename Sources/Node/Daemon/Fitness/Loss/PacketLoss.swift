@@ -41,6 +41,8 @@ final class PacketLoss: Component {
     private var schedule = EchoSchedule()
     /// The default routes whose routers are probed.
     private var nextHops: [LinkCheck.Route] = []
+    /// By `isIPv6`: this router or an earlier one has responded. Elsewhere, silence may only mean that echoes are filtered.
+    private var answeredFamilies: Set<Bool> = []
 
     init(_ drivers: Drivers, _ output: Output<PathState>) {
         machine = drivers.machine
@@ -141,7 +143,9 @@ final class PacketLoss: Component {
         let routers = probes.filter { $0.key.kind == .gateway }
         state.nextHopResponds = [:]
         for (path, probe) in routers where nextHops.contains(where: { $0.router == path.host }) {
-            state.nextHopResponds[path.host.isIPv6] = probe.responds
+            let isIPv6 = path.host.isIPv6
+            if probe.responds == true { answeredFamilies.insert(isIPv6) }
+            if answeredFamilies.contains(isIPv6) { state.nextHopResponds[isIPv6] = probe.responds }
         }
         state.isGatewayExcused = routers.contains { path, probe in
             let others = received.values.compactMap { $0.report.readings[path] }

@@ -12,7 +12,7 @@ struct PathProbe {
     private static let echoesPerFlow = 4
     /// A silent host is probed in every round this often, and then once in this many. A firewall may log each probe.
     private static let silentRoundsMax = 10
-    /// This many rounds in a row show that a host responds, or that it has stopped.
+    /// This many rounds in a row show that a host responds, or that it doesn't.
     private static let steadyRounds = 5
 
     private let host: SocketAddress
@@ -23,7 +23,6 @@ struct PathProbe {
     private var echoes = 0
     private var route: LinkCheck.Route?
     private var losslessRounds = 0
-    private var hasResponded = false
     private var silentRounds = 0
     /// The last rounds, newest last: whether each got a reply.
     private var replies: [Bool] = []
@@ -33,10 +32,10 @@ struct PathProbe {
         self.fixedRoute = fixedRoute
     }
 
-    /// Whether the host responds reliably, or has stopped; nil if it loses some echoes, or may always have filtered them.
+    /// Whether the host responds reliably, or not at all; nil if it loses some echoes.
     var responds: Bool? {
         if losslessRounds >= Self.steadyRounds { return true }
-        return hasResponded && silentRounds >= Self.steadyRounds ? false : nil
+        return silentRounds >= Self.steadyRounds ? false : nil
     }
 
     /// One of the last three rounds got a reply.
@@ -50,7 +49,6 @@ struct PathProbe {
         silentRounds = round.isSilent ? silentRounds + 1 : 0
         replies = replies.suffix(2) + [!round.isSilent]
         losslessRounds = round.isSilent || round.lost > 0 ? 0 : losslessRounds + 1
-        if responds == true { hasResponded = true }
         return round
     }
 
