@@ -1,6 +1,6 @@
 # Triad in place of Traefik on one machine (docs/traefik.md). Without a Traefik to convert, the first start needs names:
 #   NAMES='*.example.com' docker compose -f cluster/compose.labels.yaml up --detach
-# To add machines, see "Grow from Docker Compose" in docs/one-machine.md.
+# To add machines, see "Grow from Docker Compose" in docs/cluster.md.
 name: triad-labels
 
 x-triad: &triad

@@ -1,5 +1,5 @@
 # A scrape configuration for Prometheus; put the nodes' addresses in. With `status.user` in triad.json5, add basic_auth.
-# With `status.tls`, add scheme and tls_config: see status-tls.md in the manual.
+# With `status.tls`, add scheme and tls_config: see security.md in the manual.
 global:
   scrape_interval: 5s
   evaluation_interval: 5s

@@ -1,4 +1,4 @@
-"""The recipes of one-machine.md and status-tls.md, run from the pages on machines with systemd."""
+"""One machine with systemd grows into a cluster and gets TLS for its status port, as cluster.md and security.md say."""
 
 import json
 import re
@@ -28,7 +28,7 @@ docker() {
 
 def blocks(page, heading):
     """The commands and files of a section, with the test network's addresses."""
-    section = (DOCS / page).read_text().split(f"\n## {heading}")[1].split("\n## ")[0]
+    (section,) = [part for part in re.split(r"\n##+ ", (DOCS / page).read_text()) if part.startswith(heading)]
     return re.findall(r"(?s)```(?:sh|json5|yaml|ini)\n(.*?)```", section.replace("10.0.0.", "10.80.0."))
 
 
@@ -57,10 +57,11 @@ def lengthen_lease(machine, name):
 
 
 def prepare_to_grow(first):
-    save, vip, apply, *_ = blocks("one-machine.md", "Grow to three machines")
-    first.sh(save).expect()
-    edit(first, vip)
-    first.sh(apply).expect("is in use on n1")
+    """Gives the node and its servers the machine's address, and adds a VIP."""
+    text = first.triad("show", "--effective").out
+    (first.root / "new.json5").write_text(text.replace("127.0.0.1", first.address))
+    edit(first, f'vip: {{ address: "{VIP}/24", interface: "eth0" }}')
+    first.sh("triad apply new.json5; systemctl try-restart triad-docker").expect("is in use on n1")
 
 
 def join_and_hand_over(cluster):
@@ -73,8 +74,8 @@ def join_and_hand_over(cluster):
 
 
 def turn_on_tls(node):
-    (create,) = blocks("status-tls.md", "1.")
-    save, keys, apply, check = blocks("status-tls.md", "2.")
+    (create,) = blocks("security.md", "1.")
+    save, keys, apply, check = blocks("security.md", "2.")
     node.sh(create + save).expect()
     edit(node, keys)
     node.sh(apply).expect("is in use on")
@@ -84,9 +85,8 @@ def turn_on_tls(node):
 def set_up_service(cluster):
     first = add_machine(cluster)
     start_application(first, 3000)
-    init, check = blocks("one-machine.md", "Set up the service")
-    assert "triad join" not in first.sh(init).expect("triad apply", "triad invite")
-    first.sh(check).expect("200 OK", "no redundancy")
+    assert "triad join" not in first.sh("triad init --servers 127.0.0.1:3000").expect("triad apply", "triad invite")
+    first.sh("curl -I http://127.0.0.1/; triad status").expect("200 OK", "no redundancy")
     lengthen_lease(first, "etc/triad/triad.json5")
     first.sh("systemctl restart triad").expect()
     wait("the restart", lambda: first.sees([first]) and cluster.serves(first.address))
@@ -112,7 +112,7 @@ def test_one_machine_grows_to_three_and_gets_tls(cluster):
     turn_on_tls(first)
     outsider = add_machine(cluster)
     (outsider.root / "status.crt").write_text((first.root / "status.crt").read_text())
-    outsider.sh(*blocks("status-tls.md", "3.")).expect("seen from")
+    outsider.sh(*blocks("security.md", "3.")).expect("seen from")
     outsider.triad("status", "--url", first.address).expect(f"use https://{first.address}", code=1)
     first.triad("reload", "--url", first.address).expect(f"use https://{first.address}", code=1)
     outsider.sh(old_invitation).expect("status.tls", "triad invite", code=1)
@@ -147,7 +147,7 @@ def test_a_removed_containers_path_stays_closed_when_the_compose_node_grows(clus
         expected = {("shop", "n1", "served"), ("admin", "n1", "gone")}
         wait("the removal", lambda: containers(first) == expected)
 
-        move, check = blocks("one-machine.md", "Grow from Docker Compose")
+        move, check = blocks("cluster.md", "Grow from Docker Compose")
         first.sh(DOCKER + move).expect()
         wait("the service", lambda: first.sees([first]) and status("/", first.address) == 200)
         first.sh(check).expect("gone")
@@ -159,7 +159,7 @@ def test_a_removed_containers_path_stays_closed_when_the_compose_node_grows(clus
         wait("each container once", lambda: containers(cluster.nodes[1]) == expected)
 
         turn_on_tls(first)
-        first.sh(blocks("status-tls.md", "4.")[-1]).expect()
+        first.sh(blocks("security.md", "4.")[-1]).expect()
         engine.api.add("blog", labels("blog"), "", [8002], pid=start_application(first, 8002), network="host")
         wait("a report over TLS", lambda: fetch(cluster.client, "blog.apps.test").status == 200)
 
@@ -170,7 +170,7 @@ def test_prometheus_scrapes_over_tls(cluster):
     first = set_up_service(cluster)
     prepare_to_grow(first)
     turn_on_tls(first)
-    (job,) = blocks("status-tls.md", "5.")
+    (job,) = blocks("security.md", "5.")
     (first.root / "prometheus.yml").write_text("global: { scrape_interval: 1s }\n" + job)
     first.background("prometheus", "prometheus", "--config.file=/prometheus.yml", "--storage.tsdb.path=/tsdb")
     wait("a scrape", lambda: first.address in first.get("http://127.0.0.1:9090/api/v1/query?query=triad_ready"))

@@ -84,7 +84,7 @@ package struct JoinServer: Sendable {
 
     private static func stepsToGrow(_ node: Configuration.NodeEntry) -> String {
         """
-        other machines can't reach node \(node.id) at \(node.address). To grow it into a cluster (one-machine.md in the manual):
+        other machines can't reach node \(node.id) at \(node.address). To grow it into a cluster (cluster.md in the manual):
           1. Run `triad show --effective > new.json5`.
           2. In that file, replace \(node.address) and localhost with this machine's fixed address, in `nodes` and in `servers`.
           3. Add an unused address for clients, such as vip: { address: "10.0.0.100/24", interface: "eth0" }.
