@@ -17,7 +17,8 @@ find_compose() {
         local version major minor
         version=$(docker-compose version --short 2>/dev/null) || fail "docker-compose is installed but fails to run"
         IFS=. read -r major minor _ <<<"${version#v}"
-        if [ "$major" -eq 1 ] && [ "${minor:-0}" -lt 29 ]; then
+        # A build from the sources may have a version such as "dev".
+        if [[ $major == 1 && $minor =~ ^[0-9]+$ ]] && [ "$minor" -lt 29 ]; then
             fail "docker-compose $version is too old: install 1.29 or later, or the compose plugin of docker"
         fi
         compose_command=(docker-compose)

@@ -46,3 +46,10 @@ def test_the_control_threads_work_grows_linearly():
 def test_the_release_build_has_no_deliberate_faults(binary):
     # The Node module may keep the names of its faults, but not the property that switches them on.
     assert not re.findall(r"V8breakage|Gossip\w*Breakage", run("nm", binary).expect())
+
+
+@pytest.mark.parametrize(("version", "is_accepted"), [("dev", True), ("v2.3.0", True), ("1.29.2", True), ("1.25.0", False)])
+def test_the_compose_scripts_refuse_only_old_versions(version, is_accepted):
+    programs = f'docker() {{ [ "$1" = version ]; }}; docker-compose() {{ echo {version}; }}'
+    result = run("bash", "-c", f"set -euo pipefail; {programs}; . {ROOT}/cluster/compose.bash; find_compose")
+    assert (result.code, result.text) == (0, "") if is_accepted else "too old" in result.text
