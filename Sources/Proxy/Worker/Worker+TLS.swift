@@ -85,8 +85,19 @@ extension Worker {
             notice(slot, failure)
             // Use a lingering close, so that the client can read the TLS alert.
             connections[slot].channel.forgetTLS()
+            if failure == .notTLS, !connections[slot].isTCP { askForHTTPS(slot) }
             closeAfterResponse(slot, isMidBody: false)
         }
+    }
+
+    /// Tells a user who has left out `https://` what is wrong. The request is not parsed, so no rule or error page
+    /// applies. The socket of a new connection has room for the whole response.
+    private mutating func askForHTTPS(_ slot: ConnectionSlot) {
+        var response = HeadWriter(buffers, scratch)
+        response.append(buffers, "HTTP/1.1 400 Bad Request\r\nContent-Type: text/plain\r\nContent-Length: 60\r\n")
+        response.append(
+            buffers, "Connection: close\r\n\r\nThis port expects HTTPS. Write https:// before the address.\n")
+        _ = buffers.send(&connections[slot].channel, response.written(), count: response.at)
     }
 
     private mutating func recordHandshake(_ slot: ConnectionSlot) {

@@ -66,9 +66,20 @@ import Testing
         #expect(try curl(plane, "URL/", name: "other.example").contains("curl: ("))
     }
 
-    @Test func clearTextIsRefused() throws {
+    @Test(arguments: ["GET", "OPTIONS"]) func plainHTTPGetsAnExplanation(method: String) throws {
         let server = try Self.counting()
         let plane = try Self.plane(server)
+        let wire = try plane.connect()
+        try wire.send("\(method) / HTTP/1.1\r\nHost: a\r\n\r\n")
+        let response = try wire.readMessage()
+        #expect(response.status == 400)
+        #expect(response.text == "This port expects HTTPS. Write https:// before the address.\n")
+        #expect(plane.metrics { $0[.refused] == 1 }[.refused] == 1)
+    }
+
+    @Test func aTCPFrontendSendsNoHTTP() throws {
+        let server = try Self.counting()
+        let plane = try Self.plane(server) { $0.mode = .tcp }
         let wire = try plane.connect()
         try wire.send("GET / HTTP/1.1\r\nHost: a\r\n\r\n")
         #expect(throws: WireFailure.self) { try wire.readMessage() }
