@@ -19,6 +19,8 @@ public struct ProxyNotice: Sendable, Equatable {
         case clientHandshake, serverHandshake
         /// A timeout or the minimum rate ended a request.
         case clientTimeout, serverTimeout
+        /// A backend's servers respond that they expect HTTPS, or redirect HTTPS clients to the same URL.
+        case serverExpectsTLS, redirectLoop
         /// Any other failure of a request: see `ErrorCause`.
         case requestFailed
         /// A request or connection was ended as configured, for example by a rule, a limit or a ban.
@@ -57,7 +59,7 @@ public struct ProxyNotice: Sendable, Equatable {
 struct NoticedCauses: BitwiseCopyable {
     private var requests: UInt64 = 0
     private var responses: UInt64 = 0
-    private var others: UInt8 = 0
+    private var others: UInt16 = 0
     private var sessions: UInt32 = 0
     private var errors: UInt64 = 0
 
@@ -72,6 +74,7 @@ struct NoticedCauses: BitwiseCopyable {
         case .clientHandshake: return insert(other: 4)
         case .timeout(let limit): return insert(other: 8 << limit.rawValue)
         case .patternLimit: return insert(other: 128)
+        case .scheme(let mistake): return insert(other: 256 << mistake.rawValue)
         case .session(let fault):
             let bit = UInt32(1) << UInt32(fault.rawValue)
             defer { sessions |= bit }
@@ -79,7 +82,7 @@ struct NoticedCauses: BitwiseCopyable {
         }
     }
 
-    private mutating func insert(other bit: UInt8) -> Bool {
+    private mutating func insert(other bit: UInt16) -> Bool {
         defer { others |= bit }
         return others & bit == 0
     }
@@ -103,6 +106,7 @@ enum NoticeCause: Sendable, Equatable {
     /// The regular expressions hit a limit at this rule, counted from 1.
     case patternLimit(rule: Int)
     case timeout(ExpiredLimit)
+    case scheme(SchemeMistake)
     /// A failure about which nothing more is known than its cause.
     case error(ErrorCause)
 }

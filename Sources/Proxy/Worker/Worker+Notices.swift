@@ -55,7 +55,8 @@ extension Worker {
                 backend: Int(frontends[frontend].backend), server: -1))
     }
 
-    private func requestKept(_ slot: ExchangeSlot) -> BufferRange {
+    /// The request as the server got it, without a PROXY header. It has no buffer once the response has begun.
+    func requestKept(_ slot: ExchangeSlot) -> BufferRange {
         let request = exchanges[slot].request
         return BufferRange(buffer: request.buffer, start: exchanges[slot].lineStart, end: request.end)
     }
@@ -99,6 +100,7 @@ extension NoticeCause {
         case .request, .session, .patternLimit: .requestRefused
         case .response: .responseRefused
         case .error(let cause): cause.noticeKind ?? .requestFailed
+        case .scheme(let mistake): mistake == .redirectLoop ? .redirectLoop : .serverExpectsTLS
         case .shortage: .shortage
         case .handshake: .serverHandshake
         case .clientHandshake: .clientHandshake
@@ -112,6 +114,8 @@ extension NoticeCause {
         case .error(let cause): "\(cause.explanation) (\(cause.name)): \(cause.remedy)"
         case .session(let fault): fault.text
         case .timeout(let limit): limit.text
+        case .scheme(.plainToTLS): "the server expects HTTPS"
+        case .scheme(.redirectLoop): "the server redirects this URL to itself"
         case .patternLimit(let rule):
             "a regular expression of rule \(rule) needs too much time or memory: anchor it, and avoid nested repeats"
         case .handshake(let failure): failure.serverDescription

@@ -27,6 +27,8 @@ extension Worker {
         if response.head.isInterim { return forwardInterim(slot, &response) }
         // Record the server's status and latency, for metrics, outlier detection and its rating.
         recordResponse(slot, response)
+        // Report a server that wants HTTPS, or that redirects in a loop.
+        watchScheme(slot, response)
         // After a server error, the request may go to another server, and the response ends here.
         guard acceptResponse(slot, response) else { return false }
         // If a login service has allowed the request, the request starts again and the response ends here.

@@ -157,6 +157,8 @@ struct BackendState {
 
     var budget: RetryBudget
     var retryYield = RetryYield()
+    /// Responses that showed a `SchemeMistake`, since the last successful one.
+    var schemeMistakes: UInt8 = 0
     /// The timeouts that apply to servers.
     var timeouts = ProxyTimeouts()
 

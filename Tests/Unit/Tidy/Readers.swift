@@ -144,6 +144,7 @@ enum Readers {
         "Proxy/HTTP/ResponseReader": "responses to checks and commands",
         "Proxy/HTTP/Rewrite+Cookies": "cookies",
         "Proxy/HTTP/Rewrite+Location": "redirects of servers",
+        "Proxy/HTTP/SchemeMistake": "redirects and error pages of servers",
         "Proxy/HTTP/RouteTable": "hosts and paths",
         "Proxy/HTTP/RouteTable+Readings": "paths as servers read them",
         "Proxy/HTTP/FormText": "queries and cookies",

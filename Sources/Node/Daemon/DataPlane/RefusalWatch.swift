@@ -58,7 +58,8 @@ extension ProxyNotice {
     var event: EventKind { kind == .shortage ? .shortage : .refusal }
 
     /// Failed and denied requests are routine. They are only log lines, which stay out of the status and start no script.
-    var isEvent: Bool { kind != .requestFailed && kind != .requestDenied }
+    /// A `SchemeFact` has its own event, as a problem.
+    var isEvent: Bool { ![.requestFailed, .requestDenied, .serverExpectsTLS, .redirectLoop].contains(kind) }
 
     /// The server, or how far the request got without one.
     fileprivate var destination: String {
@@ -81,7 +82,8 @@ extension ProxyNotice {
         case .serverHandshake: return "server \(server): no TLS connection for \(request): \(reason)"
         case .clientTimeout: return "frontend \(frontend) ended \(request) from \(client.host): \(reason)"
         case .serverTimeout: return "server \(server): its response to \(request) timed out: \(reason)"
-        case .requestFailed: return "\(destination): \(request) from \(client.host) failed: \(reason)"
+        case .requestFailed, .serverExpectsTLS, .redirectLoop:
+            return "\(destination): \(request) from \(client.host) failed: \(reason)"
         case .requestDenied: return "frontend \(frontend) didn't serve \(request) from \(client.host): \(reason)"
         case .shortage: return "server \(server) got no connection for \(request): \(reason)"
         }

@@ -17,10 +17,14 @@ struct WorkerState {
 final class Workers: Component {
     /// How long a shortage must be over before its end is logged. A node at its limit pauses again and again.
     private static let calmSeconds = 10
+    /// How long a `SchemeFact` stays in the status after a worker last reported it.
+    private static let schemeMemory = Duration.seconds(60)
 
     private let dataPlane: any DataPlaneDriver
     @Output private var state: WorkerState
     private var refusals = RefusalWatch()
+    /// When each was last reported.
+    private var schemeFacts: [SchemeFact: Instant] = [:]
     private var isDraining = false
     private var reopenings = 0
     /// How often workers have paused accepting, at their connection limit or for the system's resources.
@@ -53,6 +57,8 @@ final class Workers: Component {
             let isExcused = state.areResponsive && view.hasStalled(within: .seconds(1))
             state.areResponsive = dataPlane.isResponsive() || isExcused
             checkShortages()
+            schemeFacts = schemeFacts.filter { $0.value.advanced(by: Self.schemeMemory) > view.now }
+        case .fileAdopted: schemeFacts = [:]
         case .ready(.workers): collectFailures(view)
         case .reopenLogSignal: dataPlane.reopenLog()
         default: break
@@ -73,6 +79,7 @@ final class Workers: Component {
         (situation.node.stalledFrontends, situation.node.accessLogProblem) = (
             state.closedFrontends, dataPlane.logProblem
         )
+        situation.facts += schemeFacts.keys.sorted { $0.backend < $1.backend } as [any Fact]
     }
 
     override func addStatus(to report: inout StatusReport, _ view: NodeView) {
@@ -93,7 +100,9 @@ final class Workers: Component {
                 "\(name) had \(errors ?? 0) errors in a row: this node stops using it, and every node checks it now"
             record(.serverOutlier, text, about: .server(id), level: .warning)
         }
-        for notice in refusals.record(dataPlane.drainNotices(), now: view.now, atMs: view.wallMs) {
+        let notices = dataPlane.drainNotices()
+        for fact in notices.compactMap(\.schemeFact) { schemeFacts[fact] = view.now }
+        for notice in refusals.record(notices, now: view.now, atMs: view.wallMs) {
             if notice.isEvent {
                 record(notice.event, notice.text, level: .warning)
             } else {
@@ -143,5 +152,15 @@ final class Workers: Component {
         guard assign(dataPlane.logProblem, to: &logError) else { return }
         let text = logError.map { "lines are lost: \($0)" } ?? "lines are written again"
         record(.accessLog, text, about: .thisNode, level: logError == nil ? .info : .warning)
+    }
+}
+
+extension ProxyNotice {
+    fileprivate var schemeFact: SchemeFact? {
+        switch kind {
+        case .serverExpectsTLS: SchemeFact(backend: backend, .serverExpectsTLS)
+        case .redirectLoop: SchemeFact(backend: backend, .redirectLoop)
+        default: nil
+        }
     }
 }

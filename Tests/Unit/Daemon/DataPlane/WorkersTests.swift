@@ -55,4 +55,18 @@ import Testing
             #expect(dataPlane.isDraining == isDraining)
         }
     }
+
+    @Test func aRedirectLoopIsAProblemForAMinute() {
+        dataPlane.notices = [
+            ProxyNotice(
+                kind: .redirectLoop, reason: "a loop", request: "GET /secret", client: .nowhere, frontend: "web",
+                backend: "api", server: "api/a")
+        ]
+        bench.step(.ready(.workers))
+        bench.run(for: .seconds(58))
+        #expect(bench.problems.map { $0.hasPrefix("backend api redirects in a loop") } == [true])
+        #expect(!bench.problems.joined().contains("secret"))
+        bench.run(for: .seconds(4))
+        #expect(bench.problems.isEmpty)
+    }
 }

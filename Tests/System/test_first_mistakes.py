@@ -1,0 +1,62 @@
+"""The status names a server that expects HTTPS and a redirect loop, but not a site that is meant to refuse or redirect."""
+
+import pytest
+
+from harness import SERVERS, wait
+
+pytestmark = pytest.mark.needs("nginx", "curl", "openssl")
+# By backend: what nginx does on its port.
+SITES = {
+    "secure": "return 200 ok;",
+    "loop": "return 301 https://$host$request_uri;",
+    "refusing": "return 400;",
+    "moved": "return 301 https://new.example$request_uri;",
+    "cookie": "add_header Set-Cookie seen=1; return 302 https://$host$request_uri;",
+    "mixed": "location /loop { return 301 https://$host$request_uri; } location / { return 200 ok; }",
+}
+PORTS = {name: 9000 + number for number, name in enumerate(SITES)}
+
+
+def start_nginx(cluster, certificate):
+    servers = "".join(
+        f"server {{ listen {PORTS[name]} {'ssl' if name == 'secure' else ''}; {action} }}" for name, action in SITES.items()
+    )
+    file = cluster.folder / "nginx.conf"
+    file.write_text(
+        f"daemon off; master_process off; pid {cluster.folder}/nginx.pid; error_log stderr; events {{}} http {{ access_log off;"
+        f"ssl_certificate {certificate['file']}; ssl_certificate_key {certificate['keyFile']}; {servers} }}"
+    )
+    cluster.servers.spawn("nginx", "nginx", "-c", file)
+
+
+def test_only_real_mistakes_are_problems(cluster):
+    def visit(name, *options, scheme="https", paths=("/",)):
+        urls = [f"{scheme}://{name}.apps.test{path}" for path in paths] * 15
+        cluster.client.run("curl", "-sk", "--connect-to", f"::{node.address}:", *options, *urls).expect()
+
+    def problems():
+        return sorted(text.partition(":")[0] for text in node.status()["problems"] if "backend" in text)
+
+    certificate = cluster.certify("site", "DNS:*.apps.test", days=90)
+    start_nginx(cluster, certificate)
+    routes = [{"host": f"{name}.apps.test", "backend": name} for name in SITES]
+    frontends = [{"name": "https", "port": 443, "tls": True, "routes": routes}, {"name": "http", "port": 80, "routes": routes}]
+    backends = [{"name": name, "servers": [f"{SERVERS}:{port}"]} for name, port in PORTS.items()]
+    (node,) = cluster.start(cluster.add_nodes(1), vip=None, certificates=[certificate], frontends=frontends, backends=backends)
+
+    for name in ("refusing", "moved", "cookie"):
+        visit(name)
+    visit("mixed", paths=("/loop", "/"))
+    visit("loop", scheme="http")
+    visit("loop", "--data", "a=1")
+    # Workers report in order, so this problem shows that the visits above have been judged.
+    visit("secure")
+    assert wait("a problem", problems) == ["the servers of backend secure expect HTTPS"]
+
+    visit("loop", paths=("/cart?item=7",))
+    wait("the loop", lambda: "backend loop redirects in a loop" in problems())
+    cluster.client.run("curl", "-s", f"http://{node.address}:443/").expect("This port expects HTTPS")
+
+    backends[0] |= {"servers": [f"https://{SERVERS}:{PORTS['secure']}"], "tls": {"verify": False}}
+    node.reload(backends=backends).expect()
+    wait("the end of the problem", lambda: not any("expect HTTPS" in text for text in problems()))
