@@ -34,6 +34,15 @@ def test_a_scenario_sees_one_owner_at_a_time(cluster):
     assert code == (0 if "every promise held" in output else 1)
 
 
+def test_a_read_only_proc_sys_is_named_at_once(cluster):
+    """As in a container of systemd-nspawn."""
+    script = 'mount --bind /proc/sys /proc/sys && mount -o remount,bind,ro /proc/sys && exec "$0" demo'
+    process = cluster.host("demo").spawn("demo", "unshare", "--mount", "sh", "-c", script, cluster.binary)
+    process.wait_for("agreed on all nodes")
+    assert process.output.startswith("/proc/sys is read-only")
+    assert process.stop(signal.SIGINT) == 130
+
+
 def family(pid):
     """The process and all its descendants."""
     parents = [tuple(map(int, line.split())) for line in run("ps", "-eo", "pid=,ppid=").expect().splitlines()]

@@ -145,6 +145,10 @@ package enum Demo {
             var settings = LabClusterOptions(fencing: options.fencing)
             // In a user namespace, some kernels accept the probe's rules but forward nothing.
             settings.forwardsInKernel = !isOwnUser && settings.mayBeGated && DemoConnection.isPossible(in: lab)
+            if settings.forwardsInKernel, access("/proc/sys/net/ipv4/ip_forward", W_OK) != 0 {
+                settings.forwardsInKernel = false
+                LabSystem.say("/proc/sys is read-only, so IP forwarding stays off: the demo skips kernel forwarding\n")
+            }
             let cluster = try LabCluster(lab, settings)
             let made = DemoSteps(cluster, seconds: options.seconds, isRoot: !isOwnUser)
             steps = made
