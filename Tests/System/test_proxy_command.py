@@ -52,6 +52,21 @@ def test_it_balances_without_privileges_and_follows_its_options(cluster, host):
     wait("no problem", lambda: json.loads(host.get("http://127.0.0.1:8085/status"))["problems"] == [])
 
 
+@pytest.mark.needs("openssl")
+def test_its_advice_for_a_self_signed_server_works(cluster, host):
+    files = cluster.certify("nas", "DNS:nas.example")
+    server = ["openssl", "s_server", "-www", "-accept", "8443", "-cert", files["file"], "-key", files["keyFile"]]
+    cluster.servers.spawn("nas", *server)
+    options = ["--from", ":8080", "--to", f"https://{SERVERS}:8443"]
+    proxy = start(cluster, host, *options)
+    assert "repeat this command with --print" in proxy.output
+    assert proxy.stop() == 0
+    file = cluster.folder / "printed.json5"
+    file.write_text(host.run(cluster.binary, "proxy", *options, "--print").out.replace("tls: true", "tls: { verify: false }"))
+    host.spawn("printed", cluster.binary, "run", "--config", file)
+    wait("the server's page", lambda: "s_server" in host.get("http://127.0.0.1:8080/"))
+
+
 def test_a_restart_names_the_commands_that_override_its_servers(cluster, host):
     options, token = ["--from", ":8080", "--to", BOTH], {"TRIAD_TOKEN": "t" * 32}
     first = start(cluster, host, *options, **token)

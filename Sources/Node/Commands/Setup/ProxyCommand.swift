@@ -46,6 +46,7 @@ package enum ProxyCommand {
                     Console.out("proxy:       \(file.url) -> \(file.servers.joined(separator: ", "))")
                     Console.out("status page: http://127.0.0.1:\(file.statusPort)/")
                     Console.out("state:       \(folder.path)")
+                    if file.hasTLSServers { Console.error(tlsAdvice) }
                     warnOfOverrides(in: folder)
                     return runNode(folder)
                 } catch {
@@ -54,6 +55,11 @@ package enum ProxyCommand {
                 }
             })
     }
+
+    /// A failed check names keys of the configuration, for which this command has no options.
+    private static let tlsAdvice =
+        "note: the servers need certificates that this machine trusts. To set tls.caFile, tls.name or tls.verify, "
+        + "repeat this command with --print, and edit and run the file that it prints"
 
     /// The effects of `triad add`, `drain` and `deploy` outlast a restart, as on any node.
     private static func warnOfOverrides(in folder: NodeFolder) {

@@ -55,6 +55,8 @@ struct ProxyFile {
         return String(word.dropLast(word.hasSuffix("/") ? 1 : 0))
     }
 
+    var hasTLSServers: Bool { servers.allSatisfy { ServerURL($0)?.usesTLS == true } }
+
     var url: String {
         let host = name ?? address.map { $0.contains(":") ? "[\($0)]" : $0 } ?? "localhost"
         return "\(name == nil ? "http" : "https")://\(host):\(port)/"
@@ -93,7 +95,7 @@ struct ProxyFile {
         if redirects { lines.append(#"  { name: "http", port: 80, redirect: "https" },"#) }
         let list = servers.map(Self.quoted).joined(separator: ", ")
         // The key keeps TLS on if the user later writes plain addresses.
-        let tls = servers.allSatisfy { ServerURL($0)?.usesTLS == true } ? "tls: true, " : ""
+        let tls = hasTLSServers ? "tls: true, " : ""
         lines += ["],", "backends: [", "  { name: \"web\", \(tls)servers: [\(list)] },", "],"]
         return "{\n\(lines.map { "  \($0)\n" }.joined())}\n"
     }
