@@ -148,6 +148,7 @@ def test_the_recipes_apply_to_a_cluster_that_init_made(cluster, save):
     cluster.owner()
     first = node.triad("show").out
     assert schema_errors(cluster.binary, parse(first)) == []
+    assert parse(first)["$schema"].endswith("/share/triad/schema.json")
     pages = "".join((DOCS / page).read_text() for page in ("recipes.md", "databases.md", "floating.md"))
     recipes = re.findall(r"(?s)```json5\n(.*?)```", pages.replace("10.0.0.", "10.80.0."))
     assert len(recipes) >= 7

@@ -30,6 +30,7 @@ def test_keys_have_descriptions_and_valid_defaults(binary):
         assert not part["description"].startswith("\n"), name
         assert "default" not in part or Draft7Validator(part).is_valid(part["default"]), name
     assert schema(binary)["properties"]["status"]["properties"]["port"]["default"] == 8084
+    assert schema(binary)["allowTrailingCommas"] is True
 
 
 def test_every_key_is_accepted_and_its_misspelling_refused(binary):

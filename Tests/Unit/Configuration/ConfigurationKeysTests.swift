@@ -153,7 +153,10 @@ import Testing
     @Test func theManualHasThemAll() {
         let page = ConfigurationManual.page(date: "2026-01-01")
         for section in ConfigurationManual.sections {
-            for key in section.keys { #expect(page.contains("\\fB\(key.name)\\fR: "), "\(section.path).\(key.name)") }
+            for key in section.keys {
+                let isListed = page.contains("\\fB\(key.name)\\fR: ")
+                #expect(isListed == (key.name != "ownRecords"), "\(section.path).\(key.name)")
+            }
         }
     }
 }

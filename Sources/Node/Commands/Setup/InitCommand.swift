@@ -129,6 +129,7 @@ package enum InitCommand {
             vip: arguments["vip"], interface: placement?.interface ?? "",
             servers: arguments.has("vip-only") ? nil : list("servers", arguments))
         if arguments["docker"] != nil { file.docker = (list("docker", arguments), arguments["email"]) }
+        file.schema = SharedFiles.path("triad/schema.json")
         let staysAlone = vip == nil && arguments["address"] == nil
         if staysAlone { file.statusPort = FirstFile.spareStatusPort() }
         return file

@@ -26,7 +26,7 @@ package enum ConfigurationManual {
         lines += [changeColumn, ""]
         lines += MarkdownTable.lines(["value", "format"], forms.map { [$0, $1] })
         for section in sections {
-            let rows = section.keys.map { key in
+            let rows = section.listedKeys.map { key in
                 let standard = key.isRequired ? "required" : key.standard.map { "`\($0)`" } ?? ""
                 return ["`\(key.name)`", key.form, standard, key.impact.summary, key.meaning]
             }
@@ -93,7 +93,7 @@ package enum ConfigurationManual {
 
     private static func text(_ section: DocumentedSection) -> [String] {
         var lines = [".SS \(section.title.roff)", section.about.roff]
-        for key in section.keys {
+        for key in section.listedKeys {
             let extra = key.isRequired ? "required" : key.standard.map { "default \($0)" }
             lines += [".TP", "\\fB\(key.name)\\fR: \(key.form.roff)", key.meaning.roff]
             if let extra { lines += [".br", "(\(extra.roff))"] }
@@ -139,6 +139,9 @@ struct DocumentedSection: Sendable {
     let keys: [DocumentedKey]
 
     var title: String { path.isEmpty ? "Top level" : path }
+
+    /// The keys in the manual. Files may still set `ownRecords`, but it has no effect.
+    var listedKeys: [DocumentedKey] { keys.filter { $0.name != "ownRecords" } }
 }
 
 struct DocumentedKey: Sendable {

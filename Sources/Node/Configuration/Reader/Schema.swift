@@ -14,6 +14,8 @@ package enum ConfigurationSchema {
         writer.object { writer in
             writer.field(key, "http://json-schema.org/draft-07/schema#")
             writer.field("title", "Triad configuration")
+            // An extension of the JSON language server that VS Code and Neovim use.
+            writer.field("allowTrailingCommas", true)
             writer.describe(Configuration.keyTable.documented)
         }
         return String(decoding: writer.bytes, as: UTF8.self) + "\n"

@@ -17,6 +17,8 @@ package struct FirstFile {
     package var converted: String?
     /// nil for the default.
     package var statusPort: UInt16?
+    /// The path of the JSON Schema for editors; nil: the file names none.
+    package var schema: String?
 
     /// Let's Encrypt issues this many certificates for one domain at once.
     package static let ordersPerHour = 50
@@ -77,7 +79,11 @@ package struct FirstFile {
         interface: "eth0", servers: ["192.0.2.21:8080", "192.0.2.22:8080"]
     ).text(adding: "")
 
-    package var text: String { text(adding: servers == nil && containers == nil ? "" : Self.adaptive) }
+    package var text: String {
+        let schema =
+            schema.map { "  // Lets your editor complete and check the keys.\n  \"$schema\": \"\($0)\",\n" } ?? ""
+        return text(adding: schema + (servers == nil && containers == nil ? "" : Self.adaptive))
+    }
 
     /// A free port for a single machine on which an application has the default one; otherwise nil.
     package static func spareStatusPort() -> UInt16? {
