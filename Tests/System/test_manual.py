@@ -155,6 +155,13 @@ def test_all_links_resolve():
     assert not broken, "\n".join(["these links have no target, or no descriptive text:", *broken])
 
 
+@pytest.mark.needs("script")
+def test_a_terminal_gets_text_and_a_pipe_gets_roff(binary):
+    assert run(binary, "manual").expect().startswith(".TH TRIAD 1")
+    shown = run("script", "-qec", f"{binary} manual </dev/null", "/dev/null").expect("triad - replicated load balancer")
+    assert ".SH" not in shown
+
+
 def test_the_index_lists_every_page():
     listed = {DOCS / path for _, path, _ in links(DOCS / "README.md")}
     assert set(DOCS.rglob("*.md")) - listed == {DOCS / "README.md"}

@@ -68,7 +68,7 @@ enum Completion {
         switch values {
         case .any: return []
         case .file: return [Candidate(text: files)]
-        case .words(let words): return words.map { Candidate(text: $0) }
+        case .words(let words), .suggested(let words): return words.map { Candidate(text: $0) }
         case .command: return commands
         case .node: return report()?.nodes.map { Candidate(text: $0.id, summary: $0.role) } ?? []
         case .server:

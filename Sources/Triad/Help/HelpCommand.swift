@@ -60,7 +60,7 @@ enum HelpCommand {
     private static let columns = 118
 
     /// Wraps text at spaces into lines of at most `width` characters. Longer words aren't split.
-    private static func wrapped(_ text: String, _ width: Int) -> [String] {
+    static func wrapped(_ text: String, _ width: Int) -> [String] {
         var lines = [""]
         for word in text.split(separator: " ") {
             let last = lines[lines.count - 1]

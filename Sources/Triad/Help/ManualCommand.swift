@@ -1,5 +1,6 @@
 // ManualCommand: `triad manual`. Prints the manual pages triad(1) and triad.json5(5) in the man macros (groff_man(7)),
-// the Markdown reference pages and the JSON Schema. All are generated from the tables that the binary uses.
+// the Markdown reference pages and the JSON Schema. All are generated from the tables that the binary uses. Any other
+// page comes from the installed package. A terminal gets the manual pages as plain text.
 
 import NodeConfiguration
 import NodeSupport
@@ -7,26 +8,52 @@ import NodeSupport
 enum ManualCommand {
     static let command = Subcommand(
         name: "manual", summary: "print a manual page, a reference page, or the JSON Schema for editors",
-        positionals: [
-            .init(
-                name: "PAGE", required: false,
-                values: .words(["triad", "triad.json5", "schema.json"] + ReferencePage.allCases.map(\.rawValue)))
-        ],
+        positionals: [.init(name: "PAGE", required: false, values: .suggested(generatedNames))],
         details: [
-            "  triad manual | man -l -                read triad(1), or save it as /usr/local/share/man/man1/triad.1",
-            "  triad manual triad.json5 | man -l -    read triad.json5(5), or save it in /usr/local/share/man/man5",
-            "  triad manual keys.md                   print the key reference; also commands.md, metrics.md, events.md",
-            "  triad manual errors.md                 print the status, cause and remedy of each error",
-            "  triad manual schema.json               print the JSON Schema with which editors complete and check the file",
+            "  triad manual                read triad(1); a pipe or file gets the source for `man -l -`",
+            "  triad manual triad.json5    read triad.json5(5) in the same way",
+            "  triad manual quickstart     read a page of the installed manual; README lists them",
+            "  triad manual keys.md        print the key reference; also commands.md, metrics.md, events.md",
+            "  triad manual errors.md      print the status, cause and remedy of each error",
+            "  triad manual schema.json    print the JSON Schema with which editors complete and check the file",
         ],
-        run: { arguments in
+        run: { (arguments) throws(UsageError) in
             switch arguments["PAGE"] ?? "triad" {
-            case "triad.json5": Console.raw(ConfigurationManual.page(date: date))
+            case "triad": show(roff: page)
+            case "triad.json5": show(roff: ConfigurationManual.page(date: date))
             case "schema.json": Console.raw(ConfigurationSchema.text)
-            case let name: Console.raw(ReferencePage(rawValue: name)?.text ?? page)
+            case let name: Terminal.page(try text(of: name, in: SharedFiles.path("doc/triad/cluster/docs")))
             }
             return 0
         })
+
+    private static let generatedNames =
+        ["triad", "triad.json5", "schema.json"] + ReferencePage.allCases.map(\.rawValue)
+    private static let pageBytesMax = 1 << 20
+
+    private static func show(roff: String) {
+        guard let size = Terminal.size else {
+            Console.raw(roff)
+            return
+        }
+        Terminal.page(RoffText.format(roff, columns: min(max(size.columns, 60), 120)))
+    }
+
+    /// A generated page, or one in the directory of the manual. The name may lack `.md`.
+    static func text(of name: String, in directory: String) throws(UsageError) -> String {
+        let file = name.hasSuffix(".md") ? name : "\(name).md"
+        if let page = ReferencePage(rawValue: file) { return page.text }
+        var known = generatedNames
+        for folder in [directory, "\(directory)/reference"] {
+            let pages = (Disk.names(in: folder) ?? []).filter { $0.hasSuffix(".md") }
+            if pages.contains(file), let bytes = try? Disk().read("\(folder)/\(file)", limit: pageBytesMax) {
+                return String(decoding: bytes, as: UTF8.self)
+            }
+            known += pages.sorted().map { String($0.dropLast(".md".count)) }
+        }
+        let hint = known == generatedNames ? " (other pages come with the package, in \(directory))" : ""
+        throw UsageError("PAGE \"\(name)\": \(Nearest.suggestion(name, in: known))\(hint)")
+    }
 
     /// The lines of cluster/docs/reference/commands.md.
     static var markdown: [String] {

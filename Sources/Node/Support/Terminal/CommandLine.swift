@@ -10,6 +10,8 @@ package struct Subcommand: Sendable {
     package enum Values: Sendable, Equatable {
         case any, file, server, node, command
         case words([String])
+        /// These words are completed, and the command itself judges others.
+        case suggested([String])
     }
 
     /// A positional argument.

@@ -16,6 +16,18 @@ package enum Terminal {
     /// Whether stdout can be drawn over: a terminal that knows the usual control sequences.
     package static var canRedraw: Bool { Console.isTerminal && Environment.variable("TERM") != "dumb" }
 
+    /// Shows a long text in `less`, or prints it if that is missing or nobody can scroll.
+    package static func page(_ text: String) {
+        guard canRedraw, Console.canAsk, Subprocess.find("less") != nil, let pager = popen("less -F", "w") else {
+            Console.raw(text)
+            return
+        }
+        // Ctrl-C belongs to the pager, which would otherwise share the terminal with the shell.
+        _ = signal(SIGINT, SIG_IGN)
+        fputs(text, pager)
+        pclose(pager)
+    }
+
     /// Whether colour is wanted: a terminal that isn't dumb, and no NO_COLOR (no-color.org).
     package static var hasColour: Bool {
         canRedraw && (Environment.variable("NO_COLOR") ?? "").isEmpty
