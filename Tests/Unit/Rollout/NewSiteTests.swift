@@ -51,7 +51,8 @@ import Testing
         let text = try explain("https://new.example/")
         #expect(text.contains("assumes:") && text.hasSuffix("backend api (route 2)"), "\(text)")
         #expect(try !explain("https://shop.example/").contains("assumes:"))
-        #expect(try !explain("http://new.example/").contains("no frontend accepts"))
+        #expect(try !explain("http://new.example/").contains("no certificate for that name"))
+        #expect(try explain("http://other.example/").hasSuffix("port 443 has no certificate for that name"))
         #expect(try explain("https://other.example/").contains("connection rejected"))
     }
 }

@@ -214,6 +214,10 @@ struct Comparison {
                 let text =
                     "be redirected (\(status)) to port \(port), where no frontend accepts them, instead of \(former)"
                 return result(.redirected, text, to: location)
+            case .certificate(let port):
+                let text =
+                    "be redirected (\(status)) to port \(port), which has no certificate for that name, instead of \(former)"
+                return result(.redirected, text, to: location)
             case nil:
                 let isSame = if case .response(_, location) = before.outcome { true } else { false }
                 return result(

@@ -199,6 +199,7 @@ package struct Explanation {
                 switch routing.deadEnd(request, trace, hosts: []) {
                 case .loop: "; the redirects form a loop"
                 case .port(let port): "; no frontend accepts that request on port \(port)"
+                case .certificate(let port): "; port \(port) has no certificate for that name"
                 case nil: ""
                 }
             return "response \(status), a redirect to \(location)" + cause + warning

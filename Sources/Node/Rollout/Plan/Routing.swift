@@ -111,6 +111,8 @@ struct Routing {
         case loop
         /// The redirects point to this port of the same host, which does not accept the connection.
         case port(UInt16)
+        /// The frontend on this port has no certificate for the host.
+        case certificate(port: UInt16)
     }
 
     /// Follows redirects to the request's own host and to `hosts`; nil if they end at a response, or go elsewhere.
@@ -141,7 +143,8 @@ struct Routing {
             if request.traits.contains(.tls) { request.serverName = next.address == nil ? next.host : "" }
             (url, trace) = (next, dryRun.run(request) { _ in false })
             switch trace.outcome {
-            case .closed, .rejected(.tlsMissing), .rejected(.tlsUnexpected), .rejected(.noCertificate):
+            case .rejected(.noCertificate): return next.host == home ? .certificate(port: next.port) : nil
+            case .closed, .rejected(.tlsMissing), .rejected(.tlsUnexpected):
                 return next.host == home ? .port(next.port) : nil
             default: continue
             }
