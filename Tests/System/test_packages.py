@@ -190,6 +190,8 @@ def test_a_cluster_is_upgraded_restarted_and_purged(cluster, packages, kind):
         assert cluster.owner() is not owner
 
     owner.sh("! command -v triad && ! systemctl is-active triad && ls /etc/triad/gossip.key").expect()
+    if kind == "deb":
+        owner.sh("dpkg -i /new.deb").expect("its service is disabled")
     owner.sh(COMMANDS[kind]["purge"]).expect()
     left = {path.relative_to(owner.changes) for path in owner.changes.rglob("*[tT]riad*") if not path.is_char_device()}
     assert not {path for path in left if Path("var/lib/dpkg") not in path.parents}
