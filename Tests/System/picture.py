@@ -5,7 +5,7 @@ from contextlib import closing
 
 import pytest
 
-from harness import VIP
+from harness import VIP, Cluster
 from harness.manual import DOCS
 from harness.page import StatusPage
 from harness.shop import Shop
@@ -15,7 +15,7 @@ SCENE_SECONDS = 60
 
 
 @pytest.mark.needs("chromium", "openssl")
-def test_take_the_picture(cluster):
+def test_take_the_picture(cluster: Cluster) -> None:
     shop = Shop(cluster)
     cluster.load(rate=30)
     cluster.load(rate=10, url=f"http://{VIP}/shop")
