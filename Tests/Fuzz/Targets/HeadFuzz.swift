@@ -227,6 +227,9 @@ enum ResponseFuzz {
             try require(100...999 ~= head.status, "status \(head.status)")
             try table.requireWithin(head.fieldsStart, end)
             try second(head, Array(input[..<end]), isHead: isHead)
+            // The input also stands in for the body and the request. Neither search may trap.
+            _ = stage.pool.bytes(from) { SchemeMistake.asksForTLS($0) }
+            _ = stage.pool.bytes(from) { SchemeMistake.redirectsToItself($0, table, request: $0) }
             for decoded in [false, true] where !decoded || head.framing.kind == .chunked {
                 try rewritten(head, table, from: from, stage, isHead: isHead, decoded: decoded)
             }
