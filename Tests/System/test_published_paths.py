@@ -9,6 +9,7 @@ from pathlib import Path
 import pytest
 
 from guards import files, paths
+from harness import SERVERS
 
 SITES, SPELLINGS, ORDINARY, FIRST_PORT = 6, 150, 25, 7000
 
@@ -79,3 +80,22 @@ def test_no_spelling_obtains_an_unpublished_file(cluster, program, chance, scale
     print(counts)
     # A proxy that refuses every unusual spelling would prove nothing.
     assert counts["file"] > 0 and counts[400] > 0, counts
+
+
+def test_backends_with_the_same_servers_share_ambiguous_paths(cluster):
+    cluster.start_api()
+    (node,) = cluster.add_nodes(1)
+    servers = [f"{SERVERS}:8080"]
+    guard = [{"path": "/closed/admin", "answer": 403}]
+    backends = [{"name": name, "servers": servers} for name in ("web", "open")]
+    backends.append({"name": "closed", "servers": servers, "rules": guard})
+    routes = [{"path": f"/{name}", "backend": name} for name in ("open", "closed")]
+    cluster.start(vip=None, frontends=[{"name": "http", "port": 80, "backend": "web", "routes": routes}], backends=backends)
+
+    def status(path):
+        options = ["-s", "--path-as-is", "-o", "/dev/null", "-w", "%{http_code}"]
+        return cluster.client.run("curl", *options, f"http://{node.address}{path}").out
+
+    for spelling in ("/{};jsessionid=1", "//{}/admin", "/{}%2Fadmin"):
+        assert status(spelling.format("open")) == status("/open")
+        assert status(spelling.format("closed")) == "400"

@@ -15,14 +15,16 @@ struct BackendChoice {
 }
 
 extension RouteTable {
-    /// Whether every reading of the request's path leads to the chosen backend.
+    /// Whether every reading of the request's path leads to the chosen backend, or to the same servers.
     /// - Parameters:
     ///   - ruled: returns the backend that the frontend's rules choose for a reading; -1: none.
     ///   - routed: returns the backend for the result of a route lookup, which may be the default one; nil: none.
     ///   - isProtected: returns a backend's `RuleList.protectsServers`.
+    ///   - serversHash: returns a backend's `BackendRules.serversHash`.
     func allReadings(
         of request: RuleRequest, leadTo choice: BackendChoice, _ pool: borrowing BufferPool,
-        ruled: (RuleRequest) -> Int32, routed: (Int32?) -> Int32?, isProtected: (Int32) -> Bool
+        ruled: (RuleRequest) -> Int32, routed: (Int32?) -> Int32?, isProtected: (Int32) -> Bool,
+        serversHash: (Int32) -> UInt64?
     ) -> Bool {
         // A rule that doesn't examine the path chooses its backend for all readings.
         if choice.isByRule, choice.attention == .none { return true }
@@ -44,7 +46,8 @@ extension RouteTable {
             // `/a.css;jsessionid=1` follows a rule for `.css`, unless that could take it past a backend's rules.
             let mayDiffer =
                 habits.contains(.parameters) && choice.isByRule && !isProtected(found) && !isProtected(choice.backend)
-            guard found == choice.backend || mayDiffer else { return false }
+            let hasSameServers = serversHash(found).map { $0 == serversHash(choice.backend) } ?? false
+            guard found == choice.backend || hasSameServers || mayDiffer else { return false }
             number += 1
         }
         return true

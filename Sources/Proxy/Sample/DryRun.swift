@@ -293,7 +293,8 @@ public final class DryRun {
         let agree = routes.allReadings(
             of: asked, leadTo: choice, pool, ruled: { rules.backend(tables.rules, for: $0, fields, pool) },
             routed: { route in Self.backend(of: route, in: frontend).map { Int32($0) } },
-            isProtected: { backendRules[Int($0)].protectsServers })
+            isProtected: { backendRules[Int($0)].protectsServers },
+            serversHash: { settings.backends[Int($0)].rules.serversHash })
         if !agree { throw .pathReadings }
     }
 

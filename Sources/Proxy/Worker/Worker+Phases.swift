@@ -108,7 +108,8 @@ extension Worker {
             attention: tables.rules.attention(of: list, toHostOf: asked, fields, buffers))
         return tables.routes.allReadings(
             of: asked, leadTo: choice, buffers, ruled: { tables.rules.backend(list, for: $0, fields, buffers) },
-            routed: { $0 ?? fallback }, isProtected: { backends[Int($0)].ruleList.protectsServers })
+            routed: { $0 ?? fallback }, isProtected: { backends[Int($0)].ruleList.protectsServers },
+            serversHash: { backends[Int($0)].rules.serversHash })
     }
 
     // MARK: the client

@@ -469,6 +469,7 @@ extension Configuration.Backend {
     func proxySettings(_ standard: Configuration.Timeouts, stickKeys: [StickKey], isAdaptive: Bool) -> BackendSettings {
         var settings = self.settings
         settings.rules.isAdaptive = isAdaptive
+        settings.rules.serversHash = settings.requestRules.isEmpty ? targetsHash : nil
         settings.timeouts = standard.settings(with: timeouts)
         // A validated configuration with a sticky cookie always has keys.
         if let stickCookie, !stickKeys.isEmpty {

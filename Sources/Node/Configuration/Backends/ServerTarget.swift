@@ -24,4 +24,10 @@ extension Configuration.Backend {
     package var targets: Set<ServerTarget> {
         Set(servers.map(\.location) + (discovery.map { [ServerTarget($0)] } ?? []))
     }
+
+    /// Identifies `targets` within this process; nil if there are none.
+    var targetsHash: UInt64? {
+        let targets = targets
+        return targets.isEmpty ? nil : UInt64(truncatingIfNeeded: targets.hashValue)
+    }
 }
