@@ -276,6 +276,33 @@ import Testing
         #expect(plan.needsConsent == needsConsent, "\(plan.text)")
     }
 
+    @Test(arguments: [
+        (#"host: "a.example", backend"#, #"host: "new.example", backend"#, true),
+        ("/*rule*/", #"{ header: { "X-Open": "1" }, backend: "open" }"#, true),
+        ("/*rule*/", #"{ host: "b.example", pathMatches: "^/a/(.*)", replacePath: "/{1}", backend: "open" }"#, true),
+        ("/*rule*/", #"{ host: "a.example", header: { "X-Open": "1" }, backend: "open" }"#, false),
+        ("/*rule*/", #"{ header: { "X-Shop": "1" }, backend: "cart" }"#, false),
+    ])
+    func aNewWayMustKeepTheGuardsOfTheOthers(text: String, replacement: String, needsConsent: Bool) throws {
+        let rules = #"[{ host: "a.example", notFrom: ["10.0.0.0/8"], answer: 403 }, /*rule*/]"#
+        let base = Self.base.replacing(
+            #"port: 81, backend: "open""#,
+            with: #"port: 81, rules: \#(rules), routes: [{ host: "a.example", backend: "open" }]"#)
+        let plan = try plan(text, replacement, in: base)
+        #expect(plan.needsConsent == needsConsent, "\(plan.text)")
+    }
+
+    @Test(arguments: [("/{1}", true), ("/wiki/{1}", true), ("/Office{1}", true), ("/users/{1}", false)])
+    func aRewriteMustNotBuildAGuardedPath(path: String, needsConsent: Bool) throws {
+        let plan = try plan("/*web*/", #"{ pathMatches: "^/v[0-9]+/(.*)", replacePath: "\#(path)" }"#)
+        #expect(plan.needsConsent == needsConsent, "\(plan.text)")
+    }
+
+    @Test func localhostIsTheSameServerAsItsAddress() throws {
+        let base = Self.base.replacing("10.0.0.21:80", with: "127.0.0.1:80")
+        #expect(try plan("10.0.0.22:80", "localhost:80", in: base).text.contains("without its guards"))
+    }
+
     @Test func aPartlyShadowedGuardIsStillSearched() throws {
         let base = Self.base.replacing(
             #"{ path: "/office""#, with: #"{ path: "/desk", backend: "open" }, { path: ["/office", "/desk"]"#)

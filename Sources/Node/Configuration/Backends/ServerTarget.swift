@@ -9,7 +9,15 @@ package enum ServerTarget: Hashable, Sendable {
     case address(SocketAddress)
     case name(String, port: UInt16?)
 
-    package init(_ host: HostName) { self = .name(host.name.withoutFinalDot, port: host.port) }
+    /// `localhost` counts as 127.0.0.1.
+    package init(_ host: HostName) {
+        let name = host.name.withoutFinalDot
+        if name == "localhost", let port = host.port, let address = SocketAddress(address: "127.0.0.1", port: port) {
+            self = .address(address)
+        } else {
+            self = .name(name, port: host.port)
+        }
+    }
 
     /// An IPv4-mapped address counts as its IPv4 address.
     package init(_ address: SocketAddress) { self = .address(address.unmapped) }

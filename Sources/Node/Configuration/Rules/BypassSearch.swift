@@ -5,7 +5,7 @@
 // a guarded request leads to. Every other way to that backend's servers is then tried in both. So each finding is a real
 // request, but the search may miss some: it derives no request from a regular expression, a header or a query.
 
-import Proxy
+package import Proxy
 
 struct BypassSearch {
     struct Guard: Hashable {
@@ -205,7 +205,7 @@ extension RequestRule {
     }
 
     /// Whether the rule requires a password or a login, or denies all clients but some.
-    fileprivate var admitsOnlySome: Bool {
+    package var admitsOnlySome: Bool {
         if users != nil || forwardAuth != nil { return true }
         return isGuard && answer != nil && answer != .status(503)
             && exceptions.joined().contains {

@@ -9,7 +9,10 @@ extension Comparison {
     static let guardLinesMax = 100
 
     func guardChanges(in difference: ConfigurationDifference) -> [Plan.Change] {
-        (newBypasses(in: difference) + exposedServers + uncertifiedClients).map {
+        let found = newBypasses(in: difference)
+        // The search tries example requests, and has none for a regular expression, a header or a host that is gone.
+        let suspected = found.isEmpty ? (unguardedWays + rewritesToGuardedPaths).prefix(Self.guardLinesMax) : []
+        return (found + suspected + exposedServers + uncertifiedClients).map {
             Plan.Change($0, can: Impact.weakensGuard)
         }
     }
@@ -48,6 +51,31 @@ extension Comparison {
             new.backend(named: name).map { ("backends[\(name)]", $0[dynamicMember: \.requestRules]) }
         case .policy: nil
         }
+    }
+
+    /// New ways to a backend that lack the password, login or allow list which a frontend has on all of today's ways.
+    private var unguardedWays: [String] {
+        let known = Set(old.routes.map(\.identity))
+        let before = Dictionary(grouping: old.routes, by: \.backend.name)
+        let added = new.routes.filter { !$0.isTCP && !known.contains($0.identity) }
+        let texts = Dictionary(grouping: added, by: \.backend.name).flatMap { name, ways in
+            let guards = FileRoute.frontendGuards(onAll: before[name] ?? []).filter(\.admitsOnlySome)
+            return ways.filter { way in
+                !guards.allSatisfy(way.isCovered) && way.entrance.requiredCAs == nil && !way.entrance.answersAll()
+            }
+            .map {
+                "frontend \($0.frontend) would have a new way to backend \(name), without the guards of today's ways"
+            }
+        }
+        return Set(texts).sorted()
+    }
+
+    /// New rewrites whose result depends on the request, and can be a path that an earlier guard hasn't seen.
+    private var rewritesToGuardedPaths: [String] {
+        let known = Set(old.routes.flatMap(\.rewritesToGuardedPaths))
+        let served = Set(old.routes.map(\.backend.name))
+        let added = new.routes.filter { served.contains($0.backend.name) }.flatMap(\.rewritesToGuardedPaths)
+        return Set(added).subtracting(known).sorted()
     }
 
     /// New ways to servers that only clients with a certificate of certain CAs reach today.
@@ -114,14 +142,38 @@ extension FileRoute {
         !isTCP && (entrance.settings.requestRules.contains(where: \.protects) || !backend.guards.isEmpty)
     }
 
+    /// Equal for the same way in two configurations.
+    fileprivate var identity: [String] {
+        [
+            frontend, backend.name, requests.host ?? "", requests.path.text,
+            choosingRule.map { "\($0.conditions)" } ?? "",
+        ]
+    }
+
+    /// A frontend's guards see the path before all rewrites, and a backend's guards before that backend's rewrites.
+    fileprivate var rewritesToGuardedPaths: [String] {
+        if isTCP { return [] }
+        let own = backend[dynamicMember: \.requestRules].filter(\.buildsPath)
+        let earlier = changingRules.filter { $0.buildsPath && meetsHost(of: $0) }
+        if own.isEmpty, earlier.isEmpty { return [] }
+        let passed = passedGuards.filter(meetsHost)
+        let risky =
+            earlier.filter { passed.contains(where: $0.mayProducePath) }
+            + own.filter { (passed + backend.guards).contains(where: $0.mayProducePath) }
+        return risky.map {
+            "a rewrite to \($0.fixedPathStart)… could produce a guarded path of backend \(backend.name)"
+        }
+    }
+
+    private func meetsHost(of rule: RequestRule) -> Bool {
+        rule.patterns(for: .host, relateTo: requests.hosts, by: TextPattern.overlaps)
+    }
+
     /// The guards of frontends that requests meet on each of these ways, without their conditions on the host.
     fileprivate static func frontendGuards(onAll routes: [FileRoute]) -> [RequestRule] {
         var common: [RequestRule]?
         for route in routes where !route.entrance.answersAll() && common != [] {
-            let met = route.passedGuards.filter {
-                $0.patterns(for: .host, relateTo: route.requests.hosts, by: TextPattern.overlaps)
-                    && route.mayMatchPath(of: $0)
-            }
+            let met = route.passedGuards.filter { route.meetsHost(of: $0) && route.mayMatchPath(of: $0) }
             let general = met.map(\.forAnyHost)
             common = common?.filter(general.contains) ?? general
         }
@@ -159,6 +211,27 @@ extension Configuration.Backend {
 }
 
 extension RequestRule {
+    /// The rule puts text from the request into the new path.
+    fileprivate var buildsPath: Bool { path?.template.map { $0.pieces != [.text(fixedPathStart)] } ?? false }
+
+    /// The text with which every path that the rule builds begins.
+    fileprivate var fixedPathStart: String {
+        if case .text(let text) = path?.template?.pieces.first { text } else { "/" }
+    }
+
+    /// Whether the guard examines the path, and could match one that this rule builds.
+    fileprivate func mayProducePath(of guarding: RequestRule) -> Bool {
+        let examinesPath = guarding.conditions.contains {
+            switch $0 {
+            case .text(.path, _), .expression(.path, _): true
+            default: false
+            }
+        }
+        let built = TextPattern(fixedPathStart.lowercased(), .beginning)
+        return examinesPath && guarding != self
+            && guarding.patterns(for: .path, relateTo: built) { TextPattern($0.text.lowercased(), $0.fit).overlaps }
+    }
+
     /// The rule as a guard: without its conditions on the host, and without the backend that it chooses.
     fileprivate var forAnyHost: RequestRule {
         var rule = self
