@@ -31,6 +31,8 @@ struct AttemptWatch: BitwiseCopyable {
     fileprivate var timeoutAtMs: UInt64 = 0
     /// The hash of the backend, the host and the path without its query. Only GET and HEAD requests have one.
     var path: UInt64?
+    /// The server was already failing its health check when it got the request.
+    var isLastResort = false
     fileprivate(set) var stage = Stage.unwatched
     fileprivate var lag = Lag.untimed
     /// The response is a redirect or an error.

@@ -86,6 +86,8 @@ struct Adaptive {
             let hasBetterProbes = ratings.getsRepeatable(backend, nowMs: nowMs)
             filter.demand.mayProbeErrors = isRepeatable || !hasBetterProbes
             filter.demand.mayProbeSilence = isRepeatable && isQuick(request.path) || !hasBetterProbes
+            filter.demand.acceptsErrors = balancer.needsFailingServers(
+                ratings, paces, isRepeatable: isRepeatable, nowMs: nowMs)
         }
         let chosen = balancer.choose(
             by: filter, tried: request.tried, key: request.key, preferred: request.preferred,
@@ -102,7 +104,8 @@ struct Adaptive {
             failsOpen: request.failsOpen)
     }
 
-    private func isQuick(_ path: UInt64?) -> Bool { path.map { paces.isQuick(path: $0) } ?? false }
+    /// Whether the latest good response for a GET or HEAD request's path was quick, so that it has no work to repeat.
+    func isQuick(_ path: UInt64?) -> Bool { path.map { paces.isQuick(path: $0) } ?? false }
 
     // MARK: moving
 
@@ -110,8 +113,9 @@ struct Adaptive {
     /// - Parameter asksForPause: the response has `Retry-After`. The server sheds load, which a retry would defeat.
     func retriesError(of watch: AttemptWatch, asksForPause: Bool, _ yield: RetryYield, nowMs: UInt64) -> Bool {
         guard watch.path != nil else { return false }
-        if isAvoided(Int(watch.server), nowMs: nowMs) { return true }
-        return nowMs < watch.sentMs + Self.quickMs && !asksForPause && yield.isWorthTrying(nowMs: nowMs)
+        let wasQuick = nowMs < watch.sentMs + Self.quickMs
+        if isAvoided(Int(watch.server), nowMs: nowMs) { return wasQuick || isQuick(watch.path) }
+        return wasQuick && !asksForPause && yield.isWorthTrying(nowMs: nowMs)
     }
 
     /// Whether an unpinned request that has stalled should leave its server.

@@ -18,7 +18,8 @@ extension Balancer {
             // A deploy needs enough requests to judge its servers.
             if candidate.cohort == .new { return true }
             guard ratings.restriction(of: server).admits(demand, nowMs: nowMs) else { return false }
-            let write = Restriction.Demand(pinnedForMs: demand.pinnedForMs, mayProbeErrors: admitsWriteProbes)
+            let write = Restriction.Demand(
+                pinnedForMs: demand.pinnedForMs, mayProbeErrors: admitsWriteProbes, acceptsErrors: demand.acceptsErrors)
             return writeRatings?.restriction(of: server).admits(write, nowMs: nowMs) ?? true
         }
     }

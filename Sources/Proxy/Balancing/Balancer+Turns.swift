@@ -1,4 +1,5 @@
-// Balancer+Turns: passes the turn of a server on which requests pile up to one of its peers.
+// Balancer+Turns: passes the turn of a server on which requests pile up to one of its peers, and leaves a failing
+// server its turns if no peer can take them.
 //
 // The other servers keep exactly their own turns. Counts are compared per weight, and peers take turns by weight.
 
@@ -14,8 +15,7 @@ extension Balancer {
         }
         // A deploy needs enough requests to judge its servers.
         if candidates[index].cohort == .new { return nil }
-        let first = Int(below(Int64(candidates.count)))
-        let compared = first..<first + min(candidates.count, Self.peersMax + 1)
+        let compared = drawCompared()
         var count: Float = 0
         var shares: Float = 0
         for position in compared {
@@ -38,6 +38,40 @@ extension Balancer {
         }
         if taker != nil { paces.noteLostTurn(slot, nowMs: nowMs) }
         return taker
+    }
+
+    /// Whether the servers that are avoided for errors should get a request, because all others are worse or overloaded.
+    /// - Parameter isRepeatable: an error can be retried. Other requests rather wait for an overloaded server.
+    mutating func needsFailingServers(_ ratings: Ratings, _ paces: Paces, isRepeatable: Bool, nowMs: UInt64) -> Bool {
+        if candidates.isEmpty { return false }
+        let compared = drawCompared()
+        var failingOddShare: Float?
+        var hasSoundServer = false
+        for position in compared where isInUse(position % candidates.count) {
+            let slot = Int(candidates[position % candidates.count].slot)
+            let cause = ratings.restriction(of: slot).cause(nowMs: nowMs)
+            if cause == nil { hasSoundServer = true }
+            guard cause == .errors, let lag = paces.lag(of: slot) else { continue }
+            failingOddShare = max(failingOddShare ?? 0, lag.oddShare)
+        }
+        guard let failingOddShare, hasSoundServer else { return false }
+        let addsCapacity = isRepeatable && failingOddShare < 0.5
+        for position in compared where isInUse(position % candidates.count) {
+            let slot = Int(candidates[position % candidates.count].slot)
+            guard ratings.restriction(of: slot).cause(nowMs: nowMs) == nil else { continue }
+            guard let lag = paces.lag(of: slot) else { return false }
+            let isWorse = lag.oddShare > failingOddShare + 0.25
+            if isWorse { continue }
+            guard addsCapacity, lag.exceeds(0, nowMs: nowMs) else { return false }
+            paces.noteLostTurn(slot, nowMs: nowMs)
+        }
+        return true
+    }
+
+    /// Positions of candidates, modulo their count.
+    private mutating func drawCompared() -> Range<Int> {
+        let first = Int(below(Int64(candidates.count)))
+        return first..<first + min(candidates.count, Self.peersMax + 1)
     }
 
     /// The lag of the candidate `other`, if that is a peer of the candidate `index`.

@@ -22,6 +22,8 @@ struct Restriction: BitwiseCopyable, Equatable {
         /// The request may be used to find out whether a failing server, or a silent one, has recovered.
         var mayProbeErrors = false
         var mayProbeSilence = false
+        /// The other servers would serve the request no better than a failing one.
+        var acceptsErrors = false
     }
 
     var cause: Avoidance?
@@ -52,6 +54,7 @@ struct Restriction: BitwiseCopyable, Equatable {
             let isFrozen = cause == .silent && ignoresLaterRequests && nowMs -| silentSinceMs >= pinnedForMs
             if !isFrozen { return true }
         }
+        if cause == .errors, demand.acceptsErrors { return true }
         let mayProbe = cause == .silent ? demand.mayProbeSilence : demand.mayProbeErrors
         return mayProbe && nowMs >= probeAtMs
     }

@@ -68,6 +68,7 @@ extension Worker {
         exchanges[slot].watch.begin(
             server: server, backend: servers[server].backend, isRated: servers[server].isRated,
             client: UInt32(truncatingIfNeeded: client), nowMs: nowMs)
+        exchanges[slot].watch.isLastResort = servers[server].failsCheck
     }
 
     /// The deadline for the timer of an exchange that times out at `timeoutAtMs`.

@@ -66,7 +66,10 @@ extension Worker {
 
     /// Moves an unanswered request if its server fails its health check. Returns whether it has moved.
     mutating func leaveDownServer(_ slot: ExchangeSlot) -> Bool {
-        waitsForDownServer(exchanges[slot].link) && exchanges[slot].isIdempotent && moveUnanswered(slot, .serverDown)
+        // A failed check is no news about a last resort, which may well be working on the request.
+        let mayBeAtWork = exchanges[slot].watch.isLastResort && !adaptive.isQuick(exchanges[slot].watch.path)
+        return !mayBeAtWork && waitsForDownServer(exchanges[slot].link) && exchanges[slot].isIdempotent
+            && moveUnanswered(slot, .serverDown)
     }
 
     private mutating func waitsForDownServer(_ link: LinkSlot) -> Bool {

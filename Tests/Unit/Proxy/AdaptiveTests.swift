@@ -216,6 +216,20 @@ import Testing
         #expect(try plane.get().status == 503 && early.requests.count == 2)
     }
 
+    @Test func aLastResortKeepsItsWorkWhenAnotherServerRecovers() throws {
+        let gate = Gate()
+        let working = try Self.holding(gate)
+        let other = try TestServer.saying("other")
+        let lastResort = down(working.route, lastResortSinceMs: 1)
+        let plane = try adaptive([lastResort, down(other.route)])
+        let client = try send("GET", "/cron", to: plane)
+        #expect(eventually { working.requests.count == 1 })
+        plane.publish([lastResort, other.route])
+        #expect(try plane.get().text == "other")
+        gate.open()
+        #expect(try client.readMessage().text == "held" && other.requests.count == 1)
+    }
+
     @Test func aTCPFrontendNeverFailsOpen() throws {
         let server = try TestServer.saying("replica")
         let plane = try TestPlane([down(server.route, lastResortSinceMs: 1)]) { $0.frontends[0].mode = .tcp }

@@ -72,6 +72,8 @@ struct Site {
     var restartAt = Double.infinity
     var trouble: Trouble?
     var fault: Fault?
+    /// The fault of the second server.
+    var secondFault: Fault?
     /// The time that a page takes with a fault that delays it.
     var delay = 3.0
 }

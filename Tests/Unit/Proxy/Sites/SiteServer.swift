@@ -20,7 +20,7 @@ struct SiteServer {
     init(_ number: Int, of site: Site) {
         self.site = site
         self.number = number
-        fault = number == 0 || site.fault == .allFrozen ? site.fault : nil
+        fault = number == 0 || site.fault == .allFrozen ? site.fault : number == 1 ? site.secondFault : nil
         freeAt = Array(repeating: -.infinity, count: site.servers[number].threads)
         switch fault {
         case .frozen, .allFrozen: pauses = [0..<1e6]

@@ -137,6 +137,26 @@ import Testing
         #expect(on.failed <= off.failed + 10 && on.alarms.isEmpty)
     }
 
+    @Test(arguments: 1...3 as ClosedRange<UInt64>) func avoidingAServerOverloadsNoOther(seed: UInt64) {
+        let site = Self.pair(rate: 6, seconds: 90) {
+            $0.servers = Array(repeating: Site.Server(threads: 2), count: 2)
+            $0.page = 0.55
+            $0.patience = 4
+            $0.fault = .someErrors
+        }
+        let (on, off) = Self.results(site, seed: seed)
+        #expect(on.failed <= off.failed)
+    }
+
+    @Test func avoidingAServerSendsNobodyToAWorseOne() {
+        let site = Self.pair(rate: 20, seconds: 60) {
+            $0.fault = .someErrors
+            $0.secondFault = .notFound
+        }
+        let (on, off) = Self.results(site)
+        #expect(on.failed * 100 <= off.failed * 105)
+    }
+
     @Test func aReportEndsNoSession() {
         let site = Self.pair(rate: 9, seconds: 20) {
             $0.servers = Array(repeating: Site.Server(threads: 1), count: 2)
