@@ -93,12 +93,13 @@ struct Gaps: Sendable {
         missed(by: member, now: now).filter { gap(of: other, $0) == nil }
     }
 
-    /// The gaps that decide whether a member should replace `leader`. Minor ones don't, if that would end a major one.
+    /// The gaps that decide whether a member should replace `leader`. Its minor ones don't, if it would end a major one.
     func deciding(for member: MemberID, against leader: MemberID, now: Instant) -> Gaps {
         if missed(by: leader, unlike: member, now: now).allSatisfy(\.isMinor) { return self }
-        var major = self
-        for index in [member.index, leader.index] { major.gaps[index].removeAll(where: \.need.isMinor) }
-        return major
+        var rest = self
+        rest.gaps[member.index].removeAll(where: \.need.isMinor)
+        rest.gaps[leader.index].removeAll { $0.need.isMinor && gap(of: member, $0.need) != nil }
+        return rest
     }
 
     /// How many needs the member misses, however briefly.
