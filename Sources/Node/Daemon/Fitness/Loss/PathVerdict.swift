@@ -34,7 +34,9 @@ enum PathVerdict {
         switch symptom {
         case .largePackets:
             let isComparable = other.largeBytes >= own.largeBytes
-            return isComparable && own.roundsWithoutLarge >= faultyRoundsMin && other.roundsWithoutLarge <= 1
+            // A round that loses many small packets doesn't show whether large ones get through.
+            let isOtherClean = other.roundsWithoutLarge <= 1 && other.loss <= cleanLossMax
+            return isComparable && own.roundsWithoutLarge >= faultyRoundsMin && isOtherClean
         case .randomLoss:
             let isLossy = own.lossyRounds >= faultyRoundsMin && own.loss >= lossMin
             // A path to a node needs a second one, so each may be less certain.
