@@ -71,7 +71,7 @@ import Testing
         cluster.world.failingServers = .init(Self.green)
         try cluster.run(for: .seconds(10))
         let response = try cluster.request(.change(.rollback))
-        #expect(response.text.contains("none of them is up; `triad rollback 1 --overwrite`"))
+        #expect(response.bodyText.contains("none of them is up; `triad rollback 1 --overwrite`"))
         try expect(.change(.rollback, ["revision": 1, "overwrite": true]), leaves: Self.blue)
     }
 
