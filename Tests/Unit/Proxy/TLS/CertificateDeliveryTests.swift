@@ -195,7 +195,7 @@ private struct Hierarchy: Sendable {
 
     @Test func aWildcardTakesOverWhenACertificateExpires() throws {
         let own = try files.certificate("by-i1 i1")
-        let certificates = [own, try files.certificate("wild i1")]
+        let certificates = [own, try files.certificate("wild")]
         let wildcards = WildcardCertificates(certificates)
         #expect(wildcards.successor(for: "shop.example", after: own.validUntil)?.index == 1)
         #expect(wildcards.successor(for: "www.shop.example", after: own.validUntil) == nil)
