@@ -63,7 +63,7 @@ import Testing
     /// The elements are invalid, so any error about them would show that they were read.
     @Test(arguments: [
         ("backends", "backends", 4_096), ("servers", "backends", 16_384), ("routes", "frontends[0].routes", 16_384),
-        ("rules", "frontends[0].rules", 4_096), ("frontends", "frontends", 64),
+        ("rules", "frontends[0].rules", 4_096), ("frontends", "frontends", 256),
     ]) func oneTooManyIsTheOnlyError(key: String, path: String, most: Int) {
         let elements = String(repeating: "0, ", count: most)
         let example =

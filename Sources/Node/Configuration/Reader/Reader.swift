@@ -55,7 +55,7 @@ package struct ConfigurationReader {
     var skipped: ConfigurationReport
 
     package enum Bound {
-        package static let frontends = 64
+        package static let frontends = 256
         package static let backends = 4_096
         package static let vips = 64
         static let vipRoutes = 16
