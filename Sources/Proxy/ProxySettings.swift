@@ -36,6 +36,16 @@ extension ProxySettings {
     }
 }
 
+extension ProxyLimits {
+    /// The limit on the bodies of requests to a backend.
+    func bodyBytesMax(of backend: BackendRules) -> UInt64 { backend.limits.requestBodyBytesMax ?? requestBodyBytesMax }
+
+    /// The limit on a request's body until its backend is known.
+    func bodyBytesMax(ofAny backends: some Sequence<BackendRules>) -> UInt64 {
+        backends.reduce(requestBodyBytesMax) { max($0, bodyBytesMax(of: $1)) }
+    }
+}
+
 /// An address that clients connect to.
 @dynamicMemberLookup
 public struct FrontendSettings: Sendable, Equatable {
@@ -190,6 +200,7 @@ public struct BackendRules: Sendable, Equatable, BitwiseCopyable {
     /// Act on the outcomes of requests: see Balancing/ADAPTIVE.md.
     public var isAdaptive = false
     public var retries = RetrySettings()
+    public var limits = BackendLimits()
     /// The largest Content-Length for which an idempotent request's body is kept for retries, in one of the worker's
     /// large buffers if one is free. 0: only a body that fits into one buffer with the head.
     public var replayBytesMax = 0
@@ -213,6 +224,13 @@ public struct BackendRules: Sendable, Equatable, BitwiseCopyable {
     /// Equal for backends that are configured with the same servers and no rules, so that a request reaches the same
     /// resource through either. nil for a backend with rules.
     public var serversHash: UInt64?
+
+    public init() {}
+}
+
+/// The values of `ProxyLimits` that a backend overrides.
+public struct BackendLimits: Sendable, Equatable, BitwiseCopyable {
+    public var requestBodyBytesMax: UInt64?
 
     public init() {}
 }

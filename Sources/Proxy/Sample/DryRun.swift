@@ -83,9 +83,11 @@ public final class DryRun {
     private var backendRules: [RuleList] = []
     private var fields: FieldTable
     private var sentFields: FieldTable
+    private let bodyBytesMax: UInt64
 
     public init(_ settings: ProxySettings) {
         self.settings = settings
+        bodyBytesMax = settings.limits.bodyBytesMax(ofAny: settings.backends.lazy.map(\.rules))
         fields = FieldTable(max: settings.limits.fieldsMax)
         sentFields = FieldTable(max: settings.limits.sentFieldsMax)
         pool = BufferPool(smallBytes: max(settings.limits.bufferBytes, 16 << 10), smallMax: RuleTable.buffersMax + 13)
@@ -205,7 +207,7 @@ public final class DryRun {
         guard text.count <= min(settings.limits.headBytesMax, pool.smallBytes) else { throw .headSize }
         pool.store(text, input, 0)
         let from = BufferRange(buffer: input, start: 0, end: Int32(text.count))
-        let head = try RequestHead.parse(text.span, into: &fields, bodyMax: settings.limits.requestBodyBytesMax)
+        let head = try RequestHead.parse(text.span, into: &fields, bodyMax: bodyBytesMax)
         var incoming = IncomingRequest(head: head, from: from, peer: request.peer)
         func isTrusted(_ address: SocketAddress) -> Bool { frontend.trustedProxies.contains { $0.contains(address) } }
         incoming.policy = FieldPolicy(
@@ -255,6 +257,9 @@ public final class DryRun {
         guard let backend = chosen else { return trace.outcome = .response(status: 404, location: nil) }
         try checkReadings(of: asked, leadTo: backend, isByRule: verdict.backend >= 0, frontend, tables)
         trace.backend = backend
+        if request.head.framing.plainBytes > settings.limits.bodyBytesMax(of: settings.backends[backend].rules) {
+            throw .bodySize
+        }
         let original = text(request.from.part(asked.target))
         var path = original
         if let edit = verdict.path {

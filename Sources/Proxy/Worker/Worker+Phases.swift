@@ -30,6 +30,8 @@ extension Worker {
             applyFrontendRules(slot, &request),
             // Refuse a path that a server could read as one with another backend, or with none.
             admitRoute(slot, request),
+            // Refuse a body whose length exceeds the backend's limit.
+            admitBodyLength(slot, request),
             // Write the head for the server, with the frontend's header changes.
             var head = writeHead(slot, &request),
             // Apply the backend's rules to that head.
@@ -58,8 +60,7 @@ extension Worker {
         buffers.work(on: from, frontend: exchanges[slot].frontend, client: connections[connection].peer)
         let outcome = buffers.bytes(from) { bytes -> Result<RequestHead, Refusal> in
             do throws(Refusal) {
-                return .success(
-                    try RequestHead.parse(bytes, into: &fields, bodyMax: limits.requestBodyBytesMax))
+                return .success(try RequestHead.parse(bytes, into: &fields, bodyMax: bodyBytesMax))
             } catch {
                 return .failure(error)
             }
@@ -176,6 +177,16 @@ extension Worker {
     }
 
     // MARK: the head and the body
+
+    @inline(__always) private mutating func admitBodyLength(_ slot: ExchangeSlot, _ request: IncomingRequest) -> Bool {
+        guard request.head.framing.kind == .length, request.hasBackend,
+            request.head.framing.remaining > backends[Int(exchanges[slot].backend)].bodyBytesMax
+        else { return true }
+        exchanges[slot].hasBackend = true
+        countRefusal(slot, request)
+        refuse(slot, .bodySize)
+        return false
+    }
 
     private mutating func writeHead(_ slot: ExchangeSlot, _ request: inout IncomingRequest) -> HeadWriter? {
         guard request.hasBackend else {

@@ -26,7 +26,7 @@ extension Worker {
         exchanges[slot].framed = Int32(end)
         exchanges[slot].awaitsContinue = false
         exchanges[slot].bodyBytes += UInt64(end)
-        let isTooLarge = exchanges[slot].bodyBytes > limits.requestBodyBytesMax
+        let isTooLarge = exchanges[slot].bodyBytes > backends[Int(exchanges[slot].backend)].bodyBytesMax
         guard exchanges[slot].requestFramer.isBroken || isTooLarge else { return true }
         connections[connection].channel.stream?.countReset()
         let refusal = isTooLarge ? .bodySize : exchanges[slot].requestFramer.refusal

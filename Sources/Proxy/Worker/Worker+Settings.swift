@@ -13,6 +13,7 @@ extension Worker {
             sentFields = FieldTable(max: settings.limits.sentFieldsMax)
         }
         limits = settings.limits
+        bodyBytesMax = limits.bodyBytesMax(ofAny: settings.backends.lazy.map(\.settings.rules))
         log.isOn = settings.accessLog != nil
         log.keepsQuery = settings.accessLog?.keepsQuery ?? true
         history.turn(on: settings.keepsRequests)
@@ -34,6 +35,7 @@ extension Worker {
         retireLinks(of: entry.slot, unlessFitFor: entry.settings.rules)
         backends[entry.slot].assign(to: entry.settings, nowMs: nowMs)
         backends[entry.slot].adopt(entry.settings, timeouts)
+        backends[entry.slot].bodyBytesMax = limits.bodyBytesMax(of: entry.settings.rules)
         tables.adopt(entry)
         secure(backend: entry.slot, entry.settings.tls)
         let (buffer, start) = (backends[entry.slot].host.buffer, Int(backends[entry.slot].host.start))

@@ -66,6 +66,8 @@ struct Worker: ~Copyable {
     }
 
     var limits: ProxyLimits
+    /// The largest request body that any backend accepts.
+    var bodyBytesMax = UInt64.max
     private let inMemory = InMemory()
     let reactor: Reactor
     let mailbox: Mailbox

@@ -161,6 +161,8 @@ struct BackendState {
     var schemeMistakes: UInt8 = 0
     /// The timeouts that apply to servers.
     var timeouts = ProxyTimeouts()
+    /// The backend's own limit on request bodies, or else the common one.
+    var bodyBytesMax = UInt64.max
 
     init(_ settings: BackendSettings, nowMs: UInt64) {
         key = StableHash.of(settings.name.utf8)

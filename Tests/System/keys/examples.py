@@ -165,7 +165,8 @@ SECTIONS: dict[str, tuple[str, dict[str, Any], dict[str, Any]]] = {
         "discover": {"name": "web.example", "port": 80}, "sendProxy": "v1", "stickCookie": "server", "adaptive": True,
         "hashOn": With("uri", {"balance": "hash"}), "hashBound": With("none", {"balance": "hash"}), "slowStart": "1s",
         "maxConnections": 50, "retries": {"max": 1}, "outlier": {}, "panicThreshold": "50%", "autoscale": SCALING,
-        "timeouts": {"server": "7s"}, "rules": [{"path": "/rule", "answer": 403}], "compress": True}),
+        "timeouts": {"server": "7s"}, "rules": [{"path": "/rule", "answer": 403}], "compress": True,
+        "limits": {"requestBody": "1B"}}),
     "backends[].tls": ("backends/0/tls", {"caFile": SHOP["file"], "name": "shop.example",
         "/backends/0/servers": servers(SECURE)}, {
         "caFile": BLOG["file"], "name": "blog.example", "verify": With(False, {"caFile": None}), "certificate": "../blog.pem",
@@ -188,6 +189,7 @@ SECTIONS: dict[str, tuple[str, dict[str, Any], dict[str, Any]]] = {
     "backends[].discover": ("backends/0/discover", {"name": "web.example"}, {"name": "www.example", "port": 80}),
     "backends[].stickCookie": ("backends/0/stickCookie", {"name": "server"}, {"name": "node"}),
     "backends[].retries": ("backends/0/retries", {}, {"max": 1}),
+    "backends[].limits": ("backends/0/limits", {}, {"requestBody": "1B"}),
     "backends[].outlier": ("backends/0/outlier", {"errors": 900}, {}),
     "backends[].timeouts": ("backends/0/timeouts", {}, TIMEOUTS),
     "backends[].autoscale": ("backends/0/autoscale", SCALING, {

@@ -165,6 +165,9 @@ extension Configuration {
                 "timeouts", \.timeouts, .ownTimeouts(Timeouts.backendKeyTable),
                 "Overrides the top-level `timeouts` for this backend.", onChange: .canary)
             Key(
+                "limits", object: \.settings.limits, BackendLimits.keyTable,
+                "Overrides the top-level `limits` for this backend.", onChange: .sample)
+            Key(
                 "reuse", \.settings.reuse, .choice("value of reuse"),
                 """
                 Reuse of server connections. `safe`: clients share idle connections, except those authenticated with

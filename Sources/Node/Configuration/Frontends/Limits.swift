@@ -38,7 +38,22 @@ extension ProxyLimits {
     }
 }
 
+extension BackendLimits {
+    static let keyTable = KeyTable("backends[].limits", "The limits of one backend.", BackendLimits()) {
+        Key(
+            "requestBody", optional: \.requestBodyBytesMax, .ownRequestBody,
+            "The maximum size of a request body, which may be above or below the top-level limit. `\"0B\"` accepts any size. By default the top-level `limits.requestBody`.",
+            onChange: .sample)
+    }
+}
+
 extension Form where Value == UInt64 {
+    fileprivate static var ownRequestBody: Form {
+        Form(.size, digested: { .text("\($0)") }) { setting, reader in
+            setting.bytes(0...(1 << 50), &reader.report).map { $0 == 0 ? .max : UInt64($0) }
+        }
+    }
+
     fileprivate static var requestBody: Form {
         Form(.size, digested: { .optional($0 == .max ? nil : "\($0)") }) { setting, reader in
             guard let size = setting.bytes(0...(1 << 50), &reader.report) else { return nil }

@@ -33,7 +33,7 @@ enum ForeignKeys {
     private static let elsewhere: [(words: String, advice: String)] = [
         ("stripprefix", #"give the backend rules: [{ path: "/api", stripPath: "/api" }]"#),
         ("middlewares", #"give the backend rules: [{ path: "/admin", answer: 403 }]"#),
-        ("clientmaxbodysize", #"write limits: { requestBody: "10MiB" } at the top level"#),
+        ("clientmaxbodysize", #"write limits: { requestBody: "10MiB" } in a backend, or at the top level"#),
         ("accesslog", #"write log: { access: { to: "/var/log/triad/access.log" } } at the top level"#),
         ("include includes import", "Triad reads one file: copy the keys into it, or generate the file from its parts"),
         (

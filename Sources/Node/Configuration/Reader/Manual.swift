@@ -123,6 +123,7 @@ package enum ConfigurationManual {
         Configuration.ServerCheck.keyTable.documented, HostName.keyTable.documented,
         Configuration.StickCookie.keyTable.documented, RetrySettings.keyTable.documented,
         OutlierSettings.keyTable.documented, Configuration.Timeouts.backendKeyTable.documented,
+        BackendLimits.keyTable.documented,
         ScalingRules.keyTable.documented, Configuration.DockerSection.keyTable.documented,
         Configuration.ResolversSection.keyTable.documented,
         Configuration.Timeouts.keyTable.documented,

@@ -156,7 +156,7 @@ struct MiddlewareRules {
         if let bytes = try options.number(key, in: 0...Int.max), bytes > 0, bytes < reader.requestBodyBytesMax {
             throw options.error(
                 key,
-                "Triad has one limit for all sites; set limits.requestBody to at most \"\(bytes)B\", or remove this option"
+                "labels can't limit uploads; set limits.requestBody to at most \"\(bytes)B\", or remove this option"
             )
         }
     }

@@ -1,0 +1,107 @@
+"""The keys that applications rely on: upload limits, collected bodies, waits for a server, and repaired responses."""
+
+import http.client
+import socket
+import threading
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import closing
+from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
+from pathlib import Path
+from zlib import crc32
+
+import pytest
+
+from harness import wait
+from harness.network import TIMEOUT
+
+APP = 8080
+
+
+class Application(BaseHTTPRequestHandler):
+    """Reads a body by its length or in chunks, and says how it came. `X-Respond` has header lines for the response."""
+
+    protocol_version = "HTTP/1.1"
+
+    def do_POST(self):
+        length = self.headers["Content-Length"]
+        body = self.rfile.read(int(length or 0))
+        while self.headers["Transfer-Encoding"] and (size := int(self.rfile.readline(), 16)):
+            body += self.rfile.read(size + 2)[:-2]
+        if self.headers["Transfer-Encoding"]:
+            self.rfile.readline()
+        text = f"{length} {crc32(body)}".encode()
+        self.send_response(200)
+        for line in self.headers.get_all("X-Respond", []):
+            self.send_header(*line.split(": ", 1))
+        self.send_header("Content-Length", str(len(text)))
+        self.end_headers()
+        self.wfile.write(text)
+
+    def log_message(self, *_):
+        pass
+
+
+class Stage:
+    """One node, with the application on its loopback."""
+
+    def __init__(self, cluster):
+        self.cluster, self.node, self.server = cluster, cluster.add_nodes(1)[0], None
+
+    def start_application(self):
+        with self.node.entered():
+            self.server = ThreadingHTTPServer(("127.0.0.1", APP), Application)
+        threading.Thread(target=self.server.serve_forever, args=[0.01], daemon=True).start()
+
+    def close(self):
+        if self.server:
+            self.server.shutdown()
+            self.server.server_close()
+        self.server = None
+
+    def start(self, frontend=None, sections=None, **keys):
+        self.start_application()
+        self.cluster.start(
+            vip=None,
+            workers=1,
+            frontends=[{"name": "http", "port": 80, "backend": "app"} | (frontend or {})],
+            backends=[{"name": "app", "servers": [f"127.0.0.1:{APP}"]} | keys],
+            **(sections or {}),
+        )
+
+    def connect(self):
+        with self.node.entered():
+            return socket.create_connection(("127.0.0.1", 80), TIMEOUT)
+
+    def post(self, body=b"", respond=()):
+        """Sends a list of byte strings in chunks. Returns the response, with its body in `text`."""
+        with closing(http.client.HTTPConnection("shop.example")) as connection:
+            connection.sock = self.connect()
+            connection.putrequest("POST", "/")
+            is_chunked = isinstance(body, list)
+            connection.putheader(*(("Transfer-Encoding", "chunked") if is_chunked else ("Content-Length", len(body))))
+            for line in respond:
+                connection.putheader("X-Respond", line)
+            connection.endheaders(body, encode_chunked=is_chunked)
+            response = connection.getresponse()
+            response.text = response.read().decode()
+            return response
+
+
+@pytest.fixture
+def stage(cluster):
+    with closing(Stage(cluster)) as stage:
+        yield stage
+
+
+def content(count):
+    return (bytes(range(251)) * (count // 251 + 1))[:count]
+
+
+def chunks(body):
+    return [body[at : at + 7_000] for at in range(0, len(body), 7_000)]
+
+
+def test_a_backend_s_upload_limit_replaces_the_cluster_s(stage):
+    stage.start(sections={"limits": {"requestBody": "1KiB"}}, limits={"requestBody": "4KiB"})
+    bodies = [content(4_096), [content(3_000)], content(4_097), [content(4_097)]]
+    assert [stage.post(body).status for body in bodies] == [200, 200, 413, 413]
