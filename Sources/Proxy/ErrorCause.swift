@@ -11,7 +11,7 @@ public enum ErrorCause: Int, CaseIterable, Sendable, BitwiseCopyable {
     case noServer, queueFull, queueTimeout, connectFailed, connectTimeout, serverHandshake
     case serverClosed, serverTimeout, serverAborted, serverDown, invalidResponse, serverError
     // The node.
-    case tunnelTimeout, outOfResources, compressionFailed, nodeStopped
+    case tunnelTimeout, outOfResources, compressionFailed, nodeStopped, bodyMemoryFull
 
     public init?(name: String) {
         guard let cause = Self.allCases.first(where: { $0.name == name }) else { return nil }
@@ -61,6 +61,7 @@ public enum ErrorCause: Int, CaseIterable, Sendable, BitwiseCopyable {
         case .outOfResources: "out-of-resources"
         case .compressionFailed: "compression-failed"
         case .nodeStopped: "node-stopped"
+        case .bodyMemoryFull: "body-memory-full"
         }
     }
 
@@ -82,7 +83,7 @@ public enum ErrorCause: Int, CaseIterable, Sendable, BitwiseCopyable {
         case .banned: "403, or reset"
         case .ruleLimit: "400, 500"
         case .authDenied: "the service's"
-        case .authFailed, .noServer, .queueFull, .queueTimeout: "503"
+        case .authFailed, .noServer, .queueFull, .queueTimeout, .bodyMemoryFull: "503"
         case .connectFailed, .serverHandshake: "502, 503"
         case .connectTimeout: "504, 503"
         case .serverClosed: "502"
@@ -128,6 +129,7 @@ public enum ErrorCause: Int, CaseIterable, Sendable, BitwiseCopyable {
         case .outOfResources: "the node ran out of ports, file descriptors or memory"
         case .compressionFailed: "the response couldn't be compressed"
         case .nodeStopped: "the node stopped or gave up the address"
+        case .bodyMemoryFull: "too many uploads are being collected, and this one was slow or waited too long"
         }
     }
 
@@ -165,6 +167,7 @@ public enum ErrorCause: Int, CaseIterable, Sendable, BitwiseCopyable {
         case .outOfResources: "raise LimitNOFILE, widen net.ipv4.ip_local_port_range, or free memory"
         case .compressionFailed: "check the node's free memory, or turn compression off"
         case .nodeStopped: "retry the request; the node's log says why"
+        case .bodyMemoryFull: "lower bufferBody, or limit each client with perSource"
         }
     }
 
@@ -180,7 +183,7 @@ public enum ErrorCause: Int, CaseIterable, Sendable, BitwiseCopyable {
         case .authDenied, .serverError: .none
         case .authFailed, .noServer, .connectFailed, .serverHandshake, .serverClosed, .serverAborted, .serverDown:
             .server
-        case .queueFull, .outOfResources: .resource
+        case .queueFull, .outOfResources, .bodyMemoryFull: .resource
         case .queueTimeout, .connectTimeout, .serverTimeout: .serverTimeout
         case .nodeStopped: .killed
         }
@@ -191,7 +194,7 @@ public enum ErrorCause: Int, CaseIterable, Sendable, BitwiseCopyable {
         switch self {
         case .invalidRequest, .requestTooLarge, .http2Error, .requestTimeout, .clientTimeout, .clientClosed, .banned,
             .ruleLimit, .authDenied, .authFailed, .serverTimeout, .serverAborted, .serverDown, .invalidResponse,
-            .serverError, .tunnelTimeout, .compressionFailed, .nodeStopped:
+            .serverError, .tunnelTimeout, .compressionFailed, .nodeStopped, .bodyMemoryFull:
             nil
         case .noRoute, .denied, .unauthorized, .passwordsBusy, .rateLimited, .connectionLimited: .request
         case .noServer, .connectFailed, .connectTimeout, .serverHandshake, .outOfResources: .connect
@@ -210,7 +213,7 @@ public enum ErrorCause: Int, CaseIterable, Sendable, BitwiseCopyable {
             .banned, .tunnelTimeout, .nodeStopped:
             .requestDenied
         case .noServer, .queueFull, .queueTimeout, .connectFailed, .connectTimeout, .serverClosed, .serverAborted,
-            .serverDown, .outOfResources, .compressionFailed:
+            .serverDown, .outOfResources, .compressionFailed, .bodyMemoryFull:
             .requestFailed
         }
     }

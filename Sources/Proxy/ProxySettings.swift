@@ -201,8 +201,10 @@ public struct BackendRules: Sendable, Equatable, BitwiseCopyable {
     public var isAdaptive = false
     public var retries = RetrySettings()
     public var limits = BackendLimits()
-    /// The largest Content-Length for which an idempotent request's body is kept for retries, in one of the worker's
-    /// large buffers if one is free. 0: only a body that fits into one buffer with the head.
+    /// A body up to this size is collected before a server is chosen (Worker+Bodies). At most `bufferedBytesLimit`.
+    public var bufferedBytesMax = 0
+    /// The largest Content-Length for which an idempotent request's body is kept for retries, while memory is ample.
+    /// 0: only a body that fits into one buffer with the head.
     public var replayBytesMax = 0
     /// Overrides the server timeouts of `ProxySettings.timeouts`: `queueMs`, `connectMs`, `serverMs`, `tunnelMs`,
     /// `halfClosedMs`, `idleServerMs`.
@@ -224,6 +226,9 @@ public struct BackendRules: Sendable, Equatable, BitwiseCopyable {
     /// Equal for backends that are configured with the same servers and no rules, so that a request reaches the same
     /// resource through either. nil for a backend with rules.
     public var serversHash: UInt64?
+
+    /// Such a body and its head fit into half of `ProxyLimits.workerBodyMemoryBytesMin`.
+    public static let bufferedBytesLimit = 16 << 20
 
     public init() {}
 }
@@ -363,6 +368,9 @@ public struct ProxyLimits: Sendable, Equatable {
     var workerPipesMax = ProxyLimits.pipesMax
     /// The interval at which non-empty queues are polled in case a wake-up was lost, in milliseconds.
     var queueTickMs = 20
+    /// The memory for the collected and replayable bodies of all workers. Fixed at startup.
+    var bodyMemoryBytes = 256 << 20
+    var workerBodyMemoryBytesMin = 64 << 20
 
     public init() {}
 
@@ -400,6 +408,12 @@ public struct ProxyLimits: Sendable, Equatable {
     /// Large buffers per worker, for bodies that exceed `bufferBytes`. Small buffers are used when none is free.
     static let largeBuffersMax = 32
     static let largeBufferBytes = 256 << 10
+    /// A client that takes longer than `slowBodyMs` for the next `bodyStepBytes` of a collected body may lose its memory
+    /// to another request.
+    static let bodyStepBytes: UInt64 = 64 << 10
+    static let slowBodyMs: UInt64 = 2_000
+    /// The interval at which a request that waits for body memory tries again.
+    static let bodyMemoryPollMs: UInt64 = 50
     /// Pipes per worker, of `pipeBytes` each, for splicing long streams. A stream is copied when no pipe is free.
     static let pipesMax = 128
     static let pipeBytes = 256 << 10

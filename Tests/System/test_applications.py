@@ -105,3 +105,37 @@ def test_a_backend_s_upload_limit_replaces_the_cluster_s(stage):
     stage.start(sections={"limits": {"requestBody": "1KiB"}}, limits={"requestBody": "4KiB"})
     bodies = [content(4_096), [content(3_000)], content(4_097), [content(4_097)]]
     assert [stage.post(body).status for body in bodies] == [200, 200, 413, 413]
+
+
+def test_a_collected_body_gets_its_length_and_a_larger_one_streams(stage):
+    stage.start({"http2": True}, bufferBody="1MiB")
+    for count in (1, 1_000, 16_384, 65_537, 1 << 20, (1 << 20) + 1, 3 << 20):
+        body = content(count)
+        assert stage.post(body).text == f"{count} {crc32(body)}"
+        expected = f"{count if count <= 1 << 20 else None} {crc32(body)}"
+        assert stage.post(chunks(body)).text == expected
+        file = stage.node.folder / "body"
+        file.write_bytes(body)
+        # From standard input, curl sends no length. Over HTTP/1.1 it waits for 100 Continue.
+        for version in ("--http1.1", "--http2-prior-knowledge"):
+            command = f"curl -sS {version} --expect100-timeout 600 -X POST -T - http://127.0.0.1/ <{file}"
+            assert stage.node.run("sh", "-c", command).expect() == expected
+
+
+def test_slow_uploads_stay_within_the_bound_while_a_visitor_is_served(stage):
+    def resident():
+        return max(int(Path(f"/proc/{pid}/statm").read_text().split()[1]) * 4_096 for pid in stage.node.pids())
+
+    stage.start(bufferBody="1MiB")
+    before, body = resident(), content(500_000)
+    uploads = [stage.connect() for _ in range(900)]
+    for upload in uploads:
+        upload.setblocking(False)
+        upload.send(b"POST / HTTP/1.1\r\nHost: a\r\nContent-Length: 1000000\r\n\r\n" + body)
+    wait("the memory to fill", lambda: resident() - before > 50 << 20)
+    assert stage.post(chunks(body)).text == f"{len(body)} {crc32(body)}"
+    # Each connection has its usual buffers too.
+    assert resident() - before < (256 + 64) << 20
+    assert sum(server["sessions"] for server in stage.node.servers()) == 0
+    for upload in uploads:
+        upload.close()

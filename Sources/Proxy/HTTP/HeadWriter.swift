@@ -102,6 +102,12 @@ struct HeadWriter {
         }
     }
 
+    mutating func append(_ pool: borrowing BufferPool, hexadecimal number: UInt64) {
+        for shift in stride(from: 60, through: 0, by: -4) where shift == 0 || number >> shift > 0 {
+            append(pool, byte: Self.digit(number >> shift & 0xf))
+        }
+    }
+
     /// An address without its port, as in X-Forwarded-For: `10.0.0.1`, `2001:db8::1` (RFC 5952).
     mutating func append(_ pool: borrowing BufferPool, _ address: SocketAddress) {
         if address.isIPv6 { return appendIPv6(pool, address) }

@@ -2,6 +2,7 @@
 //
 // A connection takes a buffer when bytes arrive and returns it when they have been sent, so an idle connection has
 // none. Small buffers are limited only by the number of connections, and there are a few large ones for long bodies.
+// `bodies` has those that hold a whole request. Large buffers have the lowest numbers, and small ones the highest.
 // The free list is LIFO, because the most recently used buffer is still in the cache. After a peak, `trim` returns
 // memory to the system gradually: freeing it at once would make a fluctuating load allocate for every request. Every
 // operation checks its bounds.
@@ -28,8 +29,11 @@ struct BufferRange: BitwiseCopyable {
 
 struct BufferPool: ~Copyable {
     let smallBytes: Int
+    let bodies: BodyBuffers
     private let capacity: Int
     private let memory: UnsafeMutablePointer<UnsafeMutableRawPointer?>
+    /// The sizes of the buffers below `firstSmall`.
+    private let sizes: UnsafeMutablePointer<Int32>
     /// Stacks of free small buffers: `free` holds those that have memory, and `bare` those whose memory was released.
     private let free: UnsafeMutablePointer<Int32>
     private let bare: UnsafeMutablePointer<Int32>
@@ -42,7 +46,7 @@ struct BufferPool: ~Copyable {
         /// The least that `free` was since the last `trim`.
         var leastFree = 0
         var bare = 0
-        var made = ProxyLimits.largeBuffersMax
+        var made = BufferPool.firstSmall
         /// A bit per large buffer.
         var freeLarge: UInt64 = (1 << UInt64(ProxyLimits.largeBuffersMax)) - 1
     }
@@ -52,35 +56,47 @@ struct BufferPool: ~Copyable {
     private static let countsBytes = 128
     /// Free small buffers that always keep their memory.
     private static let keptMin = 64
+    /// Leaves enough numbers for all body memory in the smallest buffers. A power of two.
+    private static let firstSmall = 4_096
 
-    /// - Parameter smallMax: an upper bound on the small buffers in use at one time.
-    init(smallBytes: Int, smallMax: Int) {
+    /// - Parameters:
+    ///   - smallMax: an upper bound on the small buffers in use at one time.
+    ///   - bodyMemoryBytes: the limit on all of `bodies`.
+    init(smallBytes: Int, smallMax: Int, bodyMemoryBytes: Int = 0) {
         precondition(ProxyLimits.largeBuffersMax < 64)
         self.smallBytes = smallBytes
-        capacity = smallMax + ProxyLimits.largeBuffersMax
+        capacity = smallMax + Self.firstSmall
         memory = .allocate(capacity: capacity)
+        sizes = .allocate(capacity: Self.firstSmall)
         free = .allocate(capacity: capacity)
         bare = .allocate(capacity: capacity)
         counts = UnsafeMutableRawPointer.allocate(byteCount: Self.countsBytes, alignment: Self.countsBytes)
             .bindMemory(to: Counts.self, capacity: 1)
         counts.initialize(to: Counts())
-        for slot in 0..<ProxyLimits.largeBuffersMax { (memory + slot).initialize(to: nil) }
+        memory.initialize(repeating: nil, count: Self.firstSmall)
+        sizes.initialize(repeating: Int32(ProxyLimits.largeBufferBytes), count: Self.firstSmall)
+        bodies = BodyBuffers(
+            bytesMax: bodyMemoryBytes, headBytes: smallBytes,
+            numbers: Int32(ProxyLimits.largeBuffersMax)..<Int32(Self.firstSmall), memory: memory, sizes: sizes)
     }
 
     deinit {
+        bodies.unmapAll()
         for slot in 0..<counts.pointee.made { memory[slot]?.deallocate() }
         memory.deallocate()
+        sizes.deallocate()
         free.deallocate()
         bare.deallocate()
         counts.deallocate()
     }
 
     /// Small buffers that have memory, taken or free.
-    var withMemory: Int { counts.pointee.made - ProxyLimits.largeBuffersMax - counts.pointee.bare }
+    var withMemory: Int { counts.pointee.made - Self.firstSmall - counts.pointee.bare }
 
     /// The number of buffers in use.
     var inUse: Int {
-        counts.pointee.made - counts.pointee.bare - counts.pointee.free - counts.pointee.freeLarge.nonzeroBitCount
+        let large = ProxyLimits.largeBuffersMax - counts.pointee.freeLarge.nonzeroBitCount
+        return withMemory - counts.pointee.free + large + bodies.inUse
     }
 
     // MARK: taking and giving
@@ -108,6 +124,7 @@ struct BufferPool: ~Copyable {
     /// Frees half of the buffers that have been unused since the last call, least recently used first.
     /// Called once a second, this returns a peak's memory within a few seconds.
     func trim() {
+        bodies.trim()
         let count = (counts.pointee.leastFree - Self.keptMin + 1) / 2
         counts.pointee.leastFree = counts.pointee.free
         guard count > 0 else { return }
@@ -135,9 +152,8 @@ struct BufferPool: ~Copyable {
     }
 
     func release(_ buffer: Int32) {
-        let slot = Int(buffer)
-        if isLarge(buffer) {
-            counts.pointee.freeLarge |= 1 << UInt64(slot)
+        if buffer < Self.firstSmall {
+            if isLarge(buffer) { counts.pointee.freeLarge |= 1 << UInt64(buffer) } else { bodies.release(buffer) }
             return
         }
         (free + counts.pointee.free).initialize(to: buffer)
@@ -162,7 +178,9 @@ struct BufferPool: ~Copyable {
 
     func isLarge(_ buffer: Int32) -> Bool { buffer < ProxyLimits.largeBuffersMax }
 
-    func size(_ buffer: Int32) -> Int { isLarge(buffer) ? ProxyLimits.largeBufferBytes : smallBytes }
+    func size(_ buffer: Int32) -> Int {
+        buffer >= Self.firstSmall ? smallBytes : Int(sizes[Int(buffer) & (Self.firstSmall - 1)])
+    }
 
     // MARK: connections
 

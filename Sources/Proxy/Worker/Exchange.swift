@@ -3,6 +3,7 @@
 //
 //   state       waits for                          timeout        on expiry
 //   head        the rest of the request head       request        408, closed
+//   collecting  the body, or memory for it         client         408 or 503, closed
 //   queued      a server below its limit           queue          503
 //   connecting  the server's accept                connect        another server, or 504
 //   exchanging  request body and response          client/server  408, 504 or closed; see below
@@ -13,6 +14,7 @@
 //    │          └──┴──────────┘ retry: connect failed, closed before a response byte, or redispatched
 //    └─▶ exchanging without a server: a local response is being sent
 //   After a login service has allowed a request, its exchange returns from exchanging to head (Worker+Logins).
+//   collecting follows head if the backend has `bufferBody` (Worker+Bodies).
 //   queued precedes connecting when every server is full. A TCP connection starts in connecting.
 //
 // In state exchanging, the first of these that applies sets the timeout: the client must read response bytes (client),
@@ -20,7 +22,7 @@
 // An idle two-way stream (`isIdleStream`) gets the longer of the two.
 
 enum ExchangeState: UInt8 {
-    case head, queued, connecting, exchanging, tunnel
+    case head, collecting, queued, connecting, exchanging, tunnel
 }
 
 /// One request, or a TCP connection as a whole. A plain value in a slab; one worker thread owns it.
@@ -52,8 +54,9 @@ struct Exchange: BitwiseCopyable {
     /// The offset of the request line in `request`, after any PROXY header.
     var lineStart: Int32 = 0
     var requestFramer = BodyFramer.empty
-    /// The bytes of the request body so far, including framing.
+    /// The bytes of the request body so far. Framing counts, unless it was removed during collection.
     var bodyBytes: UInt64 = 0
+    var bodyMemory = BodyMemoryUse.none
     /// The client holds back its body until it receives 100 Continue or times out.
     var awaitsContinue = false
     var keepsAlive = false
@@ -79,7 +82,7 @@ struct Exchange: BitwiseCopyable {
     /// The request is counted in `FrontendMetric.waiting`.
     var isWaiting = false
     var outcomeStage = OutcomeStage.none
-    /// When the request was handed to its backend.
+    /// When the request was handed to its backend. Before that: when it began to wait for body memory.
     var waitingSinceMs: UInt64 = 0
 
     // The response.

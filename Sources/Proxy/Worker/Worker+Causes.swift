@@ -22,7 +22,7 @@ extension Worker {
 
     private mutating func currentPhase(_ slot: ExchangeSlot) -> LogPhase {
         switch exchanges[slot].state {
-        case .head: .request
+        case .head, .collecting: .request
         case .queued: .queue
         case .connecting: .connect
         case .exchanging where !exchanges[slot].hasResponseHead: .head

@@ -41,6 +41,7 @@ extension Worker {
         }
         switch exchanges[slot].state {
         case .head: readRequest(connection)
+        case .collecting: if exchanges[slot].bodyMemory != .awaited { collect(slot) }
         case .queued, .connecting: break
         case .exchanging: pump(slot)
         case .tunnel: pumpTunnel(slot)
@@ -56,7 +57,7 @@ extension Worker {
         case .connecting, .exchanging:
             return !exchanges[slot].isTCP && exchanges[slot].link.isThere && !exchanges[slot].responseStarted
                 && backends[Int(exchanges[slot].backend)].rules.abortsOnClose
-        case .head, .tunnel: return false
+        case .head, .collecting, .tunnel: return false
         }
     }
 
@@ -110,7 +111,7 @@ extension Worker {
                 switch exchanges[slot].state {
                 case .exchanging: pump(slot)
                 case .tunnel: pumpTunnel(slot)
-                case .head, .queued, .connecting: break
+                case .head, .collecting, .queued, .connecting: break
                 }
             }
         }
@@ -174,6 +175,8 @@ extension Worker {
             counters.add(.refused)
             counters.add(.slowHeads)
             answer(slot, .error(.requestTimeout, .requestTimeout), keepingAlive: false)
+        case .collecting:
+            collectionTimedOut(slot)
         case .queued:
             queueTimedOut(slot)
         case .connecting:

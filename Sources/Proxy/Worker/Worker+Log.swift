@@ -71,6 +71,11 @@ extension Worker {
         }
     }
 
+    /// Adds the time for collecting the body to that for the head, so that it doesn't count as time in the queue.
+    func logCollected(_ slot: ExchangeSlot) {
+        log.update(exchanges[slot].logEntry) { $0.headMs += $0.lap(nowMs) }
+    }
+
     /// Records the chosen server and the time spent in the queue.
     @inline(__always) func logServer(_ slot: ExchangeSlot, _ server: Int) {
         log.update(exchanges[slot].logEntry) {

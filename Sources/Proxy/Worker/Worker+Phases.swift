@@ -40,7 +40,7 @@ extension Worker {
             adoptRequest(slot, head),
             // Choose an encoding for the response, if the backend or the frontend compresses.
             negotiateEncoding(slot, request),
-            // Append the body bytes that have already arrived.
+            // Append the body bytes that have already arrived, or collect the whole body first (Worker+Bodies).
             beginBody(slot, request)
         else { return }
         awaitOutcome(slot)
@@ -244,6 +244,10 @@ extension Worker {
         findKey(slot, request)
         findStick(slot, request.from)
         findPath(slot, request)
+        if collectsBody(slot, request) {
+            beginCollecting(slot)
+            return false
+        }
         guard gatherBody(slot) else { return false }
         // RFC 9110, 7.6.2: with Max-Forwards 0, the proxy responds itself. It lists no options and does not echo TRACE.
         guard request.head.maxForwards == 0 else { return true }

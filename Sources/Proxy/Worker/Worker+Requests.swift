@@ -1,7 +1,8 @@
 // Worker+Requests: forwards a request to its server as far as the sockets allow.
 //
 // The head and body are collected in `request` while they fit, so that one send carries both and the request can be
-// retried on another server. A larger body is forwarded directly from `input`, and cannot be retried.
+// retried on another server. A larger body is forwarded directly from `input`, and cannot be retried, unless
+// Worker+Bodies gives `request` a larger buffer.
 
 extension Worker {
     /// Appends the body bytes already received to the head, if they fit. Returns false if the request was refused.
@@ -28,8 +29,12 @@ extension Worker {
         exchanges[slot].bodyBytes += UInt64(end)
         let isTooLarge = exchanges[slot].bodyBytes > backends[Int(exchanges[slot].backend)].bodyBytesMax
         guard exchanges[slot].requestFramer.isBroken || isTooLarge else { return true }
-        connections[connection].channel.stream?.countReset()
-        let refusal = isTooLarge ? .bodySize : exchanges[slot].requestFramer.refusal
+        refuseRequestBody(slot, isTooLarge ? .bodySize : exchanges[slot].requestFramer.refusal)
+        return false
+    }
+
+    mutating func refuseRequestBody(_ slot: ExchangeSlot, _ refusal: Refusal) {
+        connections[exchanges[slot].connection].channel.stream?.countReset()
         if exchanges[slot].responseStarted || exchanges[slot].ready > 0 {
             notice(slot, .request(refusal))
             abort(slot, refusal.cause)
@@ -37,7 +42,6 @@ extension Worker {
             dropLink(slot)
             refuse(slot, refusal)
         }
-        return false
     }
 
     /// Normalizes the chunk framing in `input`. Returns the end of the body bytes received so far.
@@ -58,7 +62,7 @@ extension Worker {
         let connection = exchanges[slot].connection
         let request = exchanges[slot].request
         let count = Int(exchanges[slot].framed)
-        guard request.hasBuffer, Int(request.end) + count <= buffers.size(request.buffer) || enlarge(slot) else {
+        guard request.hasBuffer, Int(request.end) + count <= buffers.size(request.buffer) || keepForRetry(slot) else {
             return false
         }
         buffers.copy(
@@ -69,26 +73,6 @@ extension Worker {
         exchanges[slot].request.end += Int32(count)
         connections[connection].input.start += Int32(count)
         exchanges[slot].framed = 0
-        return true
-    }
-
-    /// Moves `request` to a large buffer, so that the whole request is kept for a retry. Returns false if the request
-    /// is not eligible or does not fit, or if no large buffer is free.
-    private mutating func enlarge(_ slot: ExchangeSlot) -> Bool {
-        let most = UInt64(backends[Int(exchanges[slot].backend)].rules.replayBytesMax)
-        let (request, framer) = (exchanges[slot].request, exchanges[slot].requestFramer)
-        guard most > 0, exchanges[slot].isIdempotent, !buffers.isLarge(request.buffer),
-            framer.isDone || framer.kind == .length
-        else { return false }
-        let toCome = framer.isDone ? 0 : framer.remaining
-        guard toCome <= most, exchanges[slot].bodyBytes + toCome <= most,
-            Int(request.end) + Int(exchanges[slot].framed) + Int(toCome) <= ProxyLimits.largeBufferBytes,
-            let large = buffers.acquireLarge()
-        else { return false }
-        let start = Int(request.start)
-        buffers.copy(request.buffer, start, to: large, start, count: request.count)
-        buffers.release(request.buffer)
-        exchanges[slot].request.buffer = large
         return true
     }
 
@@ -126,7 +110,7 @@ extension Worker {
                 if connections[connection].input.isEmpty { buffers.release(&connections[connection].input) }
                 return
             } else {
-                guard readBody(slot) else { return }
+                guard receiveBody(slot), frameBody(slot) else { return }
             }
         }
     }
@@ -138,6 +122,7 @@ extension Worker {
         switch buffers.send(&links[link].channel, unsent, count: unsent.count) {
         case .moved(let count):
             exchanges[slot].requestSent += Int32(count)
+            if buffers.bodies.contains(unsent.buffer), count == unsent.count { releaseSentBody(slot) }
             return true
         case .wouldBlock, .ended: break
         case .failed:
@@ -171,10 +156,10 @@ extension Worker {
         links[link].channel.peerClosed = true
     }
 
-    /// Receives and frames more of the body; false to stop pumping.
-    private mutating func readBody(_ slot: ExchangeSlot) -> Bool {
+    /// Ensures that `input` has bytes; false if it must wait for them, or if the exchange has ended.
+    mutating func receiveBody(_ slot: ExchangeSlot) -> Bool {
         let connection = exchanges[slot].connection
-        if connections[connection].input.isEmpty {
+        while connections[connection].input.isEmpty {
             guard connections[connection].channel.isReadable else {
                 buffers.release(&connections[connection].input)
                 awaitClient(connection)
@@ -183,14 +168,14 @@ extension Worker {
             prepareInput(slot)
             switch receive(connection) {
             case .moved(let count): clientMoved(slot, count)
-            case .wouldBlock: return readBody(slot)
+            case .wouldBlock: continue
             case .ended, .failed:
                 // The server must not mistake a partial body for a complete one.
                 abort(slot, .clientClosed)
                 return false
             }
         }
-        return frameBody(slot)
+        return true
     }
 
     /// Gives the empty `input` a small or large buffer, depending on the size of the remaining body.

@@ -26,6 +26,7 @@
 //   Worker+Gates        the checks of a rule that a request must pass; rate limits
 //   Worker+Passwords    basic authentication
 //   Worker+Logins       forward authentication
+//   Worker+Bodies       collecting a request's body, and keeping it for retries
 //   Worker+Requests     forwarding a request to its server
 //   Worker+Responses    forwarding a response to its client
 //   Worker+Compression  compressing responses
@@ -109,6 +110,9 @@ struct Worker: ~Copyable {
     let index: Int
     let wakes: [Int32]
     var waits = WaitTable()
+    /// The exchanges that are collecting into body memory, ordered by their last progress, and the table of that list.
+    var collectors = WaitQueue()
+    var collectorTable = WaitTable()
     /// The slots of the backends whose queues must be served in this turn.
     var dueQueues: ContiguousArray<Int32> = []
     var queueTickMs: UInt64 = 0
@@ -260,7 +264,9 @@ struct Worker: ~Copyable {
         http2 = HTTP2Shared(headBytesMax: settings.limits.headBytesMax)
         let pool = BufferPool(
             smallBytes: max(settings.limits.bufferBytes, 4_096),
-            smallMax: 12 * connections + 12 + ProxyLimits.backendsMax + 2 * FrontendTables.buffersMax)
+            smallMax: 12 * connections + 12 + ProxyLimits.backendsMax + 2 * FrontendTables.buffersMax,
+            bodyMemoryBytes: max(
+                settings.limits.bodyMemoryBytes / max(shared.wakes.count, 1), settings.limits.workerBodyMemoryBytesMin))
         scratch = pool.acquire()
         certificateScratch = pool.acquire()
         date = BufferRange(buffer: pool.acquire(), start: 0, end: Int32(DateText.bytes))

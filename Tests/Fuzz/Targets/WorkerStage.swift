@@ -182,6 +182,7 @@ final class WorkerStage {
     private static func backend(_ kind: Int) -> BackendSettings {
         var backend = BackendSettings(name: "\(kind)")
         backend.speaksHTTP2 = kind == 1 || kind == 3
+        if kind == 1 || kind == 2 { backend.bufferedBytesMax = 32 << 10 }
         if kind == 2 || kind == 3 {
             var tls = TLSClientSettings(name: "a.example")
             (tls.trust, tls.protocols) = (.anyone, [kind == 3 ? "h2" : "http/1.1"])

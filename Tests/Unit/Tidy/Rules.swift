@@ -105,6 +105,7 @@ enum Rules {
         "Sources/Proxy/System/Reactor.swift",  // epoll's event array
         "Sources/Proxy/System/SocketAddress.swift",  // sockaddr
         "Sources/Proxy/System/System.swift",  // system calls
+        "Sources/Proxy/Memory/BodyBuffers.swift",  // mapped memory for the pool's tables
         "Sources/Proxy/Memory/BufferPool.swift",  // the buffers' memory, behind bounds checks
         "Sources/Proxy/Memory/Slab.swift",  // a table that is reserved but not touched
         "Sources/Proxy/TLS/KeyExchange.swift",  // OpenSSL's objects

@@ -146,6 +146,7 @@ LOADS = [
     Load("64k", "64 KiB", 64, path="/64k"),
     Load("1m", "1 MiB, 16 connections", 16, path="/1m"),
     Load("upload", "64 KiB upload", 32, path="/upload", lua=UPLOAD_LUA),
+    Load("buffered", "64 KiB upload, collected first", 32, path="/upload", lua=UPLOAD_LUA, rules="buffered"),
     Load("patterns", "small, 20 regular expressions", 64, rules="patterns"),
     Load("list", "small, a list of 1,000,000 networks", 64, rules="list"),
     Load("ratelimit", "small, a rate limit", 64, rules="ratelimit"),

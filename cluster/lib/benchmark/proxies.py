@@ -206,7 +206,8 @@ def start_triad(name, work, on_cores, settings, binary, extra=""):
   timeouts: {{ keepAlive: "300s" }},
   frontends: [{{ name: "front", address: "127.0.0.1", port: {port}, mode: "{settings.mode}", {tls} {rules}
     {"compress: true," if settings.compresses else ""} backend: "api" }}],
-  backends: [{{ name: "api", balance: "roundrobin", check: {{ type: "tcp", interval: "1s" }}, servers: [{servers}] }}],
+  backends: [{{ name: "api", balance: "roundrobin", check: {{ type: "tcp", interval: "1s" }}, servers: [{servers}],
+    {settings.rules.triad_backend} }}],
   {extra}
 }}
 """)

@@ -8,6 +8,8 @@ from dataclasses import dataclass, field
 @dataclass
 class Rules:
     triad: list[dict[str, object]] = field(default_factory=list)
+    # Keys of Triad's backend, each followed by a comma.
+    triad_backend: str = ""
     # Lines of the frontend; empty if haproxy lacks the feature.
     haproxy: str = ""
     nginx_http: str = ""
@@ -51,6 +53,8 @@ RULES = {
         nginx_http="limit_req_zone $binary_remote_addr zone=clients:8m rate=1000000r/s;",
         nginx_location="limit_req zone=clients burst=1000000 nodelay;",
     ),
+    # nginx collects bodies by default. haproxy collects only one buffer.
+    "buffered": Rules(triad_backend='bufferBody: "1MiB",'),
     "auth": Rules(
         triad=[{"forwardAuth": {"backend": "api", "path": "/verify", "copyHeaders": ["Remote-User"]}}],
         nginx_server="""

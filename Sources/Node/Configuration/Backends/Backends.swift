@@ -134,8 +134,13 @@ extension Configuration {
                 "retries", object: \.settings.retries, RetrySettings.keyTable,
                 "Limits on retrying failed requests on other servers.", onChange: .canary)
             Key(
-                "replayBody", \.settings.replayBytesMax, .size(0...replayBodyMax),
-                "Request bodies up to this size (at most 192KiB) are buffered, so that they can be retried on another server.",
+                "bufferBody", \.settings.bufferedBytesMax, .size(0...BackendRules.bufferedBytesLimit),
+                "Collects a request body up to this size (at most 16MiB) before a server is chosen, and sends it with its length. Larger bodies, gRPC and upgrades stream.",
+                onChange: .canary
+            )
+            Key(
+                "replayBody", \.settings.replayBytesMax, .size(0...BackendRules.bufferedBytesLimit),
+                "Keeps a streamed request body up to this size (at most 16MiB), so that it can be retried on another server.",
                 onChange: .canary
             )
             Key(
@@ -185,9 +190,6 @@ extension Configuration {
                 "abortOnClose", \.settings.abortsOnClose, .flag,
                 "Aborts the request to the server when the client closes its connection.", onChange: .canary)
         }
-
-        /// Together with a typical request head, a body of this size fits one of a worker's large buffers.
-        private static let replayBodyMax = 192 << 10
     }
 
     package struct Server: Sendable, Equatable {

@@ -25,6 +25,7 @@ enum ForeignKeys {
         ("sticky cookie affinity", #"stickCookie: "server""#),
         ("ssl https", "tls: true"),
         ("gzip encode", "compress: true"),
+        ("proxyrequestbuffering requestbuffers httpbufferrequest", #"bufferBody: "1MiB""#),
         ("maxconn maxconns", "maxConnections: 1000"),
         ("accesslog", #"access: { to: "/var/log/triad/access.log" }"#),
     ]

@@ -1,0 +1,225 @@
+// Worker+Bodies: keeps a request's whole body in `request`. `bufferBody` collects it before a server is chosen, and
+// `replayBody` keeps it while it is forwarded. Both use the worker's body memory (`BodyBuffers`).
+//
+// A body that is being collected follows its head after a gap, without chunk framing. At the end, the head gets the
+// body's length and moves up to the body. If a chunked body turns out too large, the collected part becomes the beginning
+// of one chunk instead, and the rest streams.
+//
+//   free memory       a collected body                                          a body kept for retries
+//   half or more      gets a buffer for what has arrived, which doubles         gets a buffer, and keeps it
+//   less than half    needs a buffer for all that it may have                   streams, or is freed once it is sent
+//   too little        waits, and takes the memory of slow clients, who get 503
+//
+// So unfinished bodies never wait for each other in a circle, and only a client that keeps sending keeps its memory.
+
+/// How an exchange in state `collecting` uses the body memory.
+enum BodyMemoryUse: UInt8 {
+    case none
+    /// The client is filling a buffer. The exchange is in `Worker.collectors`.
+    case filling
+    case awaited
+}
+
+extension Worker {
+    /// Room for the size line of any chunk, or for a longer Content-Length line.
+    private static var gapBytes: Int32 { 20 }
+
+    // MARK: collecting
+
+    @inline(__always) mutating func collectsBody(_ slot: ExchangeSlot, _ request: IncomingRequest) -> Bool {
+        if request.head.framing.isDone { return false }
+        let most = UInt64(backends[Int(exchanges[slot].backend)].rules.bufferedBytesMax)
+        return most > 0 && request.head.framing.plainBytes <= most && !isConversation(request)
+    }
+
+    /// Whether the client may wait for a response before it ends its body.
+    @inline(never) private func isConversation(_ request: IncomingRequest) -> Bool {
+        if request.head.upgrades || request.head.maxForwards == 0 { return true }
+        return buffers.bytes(request.from) { bytes in
+            for index in 0..<fields.count where Bytes.equal(bytes, fields[index].nameRange, "content-type") {
+                let type = fields[index].value
+                if Bytes.equal(bytes, type.prefix(16), "application/grpc") { return true }
+                if Bytes.equal(bytes, type.prefix(20), "application/connect+") { return true }
+            }
+            return false
+        }
+    }
+
+    mutating func beginCollecting(_ slot: ExchangeSlot) {
+        guard Int(exchanges[slot].request.end + Self.gapBytes) <= buffers.smallBytes else {
+            return refuse(slot, .headSize)
+        }
+        exchanges[slot].request.end += Self.gapBytes
+        exchanges[slot].state = .collecting
+        if exchanges[slot].awaitsContinue, connections[exchanges[slot].connection].input.isEmpty {
+            var writer = HeadWriter(buffers, buffers.acquire())
+            writer.append(buffers, "HTTP/1.1 100 Continue\r\n\r\n")
+            exchanges[slot].response = writer.written()
+            exchanges[slot].ready = Int32(writer.at)
+            counters.response(status: 100, frontend: exchanges[slot].frontend)
+        }
+        exchanges[slot].awaitsContinue = false
+        collect(slot)
+    }
+
+    /// Receives the body as far as the socket and the memory allow. State: collecting.
+    mutating func collect(_ slot: ExchangeSlot) {
+        let generation = exchanges.generation(slot)
+        if exchanges[slot].ready > 0 {
+            startInactivityTimeout(slot)
+            pumpResponse(slot)
+            guard exchanges.isCurrent(slot, generation), exchanges[slot].ready == 0 else { return }
+            buffers.release(&exchanges[slot].response)
+        }
+        let backend = Int(exchanges[slot].backend)
+        let collectedMax = UInt64(backends[backend].rules.bufferedBytesMax)
+        while true {
+            let framer = exchanges[slot].requestFramer
+            let announced = exchanges[slot].bodyBytes + framer.plainBytes
+            if framer.isBroken || announced > backends[backend].bodyBytesMax {
+                setBodyMemory(slot, .none)
+                return refuseRequestBody(slot, framer.isBroken ? framer.refusal : .bodySize)
+            }
+            if framer.isDone || framer.plainBytes > 0 && announced > collectedMax { return endCollecting(slot) }
+            guard receiveBody(slot) else {
+                if exchanges.isCurrent(slot, generation) { startInactivityTimeout(slot) }
+                return
+            }
+            guard collectPiece(slot) else { return awaitBodyMemory(slot) }
+        }
+    }
+
+    /// Consumes the next content or framing in `input`. Returns false if there is no memory for it.
+    private mutating func collectPiece(_ slot: ExchangeSlot) -> Bool {
+        let connection = exchanges[slot].connection
+        let input = connections[connection].input
+        let count = Int(min(exchanges[slot].requestFramer.plainBytes, UInt64(input.count)))
+        let before = exchanges[slot].bodyBytes
+        if Int(exchanges[slot].request.end) + count > buffers.size(exchanges[slot].request.buffer) {
+            let needed = Int(before) + count
+            let reserved = buffers.bodies.isAmple(with: needed) ? needed : largestBody(slot)
+            guard moveRequest(slot, toBufferFor: reserved) else { return false }
+            setBodyMemory(slot, .filling)
+        }
+        let piece = buffers.bytes(input) { exchanges[slot].requestFramer.step($0, from: 0) }
+        connections[connection].input.start += Int32(piece.end)
+        let request = exchanges[slot].request
+        buffers.copy(input.buffer, Int(input.start), to: request.buffer, Int(request.end), count: count)
+        exchanges[slot].request.end += Int32(count)
+        exchanges[slot].bodyBytes += UInt64(count)
+        let hasProgressed = exchanges[slot].bodyBytes / ProxyLimits.bodyStepBytes > before / ProxyLimits.bodyStepBytes
+        if hasProgressed, exchanges[slot].bodyMemory == .filling { setBodyMemory(slot, .filling) }
+        return true
+    }
+
+    /// The size that the collected body may reach.
+    private mutating func largestBody(_ slot: ExchangeSlot) -> Int {
+        let framer = exchanges[slot].requestFramer
+        let most = backends[Int(exchanges[slot].backend)].rules.bufferedBytesMax
+        return framer.kind == .length ? min(Int(exchanges[slot].bodyBytes + framer.remaining), most) : most
+    }
+
+    /// Completes the head, and finds a server.
+    private mutating func endCollecting(_ slot: ExchangeSlot) {
+        setBodyMemory(slot, .none)
+        let request = exchanges[slot].request
+        let lineStart = Int(exchanges[slot].lineStart)
+        let bodyStart = Int(request.end) - Int(exchanges[slot].bodyBytes)
+        var head = HeadWriter(buffers, buffers.acquire())
+        head.append(buffers, request.part(0..<lineStart))
+        Rewrite.collectedRequest(
+            request.part(lineStart..<bodyStart - Int(Self.gapBytes)), bodyBytes: exchanges[slot].bodyBytes,
+            rest: exchanges[slot].requestFramer, buffers, into: &head)
+        let start = bodyStart - head.at
+        buffers.copy(head.buffer, 0, to: request.buffer, start, count: head.at)
+        buffers.release(head.buffer)
+        exchanges[slot].request.start = Int32(start)
+        exchanges[slot].lineStart += Int32(start)
+        let connection = exchanges[slot].connection
+        if connections[connection].input.isEmpty { buffers.release(&connections[connection].input) }
+        exchanges[slot].minimumRate.rest(nowMs: nowMs)
+        logCollected(slot)
+        awaitOutcome(slot)
+        findServer(slot)
+    }
+
+    mutating func collectionTimedOut(_ slot: ExchangeSlot) {
+        if exchanges[slot].bodyMemory == .awaited { return claimBodyMemory(slot) }
+        reportClientTimeout(slot)
+        guard exchanges[slot].ready == 0 else { return abort(slot, .clientTimeout) }
+        counters.add(.refused)
+        refuseCollected(slot, .error(.requestTimeout, .clientTimeout))
+    }
+
+    private mutating func refuseCollected(_ slot: ExchangeSlot, _ response: LocalResponse) {
+        setBodyMemory(slot, .none)
+        answer(slot, response, keepingAlive: false)
+    }
+
+    // MARK: memory
+
+    /// Setting `filling` again records progress.
+    mutating func setBodyMemory(_ slot: ExchangeSlot, _ use: BodyMemoryUse) {
+        if exchanges[slot].bodyMemory == .filling { collectorTable.remove(slot.index, from: &collectors) }
+        if use == .filling { collectorTable.append(slot.index, to: &collectors, nowUs: nowUs) }
+        exchanges[slot].bodyMemory = use
+    }
+
+    /// Returns false if there is no memory for a body of this size.
+    private mutating func moveRequest(_ slot: ExchangeSlot, toBufferFor bodyBytes: Int) -> Bool {
+        guard let larger = buffers.bodies.acquire(for: bodyBytes) else { return false }
+        let request = exchanges[slot].request
+        buffers.copy(request.buffer, Int(request.start), to: larger, Int(request.start), count: request.count)
+        buffers.release(request.buffer)
+        exchanges[slot].request.buffer = larger
+        return true
+    }
+
+    /// WHY a timer even for the first attempt: other requests can't be ended while this one's HTTP/2 session is read.
+    private mutating func awaitBodyMemory(_ slot: ExchangeSlot) {
+        let isFirst = exchanges[slot].bodyMemory != .awaited
+        if isFirst { exchanges[slot].waitingSinceMs = nowMs }
+        setBodyMemory(slot, .awaited)
+        exchanges[slot].minimumRate.rest(nowMs: nowMs)
+        timers.set(slot.timer, deadlineMs: nowMs + (isFirst ? 1 : ProxyLimits.bodyMemoryPollMs))
+        awaitClient(exchanges[slot].connection)
+    }
+
+    /// Ends the requests of slow clients until there is room for this body, and continues to collect it.
+    private mutating func claimBodyMemory(_ slot: ExchangeSlot) {
+        let full = LocalResponse.error(.noServer, .bodyMemoryFull)
+        guard nowMs - exchanges[slot].waitingSinceMs < UInt64(clientTimeouts(slot).clientMs) else {
+            return refuseCollected(slot, full)
+        }
+        let generation = exchanges.generation(slot)
+        let needed = largestBody(slot)
+        while !buffers.bodies.hasRoom(for: needed), collectors.count > 0,
+            nowUs - collectorTable.since(collectors) >= ProxyLimits.slowBodyMs * 1_000
+        {
+            refuseCollected(ExchangeSlot(Int(collectors.first)), full)
+        }
+        if exchanges.isCurrent(slot, generation) { collect(slot) }
+    }
+
+    // MARK: retries
+
+    /// Moves `request` to a buffer that holds the whole request, so that it can be sent again. Returns false if the
+    /// request is not eligible, or if memory is short.
+    mutating func keepForRetry(_ slot: ExchangeSlot) -> Bool {
+        let most = UInt64(backends[Int(exchanges[slot].backend)].rules.replayBytesMax)
+        let framer = exchanges[slot].requestFramer
+        guard exchanges[slot].isIdempotent, framer.isDone || framer.kind == .length,
+            !buffers.bodies.contains(exchanges[slot].request.buffer), framer.plainBytes <= most
+        else { return false }
+        let bodyBytes = exchanges[slot].bodyBytes + framer.plainBytes
+        return bodyBytes <= most && buffers.bodies.isAmple(with: Int(bodyBytes))
+            && moveRequest(slot, toBufferFor: Int(bodyBytes))
+    }
+
+    /// Frees a request that has been sent, if memory is short. It can't be retried then.
+    mutating func releaseSentBody(_ slot: ExchangeSlot) {
+        if buffers.bodies.isAmple() { return }
+        buffers.release(&exchanges[slot].request)
+        exchanges[slot].requestSent = 0
+    }
+}
