@@ -218,6 +218,8 @@ public struct BackendRules: Sendable, Equatable, BitwiseCopyable {
     public var abortsOnClose = false
     /// While no server accepts connections, requests wait for `ProxyTimeouts.queueMs` instead of failing.
     public var waitsForServers = false
+    /// Above 0, they wait this long, in milliseconds.
+    public var serverWaitMs = 0
     /// Only the first usable backup serves, not all of them together.
     public var usesOneBackup = false
     /// `Balance.hash` skips a server whose load exceeds this percentage of the mean load (above 100).

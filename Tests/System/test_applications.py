@@ -139,3 +139,14 @@ def test_slow_uploads_stay_within_the_bound_while_a_visitor_is_served(stage):
     assert sum(server["sessions"] for server in stage.node.servers()) == 0
     for upload in uploads:
         upload.close()
+
+
+def test_requests_wait_for_the_only_server_longer_than_the_queue_timeout(stage):
+    stage.start(waitForServer="10m", adaptive=True, timeouts={"queue": "100ms"})
+    stage.close()
+    with ThreadPoolExecutor() as pool:
+        posts = [pool.submit(stage.post, b"order")]
+        wait("the outage", lambda: stage.node.reports("wait for a server", "no server can serve"))
+        posts.append(pool.submit(stage.post, b"order"))
+        stage.start_application()
+        assert [post.result().status for post in posts] == [200, 200]

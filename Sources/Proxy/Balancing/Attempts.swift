@@ -9,6 +9,7 @@
 //   moved             idempotent, and its server is found down         another server, once
 //                     GET or HEAD, after a 5xx or silence (Adaptive)   another server, once
 //
+// With `waitForServer`, that timeout replaces the queue's once a request has found no server, or has been refused.
 // Every other case gives up. A step that isn't free counts against `retries.max` and the retry budget. A request is
 // repeatable (RFC 9110, 9.2.2) if it is still complete in its buffer, and is idempotent or hasn't reached the server.
 // A server timeout is never retried, because the server may be working on the request.
@@ -53,6 +54,10 @@ struct Attempts: BitwiseCopyable {
         var waitsForServers = false
         /// The backend uses one server at a time, and requests wait for that one.
         var isSingle = false
+        /// How long a request may wait for a server to come up; 0: as long as for a busy one.
+        var serverWaitMs: UInt64 = 0
+        /// The backend has a usable server, even if that is busy.
+        var hasServer = true
     }
 
     /// The pause after the last usable server has refused a connection.
@@ -75,12 +80,15 @@ struct Attempts: BitwiseCopyable {
     /// An earlier attempt may have delivered the request.
     private(set) var hasReachedServer = false
     private(set) var hasMoved = false
+    /// The request's wait ends after `Policy.serverWaitMs`.
+    private(set) var awaitsServer = false
 
     mutating func next(
         after failure: Failure, on server: Int32, _ policy: Policy, _ budget: inout RetryBudget, nowMs: UInt64
     ) -> Step {
         switch failure {
         case .notConnected(let isTimeout):
+            awaitServer(policy, nowMs: nowMs)
             if policy.isSingle, nowMs < queueDeadline(policy, nowMs: nowMs) {
                 forgetTimeout()
                 return .wait
@@ -134,9 +142,23 @@ struct Attempts: BitwiseCopyable {
 
     /// The end of the request's wait in the queue. Repeated waits for an unavailable server share one timeout.
     mutating func queueDeadline(_ policy: Policy, nowMs: UInt64) -> UInt64 {
+        if !policy.hasServer { awaitServer(policy, nowMs: nowMs) }
         let sharesTimeout = policy.isSingle || policy.waitsForServers
         if queueEndMs == 0 || !sharesTimeout { queueEndMs = nowMs + policy.queueMs }
         return queueEndMs
+    }
+
+    /// A later end for a wait that has timed out, if the busy servers have gone down meanwhile.
+    mutating func extendedDeadline(_ policy: Policy, nowMs: UInt64) -> UInt64? {
+        if awaitsServer || policy.hasServer { return nil }
+        awaitServer(policy, nowMs: nowMs)
+        return awaitsServer ? queueEndMs : nil
+    }
+
+    private mutating func awaitServer(_ policy: Policy, nowMs: UInt64) {
+        guard policy.serverWaitMs > 0, !awaitsServer else { return }
+        awaitsServer = true
+        queueEndMs = nowMs + policy.serverWaitMs
     }
 
     private func hasRetry(_ policy: Policy, servers: Int) -> Bool {

@@ -145,9 +145,12 @@ extension Worker {
     }
 
     mutating func retryPolicy(_ backend: Int) -> Attempts.Policy {
-        Attempts.Policy(
+        let serverWaitMs = UInt64(backends[backend].rules.serverWaitMs)
+        return Attempts.Policy(
             retriesMax: min(backends[backend].rules.retries.max ?? limits.retriesMax, ProxyLimits.attemptsMax - 1),
             queueMs: UInt64(backends[backend].timeouts.queueMs),
-            waitsForServers: backends[backend].rules.waitsForServers, isSingle: backends[backend].isSingle)
+            waitsForServers: backends[backend].rules.waitsForServers || serverWaitMs > 0,
+            isSingle: backends[backend].isSingle, serverWaitMs: serverWaitMs,
+            hasServer: !backends[backend].balancer.candidates.isEmpty)
     }
 }

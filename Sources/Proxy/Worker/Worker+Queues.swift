@@ -116,7 +116,12 @@ extension Worker {
 
     /// Refuses an exchange whose queue timeout has expired.
     mutating func queueTimedOut(_ slot: ExchangeSlot) {
+        let policy = retryPolicy(Int(exchanges[slot].backend))
+        if let deadlineMs = exchanges[slot].attempts.extendedDeadline(policy, nowMs: nowMs) {
+            return timers.set(slot.timer, deadlineMs: deadlineMs)
+        }
         abandonQueue(slot)
+        if exchanges[slot].attempts.awaitsServer { return refuseWithoutServer(slot, .noServer) }
         counters.add(.queueTimeouts, backend: Int(exchanges[slot].backend))
         refuseWithoutServer(slot, .queueTimeout)
     }

@@ -166,7 +166,7 @@ SECTIONS: dict[str, tuple[str, dict[str, Any], dict[str, Any]]] = {
         "hashOn": With("uri", {"balance": "hash"}), "hashBound": With("none", {"balance": "hash"}), "slowStart": "1s",
         "maxConnections": 50, "retries": {"max": 1}, "outlier": {}, "panicThreshold": "50%", "autoscale": SCALING,
         "timeouts": {"server": "7s"}, "rules": [{"path": "/rule", "answer": 403}], "compress": True,
-        "limits": {"requestBody": "1B"}}),
+        "limits": {"requestBody": "1B"}, "waitForServer": "1s"}),
     "backends[].tls": ("backends/0/tls", {"caFile": SHOP["file"], "name": "shop.example",
         "/backends/0/servers": servers(SECURE)}, {
         "caFile": BLOG["file"], "name": "blog.example", "verify": With(False, {"caFile": None}), "certificate": "../blog.pem",

@@ -18,9 +18,9 @@ extension Configuration.Backend {
     package var pinsRequests: Bool { [.hash, .first, .single].contains(settings.rules.balance) }
 
     /// Whether a server that fails the check can only be broken or busy. It may instead be a replica, or a discovered
-    /// address may belong to another application by now.
+    /// address may belong to another application by now. With `waitForServer`, it is expected to be starting.
     var mayFailOpen: Bool {
-        if isDiscovered || discovery != nil { return false }
+        if isDiscovered || discovery != nil || settings.rules.serverWaitMs > 0 { return false }
         switch check.kind {
         case .http(let http): return !http.selectsServers
         case .service(let service): return [.grpc, .tls].contains(service.service)

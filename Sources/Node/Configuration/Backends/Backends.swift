@@ -38,6 +38,7 @@ extension Configuration {
         // WHY not through the subscript: these are read for each server, and a key path is resolved at run time.
         package var name: String { settings.name }
         package var slowStartMs: Int { settings.rules.slowStartMs }
+        package var serverWaitMs: Int { settings.rules.serverWaitMs }
         package var outlier: OutlierSettings? { settings.rules.outlier }
 
         /// The indexes of the login services that the rules ask.
@@ -116,7 +117,7 @@ extension Configuration {
                 onChange: .canary.consent(if: .was("first"), Impact.addsWriter)
             )
             Key(
-                "slowStart", \.settings.slowStartMs, .slowStart,
+                "slowStart", \.settings.slowStartMs, .longDelay,
                 "The time over which a server that came up ramps up to its full weight. Off by default.",
                 onChange: .harmless)
             Key(
@@ -127,9 +128,14 @@ extension Configuration {
             Key(
                 "queue", \.settings.queueMax,
                 .number(0...65_536, "a queue length per worker (0 for no queue)"),
-                "The maximum number of requests per worker that wait while all servers are at `maxConnections`. Further requests get 503.",
+                "The maximum number of requests per worker that wait while all servers are at `maxConnections`, or for `waitForServer`. Further requests get 503.",
                 onChange: .canary
             )
+            Key(
+                "waitForServer", \.settings.serverWaitMs, .longDelay,
+                "While no server is up or accepts connections, requests of all methods and TCP connections wait in the queue for this long. Off by default.",
+                onChange: .harmless
+            ).unless { $0.settings.queueMax == 0 ? "needs a queue to wait in; remove queue: 0" : nil }
             Key(
                 "retries", object: \.settings.retries, RetrySettings.keyTable,
                 "Limits on retrying failed requests on other servers.", onChange: .canary)

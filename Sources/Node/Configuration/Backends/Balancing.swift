@@ -7,7 +7,7 @@ extension Configuration.Backend {
     /// Advice for the algorithm names of haproxy and nginx.
     static let otherBalances = [
         "source": "write balance: \"hash\", hashOn: \"source\"",
-        "ip_hash": "write balance: \"hash\", hashOn: \"source\"",
+        "ip_hash": "write balance: \"hash\", hashBound: \"none\"",
         "uri": "write balance: \"hash\", hashOn: \"uri\"", "least_conn": "write \"leastconn\"",
     ]
 
@@ -40,8 +40,8 @@ extension Form where Value == Int {
         }
     }
 
-    /// In milliseconds.
-    static var slowStart: Form {
+    /// Up to an hour, in milliseconds.
+    static var longDelay: Form {
         Form(.duration, digested: { .number($0) }) { setting, reader in
             setting.duration(.milliseconds(100)...(.seconds(3600)), &reader.report)?.wholeMilliseconds
         }

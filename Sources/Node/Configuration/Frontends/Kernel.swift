@@ -100,6 +100,7 @@ extension ConfigurationReader {
         let options = [
             (backend.tls != nil, "tls", unchanged), (backend.sendProxy != nil, "sendProxy", unchanged),
             (isLimited, "maxConnections", uncounted), (!backend.timeouts.isEmpty, "timeouts", untimed),
+            (backend.serverWaitMs > 0, "waitForServer", uncounted),
             (backend.outlier != nil, "outlier", unread),
             (backend.slowStartMs > 0, "slowStart", "the kernel's weights don't change gradually"),
             (

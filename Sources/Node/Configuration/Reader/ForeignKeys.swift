@@ -26,6 +26,7 @@ enum ForeignKeys {
         ("ssl https", "tls: true"),
         ("gzip encode", "compress: true"),
         ("proxyrequestbuffering requestbuffers httpbufferrequest", #"bufferBody: "1MiB""#),
+        ("lbtryduration", #"waitForServer: "20s""#),
         ("maxconn maxconns", "maxConnections: 1000"),
         ("accesslog", #"access: { to: "/var/log/triad/access.log" }"#),
     ]

@@ -63,6 +63,8 @@ package struct BackendFact: Fact {
     var avoidsSlowServers = false
     /// The file doesn't have `adaptive`, and the backend could use it.
     var lacksAdaptive = false
+    /// `waitForServer`, in milliseconds; 0 without it.
+    var serverWaitMs = 0
 
     package var problems: [Problem] { findings.map(\.ofBackend) }
 
@@ -126,11 +128,13 @@ package struct BackendFact: Fact {
         let all =
             "every request to its servers fails; check the servers' logs, and look for `refusal` and `shortage` in the nodes' logs"
         let why = outage ?? (failsEverything ? networkCause.map { "every request fails, \($0)" } ?? all : nil)
-        return why.map { Self.outage(of: name, $0) }
+        return why.map { Self.outage(of: name, $0, serverWaitMs: serverWaitMs) }
     }
 
-    static func outage(of backend: String, _ why: String) -> String {
-        "clients of backend \(backend) get errors: \(why)"
+    static func outage(of backend: String, _ why: String, serverWaitMs: Int = 0) -> String {
+        guard serverWaitMs > 0 else { return "clients of backend \(backend) get errors: \(why)" }
+        let wait = Quantity.textInSeconds(.milliseconds(serverWaitMs))
+        return "clients of backend \(backend) wait for a server, and get errors after \(wait): \(why)"
     }
 
     var failing: [Server] { servers.filter { !$0.isDown && $0.lately.isFailing(minute: $0.minute) } }
@@ -215,6 +219,7 @@ extension BackendFact {
             fact.missedByOwner = situation.missedByOwner[backend.name]
             fact.lossyOwner = situation.lossyOwner
             fact.isLimited = servers.backends[index].contains { $0.connectionsMax > 0 }
+            fact.serverWaitMs = backend.serverWaitMs
             fact.held = situation.held[backend.name] ?? []
             let isKnown = !situation.isCutOff || servers.backends[index].contains { $0.health != .unknown }
             fact.outage =

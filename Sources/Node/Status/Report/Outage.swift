@@ -63,9 +63,11 @@ extension ServerList {
     /// - Parameters:
     ///   - used: the indices of the backends that frontends send requests to.
     ///   - held: the names of the backends that are served anyway: by servers from before a reload, or by failing open.
-    package func outage(used: Set<Int>, held: Set<String>) -> String? {
+    ///   - serverWaitMs: the `waitForServer` of the backend with this index.
+    package func outage(used: Set<Int>, held: Set<String>, serverWaitMs: (Int) -> Int = { _ in 0 }) -> String? {
         for index in names.indices where used.contains(index) && !held.contains(names[index]) {
-            if let why = whyNobodyServes(index) { return BackendFact.outage(of: names[index], why) }
+            guard let why = whyNobodyServes(index) else { continue }
+            return BackendFact.outage(of: names[index], why, serverWaitMs: serverWaitMs(index))
         }
         return nil
     }
