@@ -150,3 +150,19 @@ def test_requests_wait_for_the_only_server_longer_than_the_queue_timeout(stage):
         posts.append(pool.submit(stage.post, b"order"))
         stage.start_application()
         assert [post.result().status for post in posts] == [200, 200]
+
+
+def test_redirects_lead_to_the_site_as_the_client_named_it(stage):
+    stage.start({"clientScheme": "https", "rules": [{"rewriteLocation": True, "setRequestHeaders": {"Host": "app.internal"}}]})
+    for sent, expected in {
+        f"http://127.0.0.1:{APP}/login?a=b": "/login?a=b",
+        f"http://127.0.0.1:{APP}": "/",
+        f"http://127.0.0.1:{APP}//other.example/": "/.//other.example/",
+        "http://Shop.example/login": "/login",
+        "http://app.internal/login": "/login",
+        "https://shop.example/login": None,
+        "http://shop.example:9000/": None,
+        "http://127.0.0.1:9000/": None,
+        "http://other.example/": None,
+    }.items():
+        assert stage.post(respond=[f"Location: {sent}"]).getheader("Location") == (expected or sent)

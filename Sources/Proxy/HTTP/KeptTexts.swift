@@ -9,6 +9,8 @@ struct KeptTexts: BitwiseCopyable {
     static let host = 0
     static let clientPrefix = 1
     static let serverPrefix = 2
+    /// `Rewrite.origin` has `host`, and in this slot the Host that the server got.
+    static let sentHost = 1
     private static let slotBytes = textBytesMax + 1
 
     private var buffer: Int32 = -1

@@ -23,6 +23,8 @@ public struct RequestRule: Sendable, Equatable {
     public var requestFields: [FieldChange] = []
     /// These also apply to responses that the proxy generates.
     public var responseFields: [FieldChange] = []
+    /// A server's redirects to itself, or to the site in the wrong scheme, lead to the site as the client named it.
+    public var repairsLocation = false
 
     public init() {}
 
@@ -64,7 +66,8 @@ public struct RequestRule: Sendable, Equatable {
     public var backends: [Int] { [backend, forwardAuth?.backend].compactMap(\.self) }
     /// Whether the rule matches every request.
     var isCommon: Bool { conditions.isEmpty && exceptions.isEmpty }
-    public var changesFields: Bool { !requestFields.isEmpty || !responseFields.isEmpty }
+    public var changesFields: Bool { !requestFields.isEmpty || changesResponses }
+    var changesResponses: Bool { !responseFields.isEmpty || repairsLocation }
 
     /// The maximum number of rules in one frontend or backend, and in all backends together.
     public static let countMax = 4_096

@@ -1,33 +1,71 @@
-// Rewrite+Location: maps a server's redirect back under the path prefix that a rule stripped or replaced. Pure except
-// for buffers. RFC 9110, 10.2.2.
+// Rewrite+Location: repairs a server's redirect. `origin` removes a scheme and host that the client can't use, and
+// `location` puts back the path prefix that a rule stripped or replaced. Pure except for buffers. RFC 9110, 10.2.2.
+
+/// What a server may call itself in a redirect, and how its client has come.
+struct RedirectOrigin {
+    /// The client's Host and the server's, as `KeptTexts.host` and `sentHost`.
+    let hosts: KeptTexts
+    let isClientSecure: Bool
+    let server: SocketAddress
+    /// The server's host name in the configuration; empty if it has none.
+    var serverName = BufferRange()
+}
 
 extension Rewrite {
-    /// Copies a response head with its Location rewritten. Returns false, and writes nothing, if the head has no
-    /// Location that points into the application.
-    /// - Parameters:
-    ///   - head: a complete head that the proxy wrote, so each line ends with CR LF.
-    ///   - server: a URL with this address and port becomes relative, because clients can't reach it.
+    /// Copies a response head with its Location reduced to a path, which the client resolves against its own URL. Returns
+    /// false, and writes nothing, unless the Location names the server, or leads an HTTPS client to its site without TLS.
+    /// - Parameter head: a complete head that the proxy wrote, so each line ends with CR LF.
+    static func origin(
+        _ head: BufferRange, _ origin: RedirectOrigin, _ pool: borrowing BufferPool, into writer: inout HeadWriter
+    ) -> Bool {
+        pool.bytes(head) { bytes in
+            guard let value = locationValue(bytes), let authority = authority(bytes, value),
+                isWrong(bytes, value, authority, origin, pool)
+            else { return false }
+            let path = authority.upperBound
+            writer.append(pool, head, 0..<value.lowerBound)
+            if bytes[path] != slash {
+                writer.append(pool, "/")
+            } else if beginsHost(bytes[path + 1]) {
+                writer.append(pool, "/.")
+            }
+            writer.append(pool, head, path..<bytes.count)
+            return true
+        }
+    }
+
+    private static func isWrong(
+        _ bytes: Span<UInt8>, _ url: Range<Int>, _ authority: Range<Int>, _ origin: RedirectOrigin,
+        _ pool: borrowing BufferPool
+    ) -> Bool {
+        let named = port(bytes, authority)
+        let serverPort = Int(clamping: origin.server.port)
+        let clientHost = origin.hosts.text(in: KeptTexts.host, pool)
+        if isSite(clientHost, bytes, authority, pool) {
+            return origin.isClientSecure && (Bytes.equal(bytes, url.prefix(5), "http:") || named == 80)
+        }
+        let sentHost = origin.hosts.text(in: KeptTexts.sentHost, pool)
+        if isSite(sentHost, bytes, authority, pool) { return true }
+        // Without a port, the client's host names another of its sites.
+        if isHost(clientHost, bytes, authority, pool) { return named == serverPort }
+        let standard = Bytes.equal(bytes, url.prefix(6), "https:") ? 443 : 80
+        guard named ?? standard == serverPort else { return false }
+        return isHost(sentHost, bytes, authority, pool) || isHost(origin.serverName, bytes, authority, pool)
+            || AddressText.parse(bytes, authority)?.hasSameHost(as: origin.server) == true
+    }
+
+    /// Copies a response head with the client's prefix in its Location. Returns false, and writes nothing, if the head
+    /// has no Location that points into the application.
+    /// - Parameter head: as for `origin`, which comes first.
     static func location(
-        _ head: BufferRange, _ kept: KeptTexts, server: SocketAddress, _ pool: borrowing BufferPool,
-        into writer: inout HeadWriter
+        _ head: BufferRange, _ kept: KeptTexts, _ pool: borrowing BufferPool, into writer: inout HeadWriter
     ) -> Bool {
         pool.bytes(head) { bytes in
             guard let value = locationValue(bytes) else { return false }
-            var (originEnd, pathStart) = (value.lowerBound, value.lowerBound)
+            var pathStart = value.lowerBound
             if let authority = authority(bytes, value) {
+                guard isSite(kept.text(in: KeptTexts.host, pool), bytes, authority, pool) else { return false }
                 pathStart = authority.upperBound
-                let requested = kept.text(in: KeptTexts.host, pool)
-                let isOwnHost = isHost(requested, bytes, authority, pool)
-                let (named, asked) = (port(bytes, authority), pool.bytes(requested) { port($0, 0..<$0.count) })
-                let standard = Bytes.equal(bytes, value.prefix(6), "https:") ? 443 : 80
-                // Behind TLS termination, an application may name the wrong one of the two standard ports.
-                if isOwnHost, named == asked || isStandard(named) && isStandard(asked) {
-                    originEnd = pathStart
-                } else if named ?? standard != Int(clamping: server.port) || isOwnHost && named == nil
-                    || !isOwnHost && AddressText.parse(bytes, authority)?.hasSameHost(as: server) != true
-                {
-                    return false
-                }
             } else if bytes[pathStart] != slash {
                 // The client resolves a relative reference against its own URL, which has the prefix.
                 return false
@@ -37,13 +75,11 @@ extension Rewrite {
             guard pool.equals(bytes, pathStart..<rest, inner), rest == value.upperBound || endsSegment(bytes[rest])
             else { return false }
             let outer = kept.text(in: KeptTexts.clientPrefix, pool)
-            writer.append(pool, head, 0..<originEnd)
+            writer.append(pool, head, 0..<pathStart)
             writer.append(pool, outer)
             if outer.count == 1 {
-                // The prefix is `/`. A second slash or a backslash would begin a host name.
-                while bytes[rest] == slash || bytes[rest] == UInt8(ascii: "\\") || bytes[rest] == Bytes.tab {
-                    rest += 1
-                }
+                // The prefix is `/`.
+                while beginsHost(bytes[rest]) { rest += 1 }
             }
             writer.append(pool, head, rest..<bytes.count)
             return true
@@ -56,11 +92,27 @@ extension Rewrite {
         byte == slash || byte == UInt8(ascii: "?") || byte == UInt8(ascii: "#")
     }
 
+    /// Whether a browser could read a host name after a leading slash and this byte.
+    private static func beginsHost(_ byte: UInt8) -> Bool {
+        byte == slash || byte == UInt8(ascii: "\\") || byte == Bytes.tab
+    }
+
+    /// Whether the authority has the name and port of a Host header. Behind TLS termination, an application may name the
+    /// wrong one of the two standard ports.
+    private static func isSite(
+        _ host: BufferRange, _ bytes: Span<UInt8>, _ authority: Range<Int>, _ pool: borrowing BufferPool
+    ) -> Bool {
+        guard isHost(host, bytes, authority, pool) else { return false }
+        let named = port(bytes, authority)
+        let asked = pool.bytes(host) { port($0, 0..<$0.count) }
+        return named == asked || isStandard(named) && isStandard(asked)
+    }
+
     private static func isHost(
         _ host: BufferRange, _ bytes: Span<UInt8>, _ authority: Range<Int>, _ pool: borrowing BufferPool
     ) -> Bool {
         let name = RouteTable.name(bytes, authority)
-        guard Bytes.isAuthority(bytes, authority) else { return false }
+        guard !host.isEmpty, Bytes.isAuthority(bytes, authority) else { return false }
         return pool.bytes(host) { host in
             RouteTable.name(host, 0..<host.count).count == name.count
                 && RuleTable.isEqual(host.extracting(first: name.count), bytes, name.lowerBound, true)
@@ -75,10 +127,15 @@ extension Rewrite {
 
     private static func isStandard(_ port: Int?) -> Bool { port == nil || port == 80 || port == 443 }
 
-    private static func locationValue(_ bytes: Span<UInt8>) -> Range<Int>? {
+    private static func locationValue(_ bytes: Span<UInt8>) -> Range<Int>? { value(after: "location:", in: bytes) }
+
+    /// The value of a header in a head that the proxy wrote.
+    /// - Parameter name: in lower case, with its colon.
+    static func value(after name: StaticString, in bytes: Span<UInt8>) -> Range<Int>? {
         var start = 0
         while start < bytes.count, let end = Bytes.find(Bytes.cr, bytes, start..<bytes.count) {
-            if Bytes.equal(bytes, start..<start + 9, "location:") { return Bytes.trimmed(bytes, start + 9..<end) }
+            let nameEnd = start +| name.utf8CodeUnitCount
+            if Bytes.equal(bytes, start..<nameEnd, name) { return Bytes.trimmed(bytes, nameEnd..<end) }
             start = end + 2
         }
         return nil

@@ -27,12 +27,13 @@ extension RuleTable {
             addGates(of: rule, to: &entry, firstLimit: firstLimit, slots, &texts, pool)
             entry.requestChanges = append(rule.requestFields, of: rule, entry, &texts, pool)
             entry.responseChanges = append(rule.responseFields, of: rule, entry, &texts, pool)
+            entry.repairsLocation = rule.repairsLocation
             entry.steers = rule.isGate || rule.answer != nil || rule.backend != nil || rule.path != nil
             entry.replacesHeaders = rule.requestFields.contains { $0.kind != .add }
             entry.removesHeaders = rule.requestFields.contains { $0.kind == .remove }
             // Removing a request header protects the server, as a guard does.
             let onlyRemoves =
-                !entry.steers && rule.responseFields.isEmpty && rule.requestFields.allSatisfy { $0.kind == .remove }
+                !entry.steers && !rule.changesResponses && rule.requestFields.allSatisfy { $0.kind == .remove }
             if rule.isGuard || onlyRemoves { entry.readers = .any }
             entry.attention = Self.attention(of: rule)
             rules.append(entry)
@@ -41,7 +42,8 @@ extension RuleTable {
             if rule.isGuard || rule.answer != nil || entry.replacesHeaders { list.protectsServers = true }
             if rule.isGuard { list.lastGuard = Int32(clamping: rules.count - 1) }
             list.changesRequests = list.changesRequests || !rule.requestFields.isEmpty
-            list.changesResponses = list.changesResponses || !rule.responseFields.isEmpty
+            list.changesResponses = list.changesResponses || rule.changesResponses
+            list.readsResponses = list.readsResponses || rule.repairsLocation
             let headers = rule.examinedHeaders
             list.dropsTrailers = list.dropsTrailers || list.changesRequests || rule.isGuard && !headers.isEmpty
             list.readsCertificate = list.readsCertificate || headers.contains(where: RequestRule.isCertificateHeader)

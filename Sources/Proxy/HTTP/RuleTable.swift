@@ -12,6 +12,8 @@ struct RuleList: BitwiseCopyable {
     var attention = RuleTable.Attention.none
     var changesRequests = false
     var changesResponses = false
+    /// A rule acts on the values of a server's response headers.
+    var readsResponses = false
     /// A rule examines a header that describes the client's certificate.
     var readsCertificate = false
     /// Some servers merge trailers into the headers, so a trailer could bring a header that the rules set or deny.
@@ -81,6 +83,7 @@ struct RuleTable {
         /// Ranges in `changes`.
         var requestChanges = 0..<0
         var responseChanges = 0..<0
+        var repairsLocation = false
         /// The rule sets or removes request headers, so that servers can trust them.
         var replacesHeaders = false
         var removesHeaders = false

@@ -240,6 +240,7 @@ extension Worker {
     private mutating func beginBody(_ slot: ExchangeSlot, _ request: IncomingRequest) -> Bool {
         sampleRequest(slot, request, status: 0)
         noteResource(slot, request)
+        if exchanges[slot].rules.repairsLocation { keepHosts(slot, request) }
         finishHead(slot, request)
         findKey(slot, request)
         findStick(slot, request.from)

@@ -37,7 +37,7 @@ extension Worker {
         adoptResponse(slot, &response)
         // Write the head for the client.
         var head = writeResponseHead(slot, &response)
-        // Map a redirect back under the client's path prefix, apply the header rules, and pass on renewed cookies.
+        // Repair a redirect, apply the header rules, and pass on renewed cookies.
         changeResponse(slot, &head)
         // Decide whether to compress the body, and say so in the head.
         compressResponse(slot, &response, &head)

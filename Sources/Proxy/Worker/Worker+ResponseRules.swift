@@ -19,13 +19,36 @@ extension Worker {
         }
         buffers.release(&exchanges[slot].rules.responseEdits)
         if edits.at > 0 { exchanges[slot].rules.responseEdits = edits.written() } else { buffers.release(edits.buffer) }
-        return exhausted.map { .patternLimit(rule: $0 - Int(list.rules.first)) }
+        if let exhausted { return .patternLimit(rule: exhausted - Int(list.rules.first)) }
+        return list.readsResponses && asked.head.hasBuffer ? recordRepairs(slot, of: list, asked) : nil
+    }
+
+    /// Notes what the matching rules do with the values of the server's headers.
+    private mutating func recordRepairs(_ slot: ExchangeSlot, of list: RuleList, _ asked: RuleRequest) -> RuleStop? {
+        for index in list.rules.range where tables.rules.rules[index].repairsLocation {
+            let matches = tables.rules.fits(tables.rules.rules[index], by: .usual, asked, fields, buffers)
+            if tables.rules.expressions.isExhausted { return .patternLimit(rule: index - Int(list.rules.first)) }
+            guard matches else { continue }
+            exchanges[slot].rules.repairsLocation = true
+        }
+        return nil
+    }
+
+    /// Keeps the Host of the client's head and that of the server's, for `repairsLocation`.
+    mutating func keepHosts(_ slot: ExchangeSlot, _ request: IncomingRequest) {
+        let asked = request.asked ?? ruleRequest(slot, request)
+        let sent = exchanges[slot].request.part(Int(exchanges[slot].lineStart)..<exchanges[slot].request.count)
+        let sentHost = buffers.bytes(sent) { Rewrite.value(after: "host:", in: $0) } ?? 0..<0
+        exchanges[slot].rules.hosts.keep(asked.head.part(asked.authority), in: KeptTexts.host, buffers)
+        exchanges[slot].rules.hosts.keep(sent.part(sentHost), in: KeptTexts.sentHost, buffers)
+        exchanges[slot].rules.isClientSecure = asked.isSecure
     }
 
     /// Response phase: applies the rules to the written head of a server's response. If the result does not fit,
     /// `head` overflows.
     @inline(__always) mutating func changeResponse(_ slot: ExchangeSlot, _ head: inout HeadWriter) {
         guard exchanges[slot].rules.isActive else { return }
+        if !exchanges[slot].rules.hosts.isEmpty, !head.overflowed { changeOrigin(slot, &head) }
         changeLocation(slot, &head, of: .backend)
         changeLocation(slot, &head, of: .frontend)
         changeHeaders(slot, &head)
@@ -63,16 +86,33 @@ extension Worker {
         if !cookies.isEmpty { Rewrite.renew(cookies: cookies, in: &head, buffers) }
     }
 
+    /// Repairs the scheme and host of a redirect.
+    private mutating func changeOrigin(_ slot: ExchangeSlot, _ head: inout HeadWriter) {
+        guard buffers.bytes(head.written(), { Rewrite.value(after: "location:", in: $0) }) != nil else { return }
+        let server = Int(links[exchanges[slot].link].server)
+        var changed = HeadWriter(buffers, buffers.acquire())
+        if let name = serverNames[server].host { for byte in name.utf8 { changed.append(buffers, byte: byte) } }
+        let origin = RedirectOrigin(
+            hosts: exchanges[slot].rules.hosts, isClientSecure: exchanges[slot].rules.isClientSecure,
+            server: servers[server].address, serverName: changed.written())
+        let start = changed.at
+        let isChanged = Rewrite.origin(head.written(), origin, buffers, into: &changed)
+        if isChanged { replace(&head, with: changed, from: start) }
+        buffers.release(changed.buffer)
+    }
+
     /// Maps a redirect back under the prefix that the client used, if a rule has `locationPrefix`.
     private mutating func changeLocation(_ slot: ExchangeSlot, _ head: inout HeadWriter, of stage: RuleStage) {
         let kept = exchanges[slot].rules.locations[Int(stage.rawValue)]
         guard !kept.isEmpty, !head.overflowed else { return }
         var changed = HeadWriter(buffers, buffers.acquire())
-        let server = servers[Int(links[exchanges[slot].link].server)].address
-        if Rewrite.location(head.written(), kept, server: server, buffers, into: &changed), !changed.overflowed {
-            head.rewind(to: 0)
-            head.append(buffers, changed.written())
-        }
+        if Rewrite.location(head.written(), kept, buffers, into: &changed) { replace(&head, with: changed) }
         buffers.release(changed.buffer)
+    }
+
+    private mutating func replace(_ head: inout HeadWriter, with changed: HeadWriter, from start: Int = 0) {
+        if changed.overflowed { return }
+        head.rewind(to: 0)
+        head.append(buffers, changed.written(from: start))
     }
 }

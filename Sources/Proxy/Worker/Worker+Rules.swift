@@ -22,6 +22,10 @@ struct RuleProgress: BitwiseCopyable {
     var cookies = BufferRange()
     /// By `RuleStage`: the texts for mapping a redirect back.
     var locations = InlineArray<2, KeptTexts>(repeating: KeptTexts())
+    /// For a rule with `repairsLocation`: see `RedirectOrigin`.
+    var repairsLocation = false
+    var isClientSecure = false
+    var hosts = KeptTexts()
 
     subscript(stage: RuleStage) -> PassedGates {
         get { gates[Int(stage.rawValue)] }
@@ -37,6 +41,8 @@ struct RuleProgress: BitwiseCopyable {
 
     mutating func forgetLocations(_ pool: borrowing BufferPool) {
         for stage in locations.indices { locations[stage].release(pool) }
+        hosts.release(pool)
+        repairsLocation = false
     }
 
     mutating func release(_ pool: borrowing BufferPool) {

@@ -51,9 +51,21 @@ enum RewriteFuzz {
         var (texts, kept) = (TextStore(), KeptTexts())
         kept.keep(texts.store("a.example", pool), in: KeptTexts.host, pool)
         kept.keep(texts.store("/app", pool), in: KeptTexts.clientPrefix, pool)
-        let head = texts.store("HTTP/1.1 302 Found\r\nLocation: \(line)\r\n\r\n", pool)
+        var head = texts.store("HTTP/1.1 302 Found\r\nLocation: \(line)\r\n\r\n", pool)
+        var repaired = HeadWriter(pool, pool.acquire())
+        var hosts = KeptTexts()
+        hosts.keep(kept.text(in: KeptTexts.host, pool), in: KeptTexts.host, pool)
+        if Rewrite.origin(
+            head, RedirectOrigin(hosts: hosts, isClientSecure: true, server: client), pool, into: &repaired)
+        {
+            head = repaired.written()
+            let text = String(decoding: bytes(head, pool), as: UTF8.self)
+            try require(
+                text.prefixMatch(of: /[^\/]*\/1[^:]*:[ \t]*\/(?![\/\\\t])/.matchingSemantics(.unicodeScalar)) != nil,
+                "\(line) becomes \(text)")
+        }
         var writer = HeadWriter(pool, pool.acquire())
-        guard Rewrite.location(head, kept, server: client, pool, into: &writer) else { return }
+        guard Rewrite.location(head, kept, pool, into: &writer) else { return }
         let lines = bytes(writer.written(), pool).split(separator: Bytes.lf)
         try require(lines.count == 3, "\(line) changes the number of lines")
         let value = String(decoding: lines[1].dropFirst("Location:".count).drop(while: Bytes.isSpace), as: UTF8.self)

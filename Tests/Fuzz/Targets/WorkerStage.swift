@@ -165,6 +165,7 @@ final class WorkerStage {
             var rule = RequestRule()
             rule.path = PathChange(from: "/old", to: "/new")
             rule.path?.locationPrefix = "/old"
+            rule.repairsLocation = true
             rule.requestFields = [FieldChange(.set, "X-Id", RuleText([.value(.requestId), .value(.path)]))]
             rule.responseFields = [FieldChange(.add, "X-Client", RuleText([.value(.client)]))]
             var login = RequestRule()

@@ -120,7 +120,7 @@ extension Configuration {
                 """, onChange: .sample)
             Key(
                 "rewriteLocation", \.rewritesLocation, .flag,
-                "Reverses `stripPath` or `replacePath` in the `Location` header of responses, for an application under a sub-path.",
+                "Repairs redirects to the server's own address, or to `http://` behind HTTPS. It also reverses the rule's `stripPath` or `replacePath` in them, for an application under a sub-path.",
                 onChange: .canary
             )
             Key(
@@ -189,6 +189,7 @@ extension Configuration {
                 .init(backend: loginBackend, path: $0.path, copiedHeaders: $0.copiedHeaders)
             }
             rule.path = pathChange
+            rule.repairsLocation = rewritesLocation
             rule.requestFields = Self.ordered(fields.setInRequests + fields.addedToRequests, fields.removedFromRequests)
             rule.responseFields = Self.ordered(
                 fields.setInResponses + fields.addedToResponses, fields.removedFromResponses)

@@ -133,9 +133,11 @@ extension ConfigurationReader {
                 report.add(setting, "can add a query only if it replaces the whole path; use pathMatches")
             }
         }
-        guard rule.rewritesLocation, let setting = fields.optional("rewriteLocation") else { return }
-        guard let change, !change.replacesAll else {
-            return report.add(setting, "needs a prefix to put back; add stripPath, or replacePath with path")
+        guard rule.rewritesLocation, let setting = fields.optional("rewriteLocation"), let change else { return }
+        guard !change.replacesAll else {
+            return report.add(
+                setting, "can't reverse a pattern; use stripPath or replacePath with path, or give it a rule of its own"
+            )
         }
         if max(change.locationPrefix?.utf8.count ?? 0, change.to.utf8.count) > PathChange.locationPrefixBytesMax {
             report.add(setting, "needs prefixes of at most \(PathChange.locationPrefixBytesMax) bytes")

@@ -224,8 +224,8 @@ package struct Explanation {
         if let path = rule.path {
             let old = path.replacesAll ? "the path" : path.from
             actions.append(path.to.isEmpty ? "strips \(old)" : "replaces \(old) with \(path.to)")
-            if path.locationPrefix != nil { actions.append("rewrites Location") }
         }
+        if rule.repairsLocation { actions.append("rewrites Location") }
         for (changes, side) in [(rule.requestFields, "request"), (rule.responseFields, "response")]
         where !changes.isEmpty {
             actions.append("changes the \(side) headers \(changes.map(\.name).listed)")
