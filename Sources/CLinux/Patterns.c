@@ -2,6 +2,7 @@
 #include "Patterns.h"
 
 #include <dlfcn.h>
+#include <stdint.h>
 #include <stdlib.h>
 #include <string.h>
 
@@ -126,7 +127,7 @@ const uint8_t *clinux_matcher_group(const clinux_matcher *matcher, int number, s
     if (number < 0 || number >= matcher->pairs) return NULL;
     const size_t *pair = pcre2.get_ovector_pointer(matcher->data) + 2 * number;
     // Both offsets of an unset group are SIZE_MAX.
-    if (pair[0] >= pair[1]) return NULL;
+    if (pair[0] == SIZE_MAX || pair[0] > pair[1]) return NULL;
     *length = pair[1] - pair[0];
     return matcher->subject + pair[0];
 }

@@ -166,3 +166,20 @@ def test_redirects_lead_to_the_site_as_the_client_named_it(stage):
         "http://other.example/": None,
     }.items():
         assert stage.post(respond=[f"Location: {sent}"]).getheader("Location") == (expected or sent)
+
+
+def test_a_pattern_edits_each_line_of_a_header(stage):
+    cookies = {"^(session=.*)$": "{1}; Secure", "Domain=app": "Domain=shop.example"}
+    stage.start({"rules": [{"replaceResponseHeaders": {"Set-Cookie": cookies, "X-End": {"$": "!"}, "X-Long": {".+": "-"}}}]})
+    response = stage.post(respond=["set-cookie: session=1; Domain=app", "Set-Cookie: theme=dark", "X-End: a", "X-Long: abc"])
+    assert response.headers.get_all("Set-Cookie") == ["session=1; Domain=shop.example; Secure", "theme=dark"]
+    assert (response.getheader("X-End"), response.getheader("X-Long")) == ("a!", "-")
+
+
+def test_a_replacement_may_grow_a_head_but_not_add_a_line(stage):
+    stage.start({"rules": [{"replaceResponseHeaders": {"X-Long": {"(.+)": "{1}{1}"}}}]})
+    assert stage.post(respond=["X-Long: " + "a" * 5_000]).getheader("X-Long") == "a" * 10_000
+    assert stage.post(respond=["X-Long: " + "a" * 9_000]).status == 500
+    rules = [{"replaceResponseHeaders": {"X-Long": {"a": "b\r\nX-Other: c"}}}]
+    result = stage.node.reload(frontends=[stage.cluster.config["frontends"][0] | {"rules": rules}])
+    assert result.code != 0

@@ -25,6 +25,8 @@ public struct RequestRule: Sendable, Equatable {
     public var responseFields: [FieldChange] = []
     /// A server's redirects to itself, or to the site in the wrong scheme, lead to the site as the client named it.
     public var repairsLocation = false
+    /// These apply to a server's headers, before `responseFields`.
+    public var replacements: [FieldReplacement] = []
 
     public init() {}
 
@@ -67,7 +69,8 @@ public struct RequestRule: Sendable, Equatable {
     /// Whether the rule matches every request.
     var isCommon: Bool { conditions.isEmpty && exceptions.isEmpty }
     public var changesFields: Bool { !requestFields.isEmpty || changesResponses }
-    var changesResponses: Bool { !responseFields.isEmpty || repairsLocation }
+    var changesResponses: Bool { !responseFields.isEmpty || readsResponses }
+    var readsResponses: Bool { repairsLocation || !replacements.isEmpty }
 
     /// The maximum number of rules in one frontend or backend, and in all backends together.
     public static let countMax = 4_096
@@ -272,7 +275,10 @@ extension RequestRule {
             path?.from, path?.to, path?.locationPrefix, users?.realm, rateLimit?.header, forwardAuth?.path,
         ]
         let actions = (names.compactMap(\.self) + (forwardAuth?.copiedHeaders ?? [])).reduce(0) { $0 + $1.utf8.count }
-        let sum = conditions + changes + actions + (path?.template?.textBytes ?? 0)
+        let replaced = replacements.reduce(0) {
+            $0 + $1.name.utf8.count + $1.pattern.text.utf8.count + $1.text.textBytes
+        }
+        let sum = conditions + changes + actions + replaced + (path?.template?.textBytes ?? 0)
         guard case .redirection(let redirection) = answer else { return sum }
         return sum + redirection.target.textBytes
     }

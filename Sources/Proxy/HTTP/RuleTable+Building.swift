@@ -9,7 +9,7 @@ extension RuleTable {
         _ added: [RequestRule], slots: (Int) -> Int = { $0 }, _ texts: inout TextStore, _ pool: borrowing BufferPool
     ) -> RuleList {
         var list = RuleList()
-        let (first, firstLimit) = (rules.count, limits.count)
+        let (firstRule, firstLimit) = (rules.count, limits.count)
         for rule in added {
             var entry = Rule(backend: Int32(clamping: rule.backend.map(slots) ?? -1))
             entry.conditions = append(rule.conditions, &texts, pool)
@@ -28,6 +28,7 @@ extension RuleTable {
             entry.requestChanges = append(rule.requestFields, of: rule, entry, &texts, pool)
             entry.responseChanges = append(rule.responseFields, of: rule, entry, &texts, pool)
             entry.repairsLocation = rule.repairsLocation
+            entry.replacements = replacements.append(rule.replacements, rule: rules.count - firstRule)
             entry.steers = rule.isGate || rule.answer != nil || rule.backend != nil || rule.path != nil
             entry.replacesHeaders = rule.requestFields.contains { $0.kind != .add }
             entry.removesHeaders = rule.requestFields.contains { $0.kind == .remove }
@@ -43,12 +44,12 @@ extension RuleTable {
             if rule.isGuard { list.lastGuard = Int32(clamping: rules.count - 1) }
             list.changesRequests = list.changesRequests || !rule.requestFields.isEmpty
             list.changesResponses = list.changesResponses || rule.changesResponses
-            list.readsResponses = list.readsResponses || rule.repairsLocation
+            list.readsResponses = list.readsResponses || rule.readsResponses
             let headers = rule.examinedHeaders
             list.dropsTrailers = list.dropsTrailers || list.changesRequests || rule.isGuard && !headers.isEmpty
             list.readsCertificate = list.readsCertificate || headers.contains(where: RequestRule.isCertificateHeader)
         }
-        list.rules = TablePart(first..<rules.count)
+        list.rules = TablePart(firstRule..<rules.count)
         return list
     }
 

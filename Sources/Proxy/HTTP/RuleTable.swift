@@ -84,6 +84,8 @@ struct RuleTable {
         var requestChanges = 0..<0
         var responseChanges = 0..<0
         var repairsLocation = false
+        /// A range in `replacements`.
+        var replacements = 0..<0
         /// The rule sets or removes request headers, so that servers can trust them.
         var replacesHeaders = false
         var removesHeaders = false
@@ -157,6 +159,7 @@ struct RuleTable {
     var logins: ContiguousArray<Login> = []
     var identityNames: ContiguousArray<BufferRange> = []
     var expressions = ExpressionTable()
+    var replacements = ReplacementTable()
     var conditions: ContiguousArray<Condition> = []
     var exceptions: ContiguousArray<Range<Int>> = []
     var patterns: ContiguousArray<Pattern> = []

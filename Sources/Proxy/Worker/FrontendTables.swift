@@ -50,6 +50,14 @@ struct FrontendTables {
         backendSources[entry.slot] = BackendSource(entry: entry, version: version(isSame ? known?.version : nil))
     }
 
+    /// See `ReplacementTable.adopt`.
+    mutating func adopt(
+        replacements list: BufferRange, from earlier: ReplacementTable, _ adopted: inout [Int: Int],
+        _ pool: borrowing BufferPool
+    ) {
+        rules.replacements.adopt(list, from: earlier, &adopted, pool)
+    }
+
     private mutating func version(_ kept: Int32?) -> Int32 {
         if let kept { return kept }
         version = version % (.max - 1) + 1

@@ -226,7 +226,7 @@ extension Worker {
         installFirst(mail.sessionLease)
         for entry in mail.leaving { installLeaving(entry) }
         if let settings = mail.settings { install(settings) }
-        if mail.refreshesLists { tables.rebuild(&frontends, &backends, buffers) }
+        if mail.refreshesLists { rebuildTables() }
         if let bans = mail.bans { install(bans: bans) }
         if let servers = mail.servers { install(servers) }
         if !mail.changes.isEmpty { install(mail.changes) }

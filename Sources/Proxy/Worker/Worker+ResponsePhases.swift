@@ -38,7 +38,7 @@ extension Worker {
         // Write the head for the client.
         var head = writeResponseHead(slot, &response)
         // Repair a redirect, apply the header rules, and pass on renewed cookies.
-        changeResponse(slot, &head)
+        guard changeResponse(slot, &head) else { return false }
         // Decide whether to compress the body, and say so in the head.
         compressResponse(slot, &response, &head)
         // Put the head before the body bytes that have already arrived, so that one send carries both.
@@ -169,15 +169,33 @@ extension Worker {
 
     /// Copies the written head so that it ends where the received head ended, and marks it ready to send.
     private mutating func placeHead(_ slot: ExchangeSlot, _ head: HeadWriter, replacing from: BufferRange) -> Bool {
-        let start = Int(from.end) - head.at
+        var start = Int(from.end) - head.at
+        if start < BodyFramer.roomBytes, !head.overflowed {
+            start += shiftResponse(slot, by: Int(BodyFramer.roomBytes) - start)
+        }
         guard start >= 0, !head.overflowed else {
             badResponse(slot, .headSize)
             return false
         }
-        buffers.copy(head.buffer, 0, to: from.buffer, start, count: head.at)
+        buffers.copy(head.buffer, 0, to: exchanges[slot].response.buffer, start, count: head.at)
         exchanges[slot].response.start = Int32(start)
         exchanges[slot].ready = Int32(head.at)
         return true
+    }
+
+    /// Makes room before the received bytes, for a head that has grown more than expected. Returns how far they moved.
+    @inline(never) private mutating func shiftResponse(_ slot: ExchangeSlot, by distance: Int) -> Int {
+        let response = exchanges[slot].response
+        let end = Int(response.end) + distance
+        var buffer = response.buffer
+        if end > buffers.size(buffer) {
+            guard end <= ProxyLimits.largeBufferBytes, let large = buffers.acquireLarge() else { return 0 }
+            buffer = large
+        }
+        buffers.copy(response.buffer, Int(response.start), to: buffer, end - response.count, count: response.count)
+        if buffer != response.buffer { buffers.release(response.buffer) }
+        exchanges[slot].response = BufferRange(buffer: buffer, start: Int32(end - response.count), end: Int32(end))
+        return distance
     }
 
     // MARK: interim responses and upgrades
@@ -248,7 +266,7 @@ extension Worker {
         }
         response.persistence = .switches
         var head = writeResponseHead(slot, &response)
-        changeResponse(slot, &head)
+        guard changeResponse(slot, &head) else { return false }
         guard placeHead(slot, head, replacing: response.from) else { return false }
         exchanges[slot].rules.release(buffers)
         noteServerResponse(slot, status: 101)

@@ -25,13 +25,33 @@ extension Worker {
 
     /// Notes what the matching rules do with the values of the server's headers.
     private mutating func recordRepairs(_ slot: ExchangeSlot, of list: RuleList, _ asked: RuleRequest) -> RuleStop? {
-        for index in list.rules.range where tables.rules.rules[index].repairsLocation {
-            let matches = tables.rules.fits(tables.rules.rules[index], by: .usual, asked, fields, buffers)
-            if tables.rules.expressions.isExhausted { return .patternLimit(rule: index - Int(list.rules.first)) }
+        var noted = HeadWriter(buffers, buffers.acquire())
+        for index in list.rules.range {
+            let rule = tables.rules.rules[index]
+            guard rule.repairsLocation || !rule.replacements.isEmpty else { continue }
+            let matches = tables.rules.fits(rule, by: rule.readers, asked, fields, buffers)
+            if tables.rules.expressions.isExhausted {
+                buffers.release(noted.buffer)
+                return .patternLimit(rule: index - Int(list.rules.first))
+            }
             guard matches else { continue }
-            exchanges[slot].rules.repairsLocation = true
+            if rule.repairsLocation { exchanges[slot].rules.repairsLocation = true }
+            for index in rule.replacements { ReplacementTable.append(index: index, buffers, to: &noted) }
         }
-        return nil
+        noted.append(buffers, exchanges[slot].rules.replacements)
+        buffers.release(&exchanges[slot].rules.replacements)
+        if noted.at > 0 { exchanges[slot].rules.replacements = noted.written() } else { buffers.release(noted.buffer) }
+        return noted.overflowed ? .refusal(.ruleHeaders) : nil
+    }
+
+    /// Rebuilds the tables for new settings. Requests in flight keep the replacements that they have noted.
+    mutating func rebuildTables() {
+        let earlier = tables.rules.replacements
+        tables.rebuild(&frontends, &backends, buffers)
+        var adopted: [Int: Int] = [:]
+        for slot in exchanges.slots where exchanges.isOccupied(slot) && !exchanges[slot].rules.replacements.isEmpty {
+            tables.adopt(replacements: exchanges[slot].rules.replacements, from: earlier, &adopted, buffers)
+        }
     }
 
     /// Keeps the Host of the client's head and that of the server's, for `repairsLocation`.
@@ -45,13 +65,30 @@ extension Worker {
     }
 
     /// Response phase: applies the rules to the written head of a server's response. If the result does not fit,
-    /// `head` overflows.
-    @inline(__always) mutating func changeResponse(_ slot: ExchangeSlot, _ head: inout HeadWriter) {
-        guard exchanges[slot].rules.isActive else { return }
+    /// `head` overflows. Returns false if the response has been replaced with an error.
+    @inline(__always) mutating func changeResponse(_ slot: ExchangeSlot, _ head: inout HeadWriter) -> Bool {
+        guard exchanges[slot].rules.isActive else { return true }
         if !exchanges[slot].rules.hosts.isEmpty, !head.overflowed { changeOrigin(slot, &head) }
         changeLocation(slot, &head, of: .backend)
         changeLocation(slot, &head, of: .frontend)
+        guard exchanges[slot].rules.replacements.isEmpty || head.overflowed || replaceValues(slot, &head) else {
+            return false
+        }
         changeHeaders(slot, &head)
+        return true
+    }
+
+    /// A replacement may protect a cookie, so the client doesn't get a response to which it can't be applied.
+    private mutating func replaceValues(_ slot: ExchangeSlot, _ head: inout HeadWriter) -> Bool {
+        guard let rule = tables.rules.replacements.apply(exchanges[slot].rules.replacements, to: &head, buffers) else {
+            return true
+        }
+        counters.add(.patternLimits, frontend: Int(exchanges[slot].frontend))
+        notice(slot, .patternLimit(rule: rule + 1))
+        dropLink(slot)
+        buffers.release(&exchanges[slot].response)
+        answer(slot, .error(LocalAnswer(.ruleHeaders), .ruleLimit), keepingAlive: true)
+        return false
     }
 
     /// Applies the rules to the head of a local response, and leaves room for the body.

@@ -18,6 +18,8 @@ struct RuleProgress: BitwiseCopyable {
     private var gates = InlineArray<2, PassedGates>(repeating: PassedGates())
     /// The response's header changes, as `HeaderEdits`: the backend's, followed by the frontend's.
     var responseEdits = BufferRange()
+    /// The replacements in the server's headers, in the same order: see `ReplacementTable`.
+    var replacements = BufferRange()
     /// The Set-Cookie lines of the login services that have allowed the request.
     var cookies = BufferRange()
     /// By `RuleStage`: the texts for mapping a redirect back.
@@ -32,11 +34,11 @@ struct RuleProgress: BitwiseCopyable {
         set { gates[Int(stage.rawValue)] = newValue }
     }
 
-    /// An upper bound on the bytes that rules add to the response's head.
+    /// An upper bound on the bytes that rules add to the response's head. For replacements it is an estimate.
     var growth: Int {
         let prefixes = (locations[0].isEmpty ? 0 : 1) + (locations[1].isEmpty ? 0 : 1)
         return responseEdits.count + (cookies.isEmpty ? 0 : cookies.count + 128)
-            + prefixes * PathChange.locationPrefixBytesMax
+            + prefixes * PathChange.locationPrefixBytesMax + (replacements.isEmpty ? 0 : 1_024)
     }
 
     mutating func forgetLocations(_ pool: borrowing BufferPool) {
@@ -48,6 +50,7 @@ struct RuleProgress: BitwiseCopyable {
     mutating func release(_ pool: borrowing BufferPool) {
         for stage in gates.indices { pool.release(&gates[stage].identity) }
         pool.release(&responseEdits)
+        pool.release(&replacements)
         pool.release(&cookies)
         forgetLocations(pool)
         isActive = false
@@ -87,6 +90,7 @@ extension Worker {
         let (list, names) = (frontends[frontend].ruleList, frontends[frontend].identityNames)
         // The request may have waited at a gate.
         buffers.release(&exchanges[slot].rules.responseEdits)
+        buffers.release(&exchanges[slot].rules.replacements)
         exchanges[slot].rules.forgetLocations(buffers)
         exchanges[slot].rules.dropsTrailers = names.count > 0
         if names.count > 0 || list.readsCertificate {

@@ -26,7 +26,7 @@ extension Worker {
         }
         for entry in settings.frontends { install(entry, settings.timeouts) }
         countPresent()
-        tables.rebuild(&frontends, &backends, buffers)
+        rebuildTables()
         counters.set(.generation, settings.generation)
     }
 
@@ -86,7 +86,7 @@ extension Worker {
     /// Drains a frontend that was added and removed again before this worker read its mailbox.
     mutating func installLeaving(_ entry: FrontendEntry) {
         install(entry, entry.settings.timeouts ?? ProxyTimeouts())
-        tables.rebuild(&frontends, &backends, buffers)
+        rebuildTables()
         leave(entry.slot)
     }
 

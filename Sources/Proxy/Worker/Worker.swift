@@ -264,7 +264,7 @@ struct Worker: ~Copyable {
         http2 = HTTP2Shared(headBytesMax: settings.limits.headBytesMax)
         let pool = BufferPool(
             smallBytes: max(settings.limits.bufferBytes, 4_096),
-            smallMax: 12 * connections + 12 + ProxyLimits.backendsMax + 2 * FrontendTables.buffersMax,
+            smallMax: 14 * connections + 12 + ProxyLimits.backendsMax + 2 * FrontendTables.buffersMax,
             bodyMemoryBytes: max(
                 settings.limits.bodyMemoryBytes / max(shared.wakes.count, 1), settings.limits.workerBodyMemoryBytesMin))
         scratch = pool.acquire()

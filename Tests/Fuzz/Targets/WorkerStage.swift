@@ -166,6 +166,10 @@ final class WorkerStage {
             rule.path = PathChange(from: "/old", to: "/new")
             rule.path?.locationPrefix = "/old"
             rule.repairsLocation = true
+            let twice = RuleText([.capture("1"), .text(", "), .capture("1")])
+            rule.replacements = try ["Link", "Set-Cookie"].map {
+                FieldReplacement($0, pattern: try RegularExpression("(.*)"), text: twice)
+            }
             rule.requestFields = [FieldChange(.set, "X-Id", RuleText([.value(.requestId), .value(.path)]))]
             rule.responseFields = [FieldChange(.add, "X-Client", RuleText([.value(.client)]))]
             var login = RequestRule()

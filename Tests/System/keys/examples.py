@@ -148,7 +148,8 @@ SECTIONS: dict[str, tuple[str, dict[str, Any], dict[str, Any]]] = {
         "rateLimit": {"rate": "1/h"}, "users": "users", "realm": With("staff", {"users": "users"}), "forwardAuth": LOGIN,
         "backend": "other", "stripPath": "/rule", "replacePath": "/else", "rewriteLocation": With(True, {"stripPath": "/rule"}),
         "setRequestHeaders": HEADERS, "addRequestHeaders": HEADERS, "removeRequestHeaders": ["X-Test"],
-        "setResponseHeaders": HEADERS, "addResponseHeaders": HEADERS, "removeResponseHeaders": ["Location"]}),
+        "setResponseHeaders": HEADERS, "addResponseHeaders": HEADERS, "removeResponseHeaders": ["Location"],
+        "replaceResponseHeaders": {"Location": {"$": "x"}}}),
     "frontends[].rules[].rateLimit": ("frontends/0/rules/0/rateLimit", {"rate": "1/h"}, {
         "rate": "100/s", "burst": 50, "by": "header:X-Client"}),
     "frontends[].rules[].forwardAuth": ("frontends/0/rules/0/forwardAuth", LOGIN, {

@@ -20,6 +20,11 @@ enum ForeignKeys {
         ("basicauth authbasic htpasswd", #"users: "users.htpasswd""#),
         ("proxysetheader headerup", #"setRequestHeaders: { "X-Site": "shop" }"#),
         ("addheader headerdown", #"setResponseHeaders: { "X-Frame-Options": "DENY" }"#),
+        ("proxyredirect", "rewriteLocation: true"),
+        (
+            "proxycookiepath proxycookiedomain proxycookieflags",
+            #"replaceResponseHeaders: { "Set-Cookie": { "$": "; Secure" } }"#
+        ),
         ("healthcheck health httpchk", #"check: { type: "http", path: "/health" }"#),
         ("algorithm lbpolicy strategy", #"balance: "leastconn""#),
         ("sticky cookie affinity", #"stickCookie: "server""#),

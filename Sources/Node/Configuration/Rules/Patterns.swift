@@ -63,7 +63,7 @@ extension ConfigurationReader {
         return elements.compactMap { pattern($0, ignoresCase: ignoresCase) }
     }
 
-    private mutating func pattern(_ setting: Setting, ignoresCase: Bool) -> RegularExpression? {
+    mutating func pattern(_ setting: Setting, ignoresCase: Bool) -> RegularExpression? {
         guard !setting.value.losesBackslash else {
             report.add(setting, #"has a single backslash, which JSON5 removes; write two, as in "\\d" or "\\.""#)
             return nil

@@ -36,6 +36,7 @@ extension Configuration {
             var setInResponses: [FieldChange] = []
             var addedToResponses: [FieldChange] = []
             var removedFromResponses: [FieldChange] = []
+            var replacedInResponses: [FieldReplacement] = []
 
             package init() {}
         }
@@ -149,6 +150,12 @@ extension Configuration {
                 "removeResponseHeaders", \.fields.removedFromResponses, .removals(inResponse: true),
                 "Removes these headers from the response. `*` at either end of a name is a wildcard.", onChange: .canary
             )
+            Key(
+                "replaceResponseHeaders", \.fields.replacedInResponses, .replacements,
+                """
+                Replaces the first match of a regular expression in each line of a server's header:
+                `{ "Set-Cookie": { "^(session=.*)$": "{1}; Secure" } }`. The new text may use the expression's groups.
+                """, onChange: .canary)
         }
 
         /// Framing and connection headers, which rules can't change.
@@ -190,6 +197,7 @@ extension Configuration {
             }
             rule.path = pathChange
             rule.repairsLocation = rewritesLocation
+            rule.replacements = fields.replacedInResponses
             rule.requestFields = Self.ordered(fields.setInRequests + fields.addedToRequests, fields.removedFromRequests)
             rule.responseFields = Self.ordered(
                 fields.setInResponses + fields.addedToResponses, fields.removedFromResponses)

@@ -226,6 +226,9 @@ package struct Explanation {
             actions.append(path.to.isEmpty ? "strips \(old)" : "replaces \(old) with \(path.to)")
         }
         if rule.repairsLocation { actions.append("rewrites Location") }
+        if !rule.replacements.isEmpty {
+            actions.append("edits the response headers \(Set(rule.replacements.map(\.name)).sorted().listed)")
+        }
         for (changes, side) in [(rule.requestFields, "request"), (rule.responseFields, "response")]
         where !changes.isEmpty {
             actions.append("changes the \(side) headers \(changes.map(\.name).listed)")

@@ -31,6 +31,13 @@ package struct JSON5: Sendable, Equatable {
         package var key: String
         package var keyPosition: Position
         package var value: JSON5
+        /// Like `JSON5.losesBackslash`.
+        var keyLosesBackslash = false
+
+        /// The key as a string value, for objects whose keys are data.
+        package var keyAsValue: JSON5 {
+            JSON5(content: .string(key), position: keyPosition, losesBackslash: keyLosesBackslash)
+        }
     }
 
     /// A syntax error and its position.

@@ -104,7 +104,9 @@ struct JSON5Parser {
             guard let next = peek else { throw unclosed("{", start, "}") }
             if next == "}" { break }
             let keyPosition = position
+            losesBackslash = false
             let key = try key()
+            let keyLosesBackslash = losesBackslash
             try skipBlank()
             guard peek == ":" else { throw problem("expected : after the key \(key.printable), found \(show(peek))") }
             advance()
@@ -119,7 +121,9 @@ struct JSON5Parser {
                 duplicates.append(ParseError(position: keyPosition, text: text))
             } else {
                 seen[key] = keyPosition
-                members.append(JSON5.Member(key: key, keyPosition: keyPosition, value: value))
+                members.append(
+                    JSON5.Member(key: key, keyPosition: keyPosition, value: value, keyLosesBackslash: keyLosesBackslash)
+                )
             }
             try separator(orEnd: "}", after: start, opened: "{")
         }
