@@ -117,6 +117,8 @@ def test_virtual_servers_balance_and_fall_back(cluster):
                 real_server {a} {{ {check} }}
             }}"""
         made = converted(cluster, text)
+        net.route_back("a", "b")
+        client = cluster.client.address
         cluster.start(None, frontends=made["frontends"], backends=made["backends"])
 
         def reached(kind):
@@ -125,8 +127,8 @@ def test_virtual_servers_balance_and_fall_back(cluster):
             except OSError:
                 return {}
 
-        wait("both weights", lambda: reached(socket.SOCK_STREAM) == {("a", VIP): 6, ("b", VIP): 2})
-        wait("the real server", lambda: reached(socket.SOCK_DGRAM) == {("a", VIP): 8})
+        wait("both weights", lambda: reached(socket.SOCK_STREAM) == {("a", client): 6, ("b", client): 2})
+        wait("the real server", lambda: reached(socket.SOCK_DGRAM) == {("a", client): 8})
         net.servers["a"].stop()
-        wait("the remaining server", lambda: reached(socket.SOCK_STREAM) == {("b", VIP): 8})
-        wait("the sorry server", lambda: reached(socket.SOCK_DGRAM) == {("b", VIP): 8})
+        wait("the remaining server", lambda: reached(socket.SOCK_STREAM) == {("b", client): 8})
+        wait("the sorry server", lambda: reached(socket.SOCK_DGRAM) == {("b", client): 8})

@@ -24,6 +24,8 @@ package struct ForwardingPlan: Sendable, Equatable {
         let backends: [Int]
         /// Its servers reply to every datagram, and keep no state between two.
         let isDNS: Bool
+        /// Its servers see the client's address, and route their replies through a VIP.
+        let keepsSource: Bool
     }
 
     struct Pool: Sendable, Equatable {
@@ -53,6 +55,7 @@ package struct ForwardingPlan: Sendable, Equatable {
         /// The rules that also apply to open flows. A UDP flow may never end by itself.
         let rules: [ConnectionRule]
         let isDNS: Bool
+        let keepsSource: Bool
         /// The frontend's default backend, and the backends that would choose this server for a new flow.
         let backend: Int?
         let chosenBy: [Int]
@@ -70,6 +73,8 @@ package struct ForwardingPlan: Sendable, Equatable {
     private(set) var pools: [Int: Pool] = [:]
     /// The addresses of the nodes that may own the VIP. Flows to them can't move.
     let nodes: Set<SocketAddress>
+    /// The same, with the witnesses. A server of `keepsSource` replies to them directly, because they check its health.
+    let members: Set<SocketAddress>
     let logsFlows: Bool
     /// The `SessionLease.number` of the selections in this plan.
     package var selection = 0
@@ -86,6 +91,7 @@ package struct ForwardingPlan: Sendable, Equatable {
         self.vips = vips
         nodes = Set(
             configuration.nodes.filter { !$0.votesOnly }.compactMap { SocketAddress(address: $0.address, port: 0) })
+        members = Set(configuration.nodes.compactMap { SocketAddress(address: $0.address, port: 0) })
         logsFlows = configuration.log.access != nil
         for frontend in configuration.frontends where frontend.isForwardedByKernel {
             let backends = frontend.connectionBackends
@@ -102,7 +108,8 @@ package struct ForwardingPlan: Sendable, Equatable {
                         frontend: frontend.name, port: Port(address: host.at(frontend.port), isUDP: frontend.isUDP),
                         rules: frontend.settings.connectionRules,
                         backend: frontend.backendName.isEmpty ? nil : frontend.backend, backends: backends,
-                        isDNS: frontend.isUDP && (frontend.port == 53 || hasDNSChecks)))
+                        isDNS: frontend.isUDP && (frontend.port == 53 || hasDNSChecks),
+                        keepsSource: frontend.keepsSource))
             }
             for index in backends where pools[index] == nil {
                 pools[index] = Pool(
@@ -129,6 +136,11 @@ package struct ForwardingPlan: Sendable, Equatable {
         }
     }
 
+    /// The TCP servers that see their clients' addresses.
+    var serversKeepingSource: [Server] {
+        services.filter { $0.keepsSource && !$0.port.isUDP }.flatMap(servers)
+    }
+
     /// One of its backends has a selected server, so a server that the plan doesn't list may have no flows either.
     func isExclusive(_ service: Service) -> Bool { service.backends.contains { pools[$0]?.isExclusive == true } }
 
@@ -148,7 +160,7 @@ package struct ForwardingPlan: Sendable, Equatable {
         return Route(
             frontend: service.frontend, server: kept ?? matches.first,
             isAllowed: matches.isEmpty ? mayFinish : kept != nil, rules: path.isUDP ? service.rules : [],
-            isDNS: service.isDNS, backend: service.backend, chosenBy: chosenBy)
+            isDNS: service.isDNS, keepsSource: service.keepsSource, backend: service.backend, chosenBy: chosenBy)
     }
 }
 
@@ -199,4 +211,6 @@ extension KernelFlow.Path {
 extension KernelFlow {
     var clientAddress: SocketAddress { SocketAddress(client, isIPv6: path.isIPv6) }
     var sourceAddress: SocketAddress { SocketAddress(source, isIPv6: path.isIPv6) }
+    /// The server sees the client's address. The kernel changes only a port that another flow has.
+    var keepsSource: Bool { sourceAddress.hasSameHost(as: clientAddress) }
 }

@@ -76,6 +76,7 @@ struct ImportDraft: Sendable, Equatable {
         var isHTTP: Bool
         var backend: String
         var forwarding = Forwarding.proxy
+        var keepsSource = false
         var rules: [Rule] = []
         var routes: [Route] = []
         /// The source lines that have comments.

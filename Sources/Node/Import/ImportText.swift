@@ -164,7 +164,8 @@ struct ImportText {
         let head: ImportObject.Members = [
             "name": frontend.name, "address": frontend.address, "port": frontend.port,
             "mode": frontend.isHTTP ? "http" : frontend.forwarding == .udp ? "udp" : "tcp",
-            "forward": frontend.forwarding == .kernel ? "kernel" : nil, "backend": frontend.backend,
+            "forward": frontend.forwarding == .kernel ? "kernel" : nil, "keepSource": frontend.keepsSource.ifTrue,
+            "backend": frontend.backend,
             "maxConnections": frontend.maxConnections,
         ]
         line(3, head)

@@ -39,6 +39,17 @@ package enum Tickler {
         return failure
     }
 
+    /// Tickles the remote ends of flows in the name of their other ends, which are other machines. It blocks.
+    package static func tickle(onBehalfOf flows: [Flow]) {
+        for (isIPv6, flows) in Dictionary(grouping: flows, by: \.local.isIPv6) {
+            guard let sender = try? ForeignSender(isIPv6: isIPv6) else { continue }
+            for (index, flow) in flows.enumerated() {
+                for form in Form.allCases { sender.send(segment(form, for: flow), from: flow.local, to: flow.remote) }
+                if index % burst == burst - 1 { usleep(1000) }
+            }
+        }
+    }
+
     private static func send(_ form: Form, to flows: [Flow], from vip: SocketAddress) throws(SystemError) {
         if flows.isEmpty { return }
         let socket = try System.socket(vip.family, SOCK_RAW.rawValue, Int32(IPPROTO_TCP))

@@ -58,6 +58,21 @@ class Forwarding:
             # Before Linux 6.17 the operator must do this.
             node.run("sh", "-c", "cd /proc/sys/net/ipv6/conf/all; [ -e force_forwarding ] || echo 1 >forwarding").expect()
 
+    def route_back(self, *names: str, has_ipv6: bool = False) -> None:
+        """Gives these servers the routes that `keepSource` needs."""
+        families = [("-4", VIP, [node.address for node in self.cluster.nodes])]
+        if has_ipv6:
+            families.append(("-6", VIP6, [f"fd80::{number}" for number in (4, 5, 6)]))
+        marking = f"meta l4proto {{ tcp, udp }} th sport {PORT} meta mark set 1"
+        for host in (self.hosts[name] for name in names):
+            host.run(
+                "nft", f"table inet replies {{ chain out {{ type route hook output priority -150; {marking}; }}; }}"
+            ).expect()
+            for flag, vip, nodes in families:
+                routes = [f"default via {vip}", *(f"throw {node}" for node in nodes)]
+                for command in ["rule add fwmark 1 lookup 100", *(f"route add {route} table 100" for route in routes)]:
+                    host.run("ip", flag, *command.split()).expect()
+
     @staticmethod
     def frontend(mode: str, **keys: object) -> Config:
         return {"name": mode, "port": PORT, "mode": mode, "forward": "kernel", "backend": "echo"} | keys

@@ -124,6 +124,8 @@ SECTIONS: dict[str, tuple[str, dict[str, Any], dict[str, Any]]] = {
     "frontends[]": ("frontends/0", {}, {
         "name": "www", "address": "127.0.0.1", "port": 81, "mode": With("tcp", {"rules": None}), "backend": "other",
         "forward": With("kernel", {"rules": None, "mode": "tcp", "/vip": VIP, "/backends/0/servers/0/address": "10.80.0.1:80"}),
+        "keepSource": With(True, {"rules": None, "mode": "tcp", "forward": "kernel", "/vip": VIP,
+        "/backends/0/servers/0/address": "10.80.0.1:80"}),
         "routes": [{"path": "/rule", "backend": "other"}], "rules": [{"path": "/rule", "answer": 403}], "acceptProxy": OWN,
         "perSource": {"requestRate": "1/h"}, "maxConnections": 50, "trustedProxies": OWN, "hideHeaders": [], "compress": True,
         "trustedHeaders": With(["X-Forwarded-Proto"], {"trustedProxies": OWN}), "tls": True, "http2": True,

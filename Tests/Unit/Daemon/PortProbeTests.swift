@@ -1,6 +1,7 @@
 // PortProbeTests: when standby nodes probe the VIP's ports, and what the owner concludes from their reports.
 
 import Gossip
+import NodeNetlink
 import Proxy
 import Testing
 

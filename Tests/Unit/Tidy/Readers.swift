@@ -84,7 +84,7 @@ enum Readers {
         "Node/Rollout/Search/SearchResult": "recent requests of other nodes",
         "Node/AdminAPI/RequestSearch": "requests to the status port",
         "Node/Firewall/FirewallRules": "the rules for packets",
-        "Node/Daemon/Linux/SynPacket": "answers to port probes",
+        "Node/Netlink/SynPacket": "answers to probes",
         "Node/Status/Hour/Hour+Coding": "the last hour of other nodes",
         "Node/Status/Metrics/Bulletin": "metrics of peers",
         "Node/Status/Metrics/CheckReport": "check results of other nodes",

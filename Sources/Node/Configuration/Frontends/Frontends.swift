@@ -30,6 +30,8 @@ extension Configuration {
         var http2: Bool?
         /// Redirects requests to the same URL over HTTPS.
         package var redirects = false
+        /// The servers of a kernel frontend see the client's address.
+        package var keepsSource = false
 
         package subscript<Value>(dynamicMember path: KeyPath<FrontendSettings, Value>) -> Value {
             settings[keyPath: path]
@@ -49,6 +51,10 @@ extension Configuration {
             $0.mode == .http
                 ? nil : "requires mode \"http\"; mode \"\($0.trafficMode.rawValue)\" doesn't inspect the traffic"
         }
+
+        private static let needsKernel =
+            "requires forward: \"kernel\" or mode: \"udp\"; a proxy passes the client's address on with "
+            + "X-Forwarded-For, or with the backend's sendProxy"
 
         private static let ruleSyntax = Syntax.list(
             .either([.object(RequestRule.keyTable, name: "RULE"), .object(ConnectionRule.keyTable, name: "RULE")]))
@@ -75,6 +81,12 @@ extension Configuration {
                 "With `kernel`, nftables forwards the connections of a `tcp` frontend, and they survive the loss of the leader.",
                 onChange: .trial.consent(if: .changed, "reset connections")
             )
+            Key(
+                "keepSource", \.keepsSource, .flag,
+                "The servers of a kernel frontend see the client's address instead of a VIP. They must route their replies through the VIP.",
+                onChange: .untested.consent(
+                    if: .changed, "break connections, if a server's routes or firewall don't fit")
+            ).unless { $0.isForwardedByKernel ? nil : needsKernel }
             Key(
                 "backend", \.backendName, Form("NAME", digested: { .text($0) }),
                 "The default backend, for traffic that no route or rule sends elsewhere. Without it, such requests get 404. In mode `tcp` it is required, unless a rule handles all connections.",

@@ -5,6 +5,7 @@
 
 import CLinux
 import Glibc
+import NodeNetlink
 import Proxy
 
 struct SynSocket {

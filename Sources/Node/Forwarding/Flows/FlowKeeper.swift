@@ -60,6 +60,7 @@ struct FlowKeeper: ~Copyable {
     private var requests: [Conntrack.Request] = []
     private var datagrams: [(payload: [UInt8], to: MemberID)] = []
     private var resets = Resets()
+    private var returnWatch = ReturnWatch()
     private var pass = Pass()
     /// This machine's addresses, except the VIPs.
     private var ownHosts: Set<SocketAddress> = []
@@ -151,6 +152,7 @@ struct FlowKeeper: ~Copyable {
         isPlanChanging = inbox.isPlanChanging
         guard let (plan, fresh) = inbox.plan else { return }
         if plan.services.map(\.port) != ledger.plan.services.map(\.port) { auditAt = now }
+        if plan.services.map(\.keepsSource) != ledger.plan.services.map(\.keepsSource) { auditAt = now }
         bans = fresh
         ledger.use(plan)
         if mirror.isOwner { startPass(verifies: false) }
@@ -159,6 +161,7 @@ struct FlowKeeper: ~Copyable {
     private mutating func survey() {
         surveyAt = now.advanced(by: .seconds(1))
         _ = addresses.drainChanges()
+        returnWatch.step(mirror.isOwner ? ledger.plan.serversKeepingSource.filter { $0.weight > 0 } : [], now: now)
         if let all = try? addresses.listAddresses() {
             ownHosts = Set(all.map(\.address)).subtracting(ledger.plan.vips.map(\.address))
         }
@@ -192,6 +195,9 @@ struct FlowKeeper: ~Copyable {
             begin(flow)
         case .opening:
             ledger.recordReply(flow)
+            if flow.keepsSource, !ledger.isVIP(flow.clientAddress) {
+                returnWatch.paths.recordReply(of: flow.path.back.address)
+            }
             step(.opening(flow))
             if isListed { begin(flow) }
         case .open where flow.path.isUDP && mirror.isOwner: recordDatagrams(of: flow, entry, isListed: isListed)
@@ -240,8 +246,16 @@ struct FlowKeeper: ~Copyable {
     /// Triad alone translates both addresses of a flow to and from VIPs. A local client of another program's NAT looks the same.
     private mutating func isOurs(_ entry: ConntrackEntry) -> Bool {
         let flow = entry.flow
-        return entry.isTranslated && ledger.isVIP(flow.path.front.address) && ledger.isVIP(flow.sourceAddress)
-            && (!ledger.isVIP(flow.clientAddress) || ledger.route(of: flow.path) != nil)
+        guard entry.isTranslated, ledger.isVIP(flow.path.front.address) else { return false }
+        if ledger.isVIP(flow.sourceAddress) {
+            return !ledger.isVIP(flow.clientAddress) || ledger.route(of: flow.path) != nil
+        }
+        // Another program's published port keeps the source too, so the plan decides.
+        return mayKeepSource(flow) || young.record(of: flow) != nil || mirror.table.flow(like: flow) != nil
+    }
+
+    private mutating func mayKeepSource(_ flow: KernelFlow) -> Bool {
+        flow.keepsSource && ledger.route(of: flow.path)?.keepsSource == true
     }
 
     /// A copy would replace the entry of the client's own connection.
@@ -340,12 +354,19 @@ struct FlowKeeper: ~Copyable {
         mirror.isOwner ? mirror.table.paths.merging(young.uncopied, uniquingKeysWith: +) : [:]
     }
 
-    private var usedPorts: [ForwardingPlan.Port: Int] {
-        Dictionary(openFlows.map { ($0.back, $1) }, uniquingKeysWith: +)
+    /// Sessions that keep their source need no port. Young flows count all the same, which limits their number.
+    private mutating func usedPorts() -> [ForwardingPlan.Port: Int] {
+        let uncopied = young.uncopied
+        var used: [ForwardingPlan.Port: Int] = [:]
+        for (path, count) in openFlows {
+            used[path.back, default: 0] += ledger.route(of: path)?.keepsSource == true ? uncopied[path] ?? 0 : count
+        }
+        return used
     }
 
     private mutating func freePorts() {
-        surplus += young.makeRoom(used: usedPorts, now: now)
+        let used = usedPorts()
+        surplus += young.makeRoom(used: used, now: now)
         for flow in surplus.prefix(Limit.slotsPerTurn) where young.record(of: flow) == nil {
             // The flow has become a session meanwhile, or another node owns it.
             let isCopied = mirror.table.flow(like: flow) != nil
@@ -365,8 +386,8 @@ struct FlowKeeper: ~Copyable {
         // The new plan starts a pass.
         if isPlanChanging { return }
         if bans.contains(client) { return end(flow, .banned) }
-        if ledger.route(of: flow.path)?.allows(client, isReused: isReused) != true || !ledger.isVIP(flow.sourceAddress)
-        {
+        let hasValidSource = ledger.isVIP(flow.sourceAddress) || mayKeepSource(flow)
+        if ledger.route(of: flow.path)?.allows(client, isReused: isReused) != true || !hasValidSource {
             end(flow, .evicted)
         }
     }
@@ -419,9 +440,10 @@ struct FlowKeeper: ~Copyable {
         let zone =
             "another program's rule (`ct zone set`, `-j CT --zone`) puts forwarded flows into a conntrack zone, so a failover resets them, "
             + "and bans don't end them; exempt the packets to the VIPs from that rule"
+        let used = usedPorts()
         return [
-            ledger.silence(now: now),
-            ledger.shortage(used: usedPorts, paths: openFlows.keys, crowded: young.crowded(now: now)),
+            returnWatch.paths.warning ?? ledger.silence(now: now),
+            ledger.shortage(used: used, paths: openFlows.keys, crowded: young.crowded(now: now)),
             zoneAt.map { $0.duration(to: now) < .seconds(60) } == true ? zone : nil,
         ].compactMap(\.self)
     }

@@ -8,7 +8,8 @@ struct FlowLedger {
     private struct Attempts {
         let first: Instant
         var last: Instant
-        let source: SocketAddress
+        /// nil: the server sees each client's address.
+        let source: SocketAddress?
         var count = 0
         /// The count from which the silence is a fault.
         var needed = 1
@@ -50,7 +51,8 @@ struct FlowLedger {
 
     mutating func recordAttempt(_ flow: KernelFlow, now: Instant) {
         let path = flow.path
-        var attempts = unanswered[path] ?? Attempts(first: now, last: now, source: flow.sourceAddress)
+        var attempts =
+            unanswered[path] ?? Attempts(first: now, last: now, source: flow.keepsSource ? nil : flow.sourceAddress)
         if attempts.count == 0, path.isUDP {
             // Many UDP servers never reply, or ignore strangers. A name server ignores only malformed queries.
             attempts.needed = route(of: path)?.isDNS == true ? 3 : answered[path, default: 0] >= 20 ? 10 : .max
@@ -81,9 +83,12 @@ struct FlowLedger {
             }
             guard attempts.first.duration(to: now) > .seconds(3), attempts.count >= attempts.needed else { continue }
             let fault = path.isUDP ? "replies to no forwarded datagram" : "accepts no forwarded connection"
-            texts.append(
-                "server \(server.id) is up but \(fault): they come from \(attempts.source.host), so "
-                    + "allow that address in its firewall, and check its route back")
+            let advice = attempts.source.map {
+                "they come from \($0.host), so allow that address in its firewall, and check its route back"
+            }
+            let keeping =
+                "they come from the clients' addresses, so allow those in its firewall, and \(ReturnPaths.remedy)"
+            texts.append("server \(server.id) is up but \(fault): \(advice ?? keeping)")
         }
         return texts.min()
     }
@@ -94,7 +99,7 @@ struct FlowLedger {
         used: [ForwardingPlan.Port: Int], paths: some Sequence<KernelFlow.Path>, crowded: [KernelFlow.Path]
     ) -> String? {
         let short = paths.filter { used[$0.back, default: 0] * 5 >= YoungFlows.ports * 4 || crowded.contains($0) }
-        return short.compactMap { route(of: $0)?.server?.id }.min().map {
+        return short.compactMap { route(of: $0) }.filter { !$0.keepsSource }.compactMap(\.server?.id).min().map {
             "server \($0) is running out of source ports: a server address and port can have \(YoungFlows.ports) flows, and further "
                 + "clients fail; add servers, or list further ports of this one as servers"
         }

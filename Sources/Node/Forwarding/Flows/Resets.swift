@@ -12,13 +12,11 @@ struct Resets {
     private static let pause: Duration = .milliseconds(600)
 
     private let tickler = BackgroundTask<String?>("tickles", on: ThreadRunner())
-    private var waiting: [Flow] = []
-    private var repeats: [(flows: [Flow], at: Instant)] = []
+    private var waiting: [KernelFlow] = []
+    private var repeats: [(flows: [KernelFlow], at: Instant)] = []
 
     mutating func add(_ flow: KernelFlow) {
-        guard !flow.path.isUDP else { return }
-        waiting.append(Flow(remote: flow.clientAddress, local: flow.path.front.address))
-        waiting.append(Flow(remote: flow.path.back.address, local: flow.sourceAddress))
+        if !flow.path.isUDP { waiting.append(flow) }
     }
 
     /// Call it after the flows' entries have been deleted.
@@ -28,12 +26,20 @@ struct Resets {
         var due = exchange(&waiting, with: [])
         if !due.isEmpty { repeats.append((due, now.advanced(by: Self.pause))) }
         while let first = repeats.first, now >= first.at { due += repeats.removeFirst().flows }
-        if !due.isEmpty { tickler.start { [due] in Tickler.tickle(due, from: vips) } }
+        if !due.isEmpty { tickler.start { [due] in Self.tickle(due, vips: vips) } }
     }
 
     /// Sends the waiting tickles once, and waits for that.
     func finish(vips: [SocketAddress]) {
         while tickler.isPending, tickler.take() == nil { usleep(1_000) }
-        _ = Tickler.tickle(waiting, from: vips)
+        _ = Self.tickle(waiting, vips: vips)
+    }
+
+    private static func tickle(_ flows: [KernelFlow], vips: [SocketAddress]) -> String? {
+        func atServer(_ flow: KernelFlow) -> Flow { Flow(remote: flow.path.back.address, local: flow.sourceAddress) }
+        let atClients = flows.map { Flow(remote: $0.clientAddress, local: $0.path.front.address) }
+        let failure = Tickler.tickle(atClients + flows.filter { !$0.keepsSource }.map(atServer), from: vips)
+        Tickler.tickle(onBehalfOf: flows.filter(\.keepsSource).map(atServer))
+        return failure
     }
 }

@@ -95,6 +95,7 @@ struct Ruleset: Equatable {
             "guard",
             ["ct state invalid drop", "ct state != new return", "tcp flags & (syn | ack) == syn reject with tcp reset"]
                 + unknown + [machine.awaitsFlows ? "drop" : "reject"])
+        addReturnGuards(plan)
         addChain("in", hook: "filter hook input priority -5", ours.map { "\($0) jump guard" })
         let others = machine.opened.sorted { $0.text < $1.text }.map {
             "meta nfproto \($0.isIPv6 ? "ipv6" : "ipv4") iifname \"\($0.name)\" drop"
@@ -321,7 +322,41 @@ struct Ruleset: Equatable {
         let others = bySource.filter { $0.key != own }.map { source, hosts in
             rule("\(ip) daddr { \(hosts.map(\.host).sorted().joined(separator: ", ")) } ", source)
         }
-        return others.sorted() + [rule("", own)]
+        return (service.keepsSource ? [Self.keepingRule(of: service, plan)] : []) + others.sorted() + [rule("", own)]
+    }
+
+    /// Binds a flow to its client's address, so that no other program masquerades it. A server's reply to a node, or to itself,
+    /// wouldn't pass the owner, so those clients still get a VIP.
+    private static func keepingRule(of service: ForwardingPlan.Service, _ plan: ForwardingPlan) -> String {
+        let ip = Family(of: service).ip
+        let nodes = plan.members.filter { $0.isIPv6 == service.port.address.isIPv6 }.map(\.host)
+        let loops = plan.servers(of: service).map { "\($0.address.host) . \($0.address.host)" }
+        let exceptions = [("\(ip) saddr", nodes), ("\(ip) saddr . \(ip) daddr", loops)].filter { !$1.isEmpty }.map {
+            "\($0) != { \(Set($1).sorted().joined(separator: ", ")) } "
+        }
+        return "\(flows(of: service)) \(exceptions.joined())snat \(ip) to \(ip) saddr"
+    }
+
+    /// Replies that are addressed to a client never reach the chain `in`. A tickle or a probe in another's name must make no
+    /// entry, or the answer would count as part of a known flow.
+    private mutating func addReturnGuards(_ plan: ForwardingPlan) {
+        guard plan.services.contains(where: { $0.keepsSource && !$0.port.isUDP }) else { return }
+        var replies: [String] = []
+        var foreign: [String] = []
+        for isIPv6 in [false, true] {
+            let addresses = plan.serversKeepingSource.map(\.address).filter { $0.isIPv6 == isIPv6 }
+            if addresses.isEmpty { continue }
+            let ip = Family(isIPv6: isIPv6).ip
+            let servers = "{ \(Set(addresses.map { "\($0.host) . \($0.port)" }).sorted().joined(separator: ", ")) }"
+            let unknown = "ct state new, invalid \(ip) saddr . tcp sport \(servers)"
+            replies += [
+                "\(unknown) \(ip) daddr \(ReturnProbe.source(isIPv6: isIPv6).host) reject with tcp reset",
+                "\(unknown) tcp flags & (syn | ack) != syn fib daddr type != local jump guard",
+            ]
+            foreign.append("\(ip) daddr . tcp dport \(servers) fib saddr type != local notrack")
+        }
+        addChain("replies", hook: "filter hook prerouting priority -110", replies)
+        addChain("foreign", hook: "filter hook output priority -300", foreign)
     }
 
     private static func flows(of service: ForwardingPlan.Service) -> String {

@@ -1,6 +1,6 @@
 // KeepalivedServices: converts a `virtual_server` (LVS) to a frontend and a backend.
 //
-// In NAT mode on a VIP, the kernel forwards the packets, as with LVS. Triad also translates their source to the VIP.
+// In NAT mode on a VIP, the kernel forwards the packets, and keeps their source, as with LVS.
 // Servers for direct routing and tunnels have the VIP themselves and would drop such packets, so TCP is proxied there.
 
 import Proxy
@@ -24,9 +24,9 @@ extension KeepalivedReader {
         var frontend = ImportDraft.Frontend(
             name: name, address: address.host, port: Int(address.port), isHTTP: false, backend: name)
         frontend.forwarding = transport == "UDP" ? .udp : unsupportedReason == nil && isNAT ? .kernel : .proxy
-        let source = frontend.forwarding == .proxy ? "the node's address" : "a VIP"
-        let sees = "servers see \(source) instead of the client's address"
-        frontend.questions = ["\(sees); if they filter by address, do that in this frontend's rules"]
+        frontend.keepsSource = isNAT && frontend.forwarding != .proxy
+        let (sees, question) = Self.source(of: frontend, couldKeepIt: unsupportedReason == nil)
+        frontend.questions = ["\(sees); \(question)"]
         if !vips.contains(address.host) { frontend.questions.append("add \(address.host) to vip, or remove address") }
         let how = "frontends[]: \(name)\(unsupportedReason.map { " is a proxy, because \($0)" } ?? ""); \(sees)"
         annotate(service, taking: 2, .differs(how), entersBlock: false)
@@ -35,6 +35,25 @@ extension KeepalivedReader {
         servers(service, of: frontend, &backend, keepsPort: !isNAT)
         draft.frontends.append(frontend)
         draft.backends.append(backend)
+    }
+
+    /// Which address the servers see, and what the operator must decide about that.
+    private static func source(of frontend: ImportDraft.Frontend, couldKeepIt: Bool) -> (sees: String, question: String)
+    {
+        let routes = "route their replies through a VIP (cluster/docs/kernel.md)"
+        if frontend.keepsSource {
+            return (
+                "servers see the client's address, as with LVS",
+                "they must \(routes), and their other traffic passes the nodes only if you enable IP forwarding"
+            )
+        }
+        let isProxied = frontend.forwarding == .proxy
+        let keys = isProxied ? "forward: \"kernel\", keepSource: true" : "keepSource: true"
+        let offer = couldKeepIt ? ", or add \(keys), remove the VIP from the servers, and \(routes)" : ""
+        return (
+            "servers see \(isProxied ? "the node's address" : "a VIP") instead of the client's address",
+            "if they filter by address, do that in this frontend's rules\(offer)"
+        )
     }
 
     /// Why the kernel can't forward this service; nil if it can.

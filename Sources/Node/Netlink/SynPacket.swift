@@ -1,13 +1,12 @@
 // SynPacket: builds the TCP SYN of a port probe, and parses the answer (RFC 9293, 3.1). Pure.
 
-import Gossip
-import Proxy
+package import ProxySystem
 
-enum SynPacket {
+package enum SynPacket {
     private static let (reset, syn): (UInt8, UInt8) = (0x04, 0x02)
 
     /// A TCP segment without an IP header.
-    static func bytes(from source: SocketAddress, to target: SocketAddress, sequence: UInt32) -> [UInt8] {
+    package static func bytes(from source: SocketAddress, to target: SocketAddress, sequence: UInt32) -> [UInt8] {
         // Ports, sequence and acknowledgement numbers, header length and flags, window, checksum, urgent pointer. The
         // last two words are the MSS option, because anti-DDoS rules drop a SYN without one.
         var words: [UInt16] = [
@@ -27,10 +26,19 @@ enum SynPacket {
 
     /// The port that answered, and whether it is open; nil for a packet that is neither a SYN-ACK nor a reset.
     /// - Parameter packet: as a raw socket delivers it: with the IP header for IPv4, without it for IPv6.
-    static func answer(in packet: [UInt8], isIPv6: Bool) -> (port: UInt16, isOpen: Bool)? {
+    package static func answer(in packet: [UInt8], isIPv6: Bool) -> (port: UInt16, isOpen: Bool)? {
         let start = isIPv6 ? 0 : Int(clamping: (packet.first ?? 0) & 0x0f) &* 4
         let header = packet.dropFirst(start)
         guard let flags = header.dropFirst(13).first, flags & (syn | reset) != 0 else { return nil }
         return (header.prefix(2).reduce(0) { $0 << 8 | UInt16(truncatingIfNeeded: $1) }, flags & reset == 0)
+    }
+
+    /// The sequence number of the SYN that a packet acknowledges; nil if it is too short.
+    /// - Parameter packet: with its IP header, in either family.
+    package static func answeredSequence(in packet: ArraySlice<UInt8>, isIPv6: Bool) -> UInt32? {
+        let start = isIPv6 ? 40 : Int(clamping: (packet.first ?? 0) & 0x0f) &* 4
+        let number = packet.dropFirst(start &+ 8).prefix(4)
+        guard number.count == 4 else { return nil }
+        return number.reduce(0) { $0 << 8 | UInt32(truncatingIfNeeded: $1) } &- 1
     }
 }

@@ -1,0 +1,53 @@
+"""With `keepSource`, servers see the client's address, also after a failover, and a missing route back is reported."""
+
+import socket
+from contextlib import closing
+
+import pytest
+
+from harness import VIP, wait
+from harness.kernel import VIP6, Forwarding, ask
+
+pytestmark = pytest.mark.needs("nft", "conntrack")
+
+
+@pytest.fixture
+def net(cluster):
+    with closing(Forwarding(cluster)) as net:
+        cluster.config["frontends"] = [net.frontend(mode, keepSource=True) for mode in ("tcp", "udp")]
+        yield net
+
+
+def test_servers_see_the_client_through_moves_of_the_vip(cluster, net):
+    net.enable_ipv6()
+    net.route_back("a", "b", has_ipv6=True)
+    backend = net.backend()
+    backend["servers"].append({"id": "a6", "address": "[fd80::2]:7000"})
+    vips = [{"address": address, "interface": "eth0"} for address in (f"{VIP}/32", f"{VIP6}/128")]
+    net.start(vip=vips, backends=[backend])
+    flows = [net.connect(kind, vip) for vip in (VIP, VIP6) for kind in (socket.SOCK_STREAM, socket.SOCK_DGRAM)]
+    seen = [ask(flow) for flow in flows]
+    assert [one[1:] for one in seen] == [flow.getsockname()[:2] for flow in flows]
+    assert ask(net.connect(host=cluster.standbys()[0]))[1] == VIP
+    for fault in ("handover", "kill"):
+        net.wait_until_fit()
+        net.move_vip(fault)
+        assert [ask(flow) for flow in flows] == seen
+    assert not cluster.owner().reports("don't return")
+
+
+def test_a_missing_route_is_reported_and_an_ended_flow_ends_at_the_server(cluster, net):
+    # The kernel routes a reply before it is marked, so a server needs its usual default route too. Nothing has this address.
+    for host in net.hosts.values():
+        host.ip("route add default via 10.80.0.1")
+    net.route_back("a")
+    cluster.start()
+    wait("the warning", lambda: cluster.owner().reports("replies of echo/b don't return through the VIP"))
+    net.route_back("b")
+    wait("the end of the warning", lambda: not cluster.owner().reports("don't return"))
+    flow = net.connect()
+    server = net.hosts[ask(flow)[0]]
+    sessions = ["ss", "-Htn", "dst", cluster.client.address]
+    assert server.run(*sessions).expect()
+    cluster.owner().triad("ban", cluster.client.address).expect()
+    wait("the server's session to end", lambda: not server.run(*sessions).expect())
