@@ -159,6 +159,9 @@ struct ImportDraft: Sendable, Equatable {
         var neverReuses = false
         var resetsWhenDown = false
         var abortsOnClose = false
+        var buffersBodies = false
+        /// `limits.requestBody`
+        var bodyBytesMax: Int?
         var speaksHTTP2 = false
         /// The value of `outlier`.
         var outlier: String?

@@ -246,6 +246,8 @@ struct ImportText {
             "abortOnClose": backend.abortsOnClose.ifTrue, "retries": ImportObject(["max": backend.retries]).unlessEmpty,
         ]
         line(3, flags)
+        line(3, ["bufferBody": backend.buffersBodies ? Quantity.text(bytes: draft.bufferBytes ?? 16 << 10) : nil])
+        line(3, ["limits": backend.bodyBytesMax.map { ImportObject(["requestBody": Quantity.text(bytes: $0)]) }])
         line(3, ["timeouts": Self.timeouts(backend.timeouts).unlessEmpty])
         line(3, ["check": backend.check.isOn ? Self.check(backend) : false])
         line(3, ["compress": backend.compression?.literal])

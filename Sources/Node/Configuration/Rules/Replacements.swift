@@ -1,7 +1,12 @@
 // Replacements: the key `replaceResponseHeaders` of a rule: for each header, regular expressions and their new texts.
 
 import NodeSupport
-import Proxy
+package import Proxy
+
+extension RuleText {
+    /// Parses a text whose placeholders are all groups.
+    package init(groupsIn text: String) { self.init(text, values: [], hasCaptures: true) }
+}
 
 extension Form where Value == [FieldReplacement] {
     static var replacements: Form {
@@ -35,7 +40,7 @@ extension ConfigurationReader {
         guard let pattern = pattern(Setting(value: member.keyAsValue, path: path), ignoresCase: false),
             let text = setting.string("the new text, such as \"{1}; Secure\"", &report), isShort(setting, text)
         else { return nil }
-        let replacement = FieldReplacement(name, pattern: pattern, text: RuleText(text, values: [], hasCaptures: true))
+        let replacement = FieldReplacement(name, pattern: pattern, text: RuleText(groupsIn: text))
         if !text.utf8.allSatisfy({ (32...126).contains($0) }) {
             report.add(setting, "must contain only printable ASCII characters; addResponseHeaders adds a line")
         } else if let foreign = ["$1", "\\1"].first(where: { text.contains($0) }) {

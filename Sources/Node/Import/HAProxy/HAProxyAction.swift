@@ -17,6 +17,8 @@ struct HAProxyAction {
     /// How the action works differently, where clients are safe.
     var difference: String?
     var rewrite: HAProxyRewrite?
+    /// The response header that the members edit, in lower case.
+    var editedHeader: String?
     /// The file that the members name.
     var file: String?
     /// haproxy also applies the action to its own responses.
@@ -110,6 +112,8 @@ struct HAProxyAction {
         case "http-response" where words.next == "allow", "http-after-response" where words.next == "allow":
             self.init()
             spares = words.read() != nil
+        case "http-response" where verb == "replace-header", "http-after-response" where verb == "replace-header":
+            self.init(replacing: &words)
         case "http-response", "http-after-response":
             self.init(change: &words, "Response", context)
             isAfterResponse = words.keyword == "http-after-response"
@@ -309,6 +313,28 @@ struct HAProxyAction {
             (kind, difference) = ("set", "the header replaces any earlier one, so that servers get it once")
         }
         fields = [ImportDraft.Rule.Field(key: "\(kind)\(message)Headers", name: name, value: value)]
+    }
+
+    /// `replace-header NAME PATTERN FORMAT` for a response. haproxy replaces the whole value, wherever the pattern matches.
+    private init(replacing words: inout ImportWords) {
+        self.init(lost: "the pattern or the value can't be converted; see replaceResponseHeaders")
+        let arguments = Array(words.rest.dropFirst())
+        guard arguments.count == 3, token(arguments[0][...]) != nil,
+            !Configuration.RequestRule.ownFields.contains(arguments[0].lowercased()),
+            let text = HAProxyRewrite.template(arguments[2]), !text.contains("%"), !text.contains("$1"),
+            text.utf8.allSatisfy({ (32...126).contains($0) })
+        else { return }
+        let isWhole = arguments[1].hasPrefix("^") && arguments[1].hasSuffix(".*)$") && !arguments[1].contains("|")
+        let whole = isWhole ? arguments[1] : "^.*?(?:\(arguments[1])).*$"
+        guard let pattern = try? RegularExpression(whole),
+            FieldReplacement(arguments[0], pattern: pattern, text: RuleText(groupsIn: text)).unknownCapture == nil
+        else { return }
+        let header = ImportObject(quoting: [(arguments[0], ImportObject(quoting: [(whole, text)]))])
+        members = ["replaceResponseHeaders: \(header.json5)"]
+        editedHeader = arguments[0].lowercased()
+        loss = nil
+        if words.keyword == "http-after-response" { difference = "only the responses of servers are edited" }
+        _ = words.readRest()
     }
 
     /// `del-header NAME -m METHOD` removes every header whose name matches.

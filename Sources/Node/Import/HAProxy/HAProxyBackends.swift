@@ -37,6 +37,10 @@ extension HAProxyReader {
             let copies = copiesByPort(of: proxy, binds: (frontends + mapping).flatMap(\.binds))
             for (name, proxy) in copies + pinServers(of: copies[0].proxy) {
                 backend(proxy, name: name, clients: frontends.map(\.timeouts))
+                let last = draft.backends.count - 1
+                let isBuffered = ([proxy] + frontends + mapping).contains(where: \.buffersBodies)
+                draft.backends[last].buffersBodies = isBuffered && !proxy.isTCP
+                draft.backends[last].bodyBytesMax = proxy.bodies.bytesMax
             }
         }
     }

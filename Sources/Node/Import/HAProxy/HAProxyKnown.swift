@@ -177,6 +177,8 @@ enum HAProxyKnown {
     static let rewrite =
         "rules can't express this; see rules in cluster/docs/routing.md, or do it on the servers"
     static let lines = "the access log isn't customizable; log.access has two formats, \"json\" and \"haproxy\""
+    static let source =
+        "the kernel chooses the source address; a TCP frontend with forward: \"kernel\" and keepSource shows servers the client's"
     static let limits = "configure per-client rate limits in frontends[].perSource"
     private static let strict =
         "HTTP parsing is always strict: a request that violates RFC 9112 gets 400, and such a response becomes 502"
@@ -221,7 +223,6 @@ enum HAProxyKnown {
             ["reqallow …", "reqiallow …", "reqpass …", "reqipass …"]
         ),
         ("Triad doesn't check responses for cacheable cookies", ["option checkcache"]),
-        ("requests are streamed: servers see a request before its body is complete", ["option http-buffer-request"]),
         (
             "a client whose server is down is always sent to another server",
             ["option persist", "persist …"]
@@ -251,7 +252,7 @@ enum HAProxyKnown {
             "use /health (liveness) or /ready (readiness) on the status port",
             ["monitor …", "monitor-net *", "monitor-uri …"]
         ),
-        ("the kernel chooses the source address", ["source …"]),
+        (source, ["source …"]),
         ("Triad doesn't send email; use the Prometheus alerts in cluster/alerts.yml", ["email-alert …"]),
         (
             "Triad retries requests that are safe to repeat when a server fails, but never because of a response status",

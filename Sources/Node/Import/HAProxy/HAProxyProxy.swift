@@ -87,6 +87,7 @@ struct HAProxyProxy: Sendable {
     var check = HAProxyCheck()
     var timeouts = HAProxyTimeouts()
     var compression = HAProxyCompression()
+    var bodies = HAProxyBodies()
     /// haproxy's default.
     var retries = 3
     /// The enabled `option` names that affect the conversion.
@@ -142,6 +143,8 @@ struct HAProxyProxy: Sendable {
     var isStatsOnly: Bool {
         hasStats && servers.isEmpty && discovery == nil && defaultBackend == nil && choices.isEmpty && kind != "backend"
     }
+
+    var buffersBodies: Bool { !isTCP && (bodies.isAwaited || options.contains(HAProxyBodies.bufferOption)) }
 
     /// Whether the section becomes a backend.
     var isBackend: Bool { kind == "backend" || kind == "listen" && (!servers.isEmpty || discovery != nil) }
@@ -211,6 +214,10 @@ struct HAProxyProxy: Sendable {
         {
             let modern = ["http-request", "return", "status", "404", "if", "{", "path_beg", line.words[2], "}"]
             rules.append(Rule(line: line, kind: .oldRequest, modern: modern))
+        }
+        if !isTCP, kind != "defaults" {
+            let hasOneBackend = kind == "backend" || isBackend && backendsNamed.isEmpty
+            bodies.take(from: &rules, hasOneBackend: hasOneBackend, &notes)
         }
         for index in rules.indices {
             (rules[index].isTCP, rules[index].section) = (isTCP, name)
@@ -350,7 +357,7 @@ struct HAProxyProxy: Sendable {
         let meant = [
             "allbackups": "backends[].backups: \"all\"", "abortonclose": "backends[].abortOnClose",
             "httplog": "log.access, in haproxy's format", "tcplog": "log.access, in haproxy's format",
-            "disable-h2-upgrade": "frontends[].http2",
+            "disable-h2-upgrade": "frontends[].http2", HAProxyBodies.bufferOption: HAProxyBodies.buffered,
         ]
         if words.keyword == "option", let name = words.next, let key = meant[name] {
             _ = words.read()

@@ -25,9 +25,20 @@ struct HAProxyRewrite {
     /// Fails if the action can't be converted.
     init?(_ verb: String, _ arguments: [String]) {
         guard let (from, to) = Self.replacement(verb, arguments), !from.contains("%"), !to.contains("%["),
-            let pattern = try? RegularExpression(from), !to.contains("{")
+            let pattern = try? RegularExpression(from), let template = Self.template(to)
         else { return nil }
-        var (template, rest) = ("", to[...])
+        (self.pattern, self.template) = (pattern, template)
+        isComplete = verb == "replace-path" && template.hasPrefix("/")
+        findPrefixes()
+        if prefixes == nil, verb == "set-path", !from.hasPrefix("^") { return nil }
+        // A URI has a query, which only the rewrite of a prefix leaves alone.
+        guard prefixes != nil || verb.hasSuffix("-path") && template.hasPrefix("/") else { return nil }
+    }
+
+    /// A replacement text with `{1}` for `\1`; nil if it has other escapes or braces.
+    static func template(_ text: String) -> String? {
+        if text.contains("{") { return nil }
+        var (template, rest) = ("", text[...])
         while let character = rest.popFirst() {
             guard character == "\\", let next = rest.popFirst() else {
                 template.append(character)
@@ -36,12 +47,7 @@ struct HAProxyRewrite {
             if next == "0" || next == "x" { return nil }
             template += next.isNumber ? "{\(next)}" : String(next)
         }
-        (self.pattern, self.template) = (pattern, template)
-        isComplete = verb == "replace-path" && template.hasPrefix("/")
-        findPrefixes()
-        if prefixes == nil, verb == "set-path", !from.hasPrefix("^") { return nil }
-        // A URI has a query, which only the rewrite of a prefix leaves alone.
-        guard prefixes != nil || verb.hasSuffix("-path") && template.hasPrefix("/") else { return nil }
+        return template
     }
 
     /// The arguments of the equivalent `replace-path`.

@@ -212,6 +212,10 @@ struct HAProxyRules {
         if isStored, context.isResponse, !action.isAfterResponse {
             slips.append("responses that Triad generates itself, such as a 403 or a 503, can also get this header")
         }
+        let earlier = rules.lazy.flatMap(\.fields).filter { $0.key.hasSuffix("ResponseHeaders") && $0.value != nil }
+        if let edited = action.editedHeader, earlier.contains(where: { $0.name.lowercased() == edited }) {
+            slips.append("only the server's own values are edited, not those that earlier lines set or add")
+        }
         if !isWidened, condition.isWiderInRefusals, action.members.first == HAProxyAction.refused {
             isWidened = true
             slips.append(

@@ -87,7 +87,7 @@ struct HAProxyServerOptions: Sendable, Equatable {
                 ["agent-check"]
             ),
             ("each backend runs its own check and can't track another", ["track *"]),
-            ("the kernel chooses the source address", ["source *", "usesrc *"]),
+            (HAProxyKnown.source, ["source *", "usesrc *"]),
             ("the kernel chooses the outgoing interface", ["interface *"]),
             ("servers must use HTTP/1.1 or HTTP/2", ["proto *"]),
             ("a server can't be replaced by a redirect", ["redir *"]),
