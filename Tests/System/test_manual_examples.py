@@ -37,6 +37,8 @@ PLACES = {
     "id spare weight": lambda keys: backend({"servers": [{"id": "a", "address": ADDRESS} | keys]}),
     "trustedHeaders": lambda keys: frontend({"trustedProxies": ["10.0.0.0/24"]} | keys),
     "hashBound": lambda keys: backend({"balance": "hash"} | keys),
+    "bufferBody waitForServer": backend,
+    "keepSource": lambda keys: frontend({"forward": "kernel"} | keys) | {"vip": FIRST_VIP},
     "notFrom": lambda keys: frontend({"mode": "tcp", "rules": [keys]}),
     "transport": lambda keys: backend({"check": {"type": "dns"} | keys}),
     "min": lambda keys: backend({"autoscale": keys}),
