@@ -163,6 +163,8 @@ package struct ConfigurationError: Error, Sendable, Equatable, CustomStringConve
     package var path: String
     /// The problem and its remedy, separated by a semicolon.
     package var text: String
+    /// The path of the named file that can't be read, if that is the problem.
+    package var unreadableFile: String?
 
     package init(file: String, position: JSON5.Position? = nil, path: String, text: String) {
         (self.file, self.position, self.path, self.text) = (file, position, path, text)

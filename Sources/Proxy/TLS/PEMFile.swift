@@ -47,7 +47,7 @@ struct PEMFile {
             case EISDIR: "specify a file instead"
             default: "make sure that the file is readable"
             }
-        return TLSError("\(TLSError.unreadableMark) \(path): \(System.explain(code)); \(remedy)")
+        return TLSError("\(TLSError.unreadableMark) \(path): \(System.explain(code)); \(remedy)", unreadableFile: path)
     }
 
     // MARK: certificates and revocation lists

@@ -5,8 +5,13 @@ import COpenSSL
 /// Why TLS or a certificate is unusable: the file, the cause and the remedy, in one line.
 public struct TLSError: Error, Equatable, Sendable, CustomStringConvertible {
     public let description: String
+    /// The path of the file that can't be read, if that is the error.
+    public let unreadableFile: String?
 
-    init(_ description: String) { self.description = description }
+    init(_ description: String, unreadableFile: String? = nil) {
+        self.description = description
+        self.unreadableFile = unreadableFile
+    }
 }
 
 public enum TLSLibrary {

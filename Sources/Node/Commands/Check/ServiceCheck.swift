@@ -20,7 +20,7 @@ package struct ServiceCheck {
         "BindReadOnlyPaths", "TemporaryFileSystem", "MemoryDenyWriteExecute", "Environment", "EnvironmentFiles",
     ]
 
-    /// Prints one line for each file in TRIAD_FILES: the problem, or `ok`.
+    /// Prints one line for each file in TRIAD_FILES: the remedy's name and the problem, or `ok`.
     package static let command = Subcommand(
         name: "access", summary: "test access to files for `triad check`, which starts it", hidden: true,
         run: { _ in
@@ -30,7 +30,7 @@ package struct ServiceCheck {
                 guard let use = FileAccess.Use(rawValue: entry["use"].text ?? ""), let path = entry["path"].text else {
                     return 2
                 }
-                lines.append(FileAccess(use, path).problem ?? "ok")
+                lines.append(FileAccess(use, path).failure.map { "\($0.remedy.rawValue) \($0.text)" } ?? "ok")
             }
             Console.out(lines.joined(separator: "\n"))
             return 0
@@ -94,11 +94,17 @@ package struct ServiceCheck {
         let (pending, others) = (files.filter { isPending($1) }, files.filter { !isPending($1) })
         let found =
             zip(others, testInSandbox(others.map(\.1))).map { ($0.0, $1) }
-            + pending.map { ($0, $1.use == .run ? $1.problem : nil) }
-        let problems = found.compactMap { file, problem in problem.map { configuration.problem(with: file, $0) } }
-        let chown = FileAccess.chownCommand("triad", "\(Self.configurationFolder)/")
-        let warnings = problems.filter { !runsAsRoot && $0.text.contains(chown) }
-        return (problems.filter { !warnings.contains($0) }, warnings)
+            + pending.map { ($0, $1.use == .run ? $1.failure : nil) }
+        var result: (errors: [ConfigurationError], warnings: [ConfigurationError]) = ([], [])
+        for case (let file, let failure?) in found {
+            let problem = configuration.problem(with: file, failure.text)
+            if failure.remedy == .reload, !runsAsRoot {
+                result.warnings.append(problem)
+            } else {
+                result.errors.append(problem)
+            }
+        }
+        return result
     }
 
     /// Whether the file is in one of the service's directories that systemd has yet to create or to give to the service's user.
@@ -108,7 +114,7 @@ package struct ServiceCheck {
         return Disk.owner(of: folder).map { $0.user == 0 && !runsAsRoot } ?? true
     }
 
-    private func testInSandbox(_ files: [FileAccess]) -> [String?] {
+    private func testInSandbox(_ files: [FileAccess]) -> [FileAccess.Failure?] {
         if files.isEmpty { return [] }
         var writer = JSONWriter()
         writer.array { writer in
@@ -128,7 +134,13 @@ package struct ServiceCheck {
                 "warning: the files can't be tested in the service's sandbox: \(lines.first ?? "systemd-run failed")")
             return []
         }
-        return lines.map { $0 == "ok" ? nil : $0 }
+        return lines.map { line in
+            let name = line.prefix { $0 != " " }
+            guard let remedy = FileAccess.Failure.Remedy(rawValue: String(name)) else {
+                return line == "ok" ? nil : FileAccess.Failure(line)
+            }
+            return FileAccess.Failure(String(line.dropFirst(name.count + 1)), remedy: remedy)
+        }
     }
 
     /// Takes the identity of the service's user for the rest of this process. That user can write the cloud credentials, which are

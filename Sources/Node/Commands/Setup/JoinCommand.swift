@@ -125,7 +125,7 @@ package enum JoinCommand {
         let missing = Set(needed.map(\.path)).filter { access($0, F_OK) != 0 && errno == ENOENT }
         var lines = missing.sorted().map { "\($0) is missing; copy it from a node of the cluster" }
         var others = problems
-        others.all.removeAll { error in missing.contains { error.text.contains("\(WirePhrase.unreadable) \($0):") } }
+        others.all.removeAll { $0.unreadableFile.map(missing.contains) ?? false }
         if !others.all.isEmpty { lines.append(others.description) }
         return lines.joined(separator: "\n")
     }

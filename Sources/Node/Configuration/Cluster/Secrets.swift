@@ -119,7 +119,7 @@ extension ConfigurationReader {
             report.add(setting, "\(path) is not text; \(remedy)")
         } catch {
             // Don't advise recreating a file that exists but isn't readable.
-            report.add(setting, "\(WirePhrase.unreadable) \(path): \(error.reason); \(error.readingRemedy ?? remedy)")
+            report.add(setting, unreadable: path, error, remedy: remedy)
         }
         return nil
     }

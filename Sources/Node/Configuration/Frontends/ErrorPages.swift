@@ -59,8 +59,7 @@ extension ConfigurationReader {
         } catch  where error.code == EFBIG {
             report.add(setting, "\(path) is larger than \(bytesMax) bytes, \(room)")
         } catch {
-            let remedy = error.readingRemedy ?? "create the page on every node"
-            report.add(setting, "\(WirePhrase.unreadable) \(path): \(error.reason); \(remedy)")
+            report.add(setting, unreadable: path, error, remedy: "create the page on every node")
         }
         return nil
     }

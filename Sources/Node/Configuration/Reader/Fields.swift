@@ -24,17 +24,27 @@ struct ConfigurationReport {
     init(file: String) { self.file = file }
 
     /// - Parameter text: evaluated only if the error will be shown.
-    mutating func add(_ position: JSON5.Position?, _ path: @autoclosure () -> String, _ text: @autoclosure () -> String)
-    {
+    mutating func add(
+        _ position: JSON5.Position?, _ path: @autoclosure () -> String, _ text: @autoclosure () -> String,
+        unreadableFile: String? = nil
+    ) {
         count += 1
         let file = file
         insert(into: \.problems, position) {
-            ConfigurationError(file: file, position: position, path: path(), text: text())
+            var error = ConfigurationError(file: file, position: position, path: path(), text: text())
+            error.unreadableFile = unreadableFile
+            return error
         }
     }
 
-    mutating func add(_ setting: Setting, _ text: @autoclosure () -> String) {
-        add(setting.value.position, setting.path, text())
+    mutating func add(_ setting: Setting, _ text: @autoclosure () -> String, unreadableFile: String? = nil) {
+        add(setting.value.position, setting.path, text(), unreadableFile: unreadableFile)
+    }
+
+    /// - Parameter remedy: the advice if the error has none of its own.
+    mutating func add(_ setting: Setting, unreadable path: String, _ error: DiskError, remedy: String) {
+        let text = "\(WirePhrase.unreadable) \(path): \(error.reason); \(error.readingRemedy ?? remedy)"
+        add(setting, text, unreadableFile: path)
     }
 
     /// Reports a value that is valid but probably a mistake.

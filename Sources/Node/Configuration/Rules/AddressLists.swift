@@ -12,6 +12,7 @@ package struct AddressFile: Sendable {
     package struct LoadError: Error, Equatable {
         /// Names the file, the cause and the remedy.
         package let text: String
+        var unreadableFile: String?
     }
 
     package let list: AddressList
@@ -71,7 +72,7 @@ package struct AddressFile: Sendable {
             throw LoadError(text: "\(path): line \(error.line) \(error.text)")
         } catch let error as DiskError {
             let remedy = error.readingRemedy ?? "create it on every node, with one address or network on each line"
-            throw LoadError(text: "\(WirePhrase.unreadable) \(path): \(error.reason); \(remedy)")
+            throw LoadError(text: "\(WirePhrase.unreadable) \(path): \(error.reason); \(remedy)", unreadableFile: path)
         } catch {
             throw error as? LoadError ?? LoadError(text: "\(path): \(error)")
         }
@@ -114,7 +115,7 @@ extension ConfigurationReader {
             guard
                 let set = copy ?? (allowsAmbiguousLists ? try? AddressFile.parse(resolve(name), isLenient: true) : nil)
             else {
-                report.add(setting, error.text)
+                report.add(setting, error.text, unreadableFile: error.unreadableFile)
                 return nil
             }
             let problem = error.text + (copy == nil ? "; until then, such a line counts as its first column" : "")

@@ -71,10 +71,7 @@ extension ConfigurationReader {
         } catch  where error.code == EFBIG {
             reportLargeBody(setting)
         } catch {
-            report.add(
-                setting,
-                "\(WirePhrase.unreadable) \(path): \(error.reason); \(error.readingRemedy ?? "create the file on every node")"
-            )
+            report.add(setting, unreadable: path, error, remedy: "create the file on every node")
         }
         return nil
     }

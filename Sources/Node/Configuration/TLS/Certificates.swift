@@ -98,18 +98,25 @@ extension ConfigurationReader {
         let path = resolve(name)
         watchedFiles.append(FileState(path))
         let problem: String
+        var unreadableFile: String?
         do throws(TLSError) {
             let caBundle = try CABundle(file: path)
             guard let damage = caBundle.damage, isForClients, !allowsAmbiguousLists else { return caBundle }
             problem = damage
-        } catch { problem = error.description }
+        } catch {
+            problem = error.description
+            unreadableFile = error.unreadableFile
+        }
         let standIn = certificatesInUse?.caBundle(at: path)
-        reportUnusable(setting, problem, hasStandIn: standIn != nil)
+        reportUnusable(setting, problem, unreadableFile: unreadableFile, hasStandIn: standIn != nil)
         return standIn
     }
 
-    private mutating func reportUnusable(_ setting: Setting, _ problem: String, hasStandIn: Bool) {
-        if hasStandIn { skipped.add(setting, problem) } else { report.add(setting, problem) }
+    private mutating func reportUnusable(
+        _ setting: Setting, _ problem: String, unreadableFile: String? = nil, hasStandIn: Bool
+    ) {
+        if hasStandIn { return skipped.add(setting, problem, unreadableFile: unreadableFile) }
+        report.add(setting, problem, unreadableFile: unreadableFile)
     }
 
     mutating func certificates(_ setting: Setting?) -> [TLSCertificate] {
@@ -200,7 +207,8 @@ extension ConfigurationReader {
             return [certificate]
         } catch {
             let standIns = certificatesInUse?.certificates(at: files.file, entry: entry)
-            reportUnusable(setting, error.description, hasStandIn: standIns != nil)
+            reportUnusable(
+                setting, error.description, unreadableFile: error.unreadableFile, hasStandIn: standIns != nil)
             return standIns ?? []
         }
     }

@@ -289,7 +289,7 @@ extension ConfigurationReader {
             _ = try TLSServer(settings)
             return settings
         } catch {
-            report.add(setting, error.description)
+            report.add(setting, error.description, unreadableFile: error.unreadableFile)
             return nil
         }
     }

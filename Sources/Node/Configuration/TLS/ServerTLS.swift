@@ -140,7 +140,7 @@ extension ConfigurationReader {
             _ = try TLSClient(settings)
             return settings
         } catch {
-            report.add(setting, error.description)
+            report.add(setting, error.description, unreadableFile: error.unreadableFile)
             return nil
         }
     }

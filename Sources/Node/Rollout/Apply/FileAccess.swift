@@ -11,6 +11,23 @@ import Proxy
 package struct FileAccess: Sendable, Equatable {
     package enum Use: String, Sendable { case read, run, append, store }
 
+    package struct Failure: Sendable, Equatable {
+        package enum Remedy: String, Sendable {
+            /// The service takes the file over at its next start or reload.
+            case reload
+            /// The operator has to act.
+            case `operator`
+        }
+
+        package var text: String
+        package var remedy: Remedy
+
+        package init(_ text: String, remedy: Remedy = .operator) {
+            self.text = text
+            self.remedy = remedy
+        }
+    }
+
     package let use: Use
     package let path: String
 
@@ -23,13 +40,13 @@ package struct FileAccess: Sendable, Equatable {
     }
 
     /// The error message, with cause and remedy; nil if the access works.
-    package var problem: String? {
+    package var problem: String? { failure?.text }
+
+    package var failure: Failure? {
         let verb = [.read: "read", .run: "run", .append: "open", .store: "use the directory"][use] ?? ""
-        do {
-            return try test().map { "can't \(verb) \(path.printable): \($0)" }
-        } catch {
-            return "can't \(verb) \(path.printable): \(cause(of: error) ?? reason(error))"
-        }
+        let found: Failure?
+        do { found = try test().map { Failure($0) } } catch { found = cause(of: error) ?? Failure(reason(error)) }
+        return found.map { Failure("can't \(verb) \(path.printable): \($0.text)", remedy: $0.remedy) }
     }
 
     /// The same, but only if the sandbox or the service's user is the cause.
@@ -76,10 +93,11 @@ package struct FileAccess: Sendable, Equatable {
 
     // MARK: - Causes
 
-    /// A wire format: `triad check` looks for it in the output of the process that tests files in the service's sandbox.
-    package static func chownCommand(_ user: String, _ path: String) -> String { "chown \(user) \(path)" }
+    private func cause(of error: DiskError) -> Failure? {
+        sandboxCause(of: error).map { Failure($0) } ?? (error.code == EACCES ? ownerProblem(error.path) : nil)
+    }
 
-    private func cause(of error: DiskError) -> String? {
+    private func sandboxCause(of error: DiskError) -> String? {
         let target = Disk.target(of: error.path)
         let folder = use == .store || Disk.names(in: target) != nil ? target : Disk.parent(of: target)
         // The service shouldn't see all of a home or of /tmp for one file. The dash lets it start when the path is gone.
@@ -105,11 +123,12 @@ package struct FileAccess: Sendable, Equatable {
             return
                 "it is read-only for the service (ProtectSystem). Use \(usual), or \(ServiceUnit.advice(["ReadWritePaths=-\(folder)"]))"
         }
-        return error.code == EACCES ? ownerProblem(error.path, target) : nil
+        return nil
     }
 
     /// Names the first directory on the way that this process may not enter, or the file itself.
-    private func ownerProblem(_ path: String, _ target: String) -> String? {
+    private func ownerProblem(_ path: String) -> Failure? {
+        let target = Disk.target(of: path)
         func ancestors(_ path: String) -> [String] {
             path == "/" || path == "." ? [] : ancestors(Disk.parent(of: path)) + [path]
         }
@@ -125,18 +144,22 @@ package struct FileAccess: Sendable, Equatable {
         if Disk.relative(target, to: "/etc/triad") != nil, Disk.owner(of: "/etc/triad")?.user != geteuid(),
             !ServiceUnit.isOwn
         {
-            return "this command runs as the user \(Self.user), and \(ownership); use sudo, or give that user access"
+            return Failure(
+                "this command runs as the user \(Self.user), and \(ownership); use sudo, or give that user access")
         }
         // Another program's file must keep its owner.
+        let isServiceFile = Disk.relative(target, to: "/etc/triad") != nil && closed == nil
         let remedy =
-            if Disk.relative(target, to: "/etc/triad") != nil, closed == nil {
-                "run `\(Self.chownCommand(Self.user, target))` or `systemctl reload triad`"
+            if isServiceFile {
+                "run `chown \(Self.user) \(target)` or `systemctl reload triad`"
             } else if use == .append || use == .store {
                 "use \(use == .store ? Configuration.dataDirectory : PrivilegedChange.logFolder), or give that user write access"
             } else {
                 "copy the file to /etc/triad (for a certificate, in the renewal hook), or give that user access"
             }
-        return "Triad runs as the user \(Self.user), and \(ownership); \(remedy)"
+        return Failure(
+            "Triad runs as the user \(Self.user), and \(ownership); \(remedy)",
+            remedy: isServiceFile ? .reload : .operator)
     }
 
     private static var user: String { name(geteuid()) }
@@ -179,10 +202,9 @@ extension ConfigurationProblems {
     /// Replaces each error about a file that the sandbox or the service's user keeps from this process with that cause.
     package func explained(by files: [NamedFile]) -> ConfigurationProblems {
         var problems = self
-        for (index, problem) in all.enumerated()
-        where problem.text.contains(WirePhrase.unreadable) || problem.path.isEmpty {
+        for (index, problem) in all.enumerated() where problem.unreadableFile != nil || problem.path.isEmpty {
             // An error about a certificate's key is reported at the key that names the certificate.
-            let named = files.filter { $0.key == problem.path || problem.text.contains("\($0.path):") }
+            let named = files.filter { $0.key == problem.path || $0.path == problem.unreadableFile }
             let causes = named.compactMap { file in FileAccess(file)?.sandboxProblem.map { (file.key, $0) } }
             // The configuration file itself has no key.
             let own =

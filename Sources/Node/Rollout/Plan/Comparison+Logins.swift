@@ -25,7 +25,8 @@ extension Comparison {
         let affectsLogins = keys.contains { key in
             if key.check == .harmless || [".name", ".backend"].contains(where: key.path.hasSuffix) { return false }
             return services.contains(where: key.path.hasPrefix)
-                || users.contains(where: key.path.hasPrefix) && words.contains { (key.path + key.text).contains($0) }
+                || users.contains(where: key.path.hasPrefix)
+                    && ([key.path] + key.members).contains { name in words.contains { name.contains($0) } }
         }
         let text = "logins change, and the earlier version of Triad on \(outdated.listed) can't count them for a canary"
         return affectsLogins ? [Plan.Change(text, can: Impact.locksOut)] : []
