@@ -163,10 +163,25 @@ public struct LogEvent: Equatable, Sendable {
     public let subject: EventSubject?
     /// The wall-clock time of the event in milliseconds since 1970; 0 means now.
     public let atMs: Int64
+    /// The index of the log entry that the event reports, which is the same on all members.
+    public internal(set) var entry: UInt64?
 
     public init(kind: Kind, text: String, about subject: EventSubject? = nil, atMs: Int64 = 0) {
         (self.kind, self.text, self.subject, self.atMs) = (kind, text, subject, atMs)
     }
+}
+
+/// Why a leader hands over.
+public enum HandoverMotive: Equatable, Sendable {
+    /// An operator asked for it.
+    case requested
+    /// Another member has a higher priority.
+    case priority
+    /// Another member is fitter. The text lists this member's faults.
+    case unfit(faults: String)
+    case failedCheck
+    /// The fence can't add the VIP.
+    case missingVIP
 }
 
 /// The next hop for packets that belong to none of this member's connections (Member+Flows).

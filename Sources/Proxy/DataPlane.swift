@@ -417,27 +417,57 @@ public final class DataPlane: Sendable {
 
     /// The kept requests, or only those that have ended since `cursor` was returned. Waits for no worker.
     public func recentRequests(after cursor: RequestCursor? = nil) -> RecentRequests {
+        requests(after: cursor, failedOnly: false)
+    }
+
+    /// Like `recentRequests`, for failed requests only.
+    public func failedRequests(after cursor: RequestCursor?) -> RecentRequests {
+        requests(after: cursor, failedOnly: true)
+    }
+
+    /// Grows whenever a request fails. Waits for no worker.
+    public var failureMark: UInt64 { histories.reduce(0) { $0 &+ ($1.lastNumber.read(1)?.value ?? 0) } }
+
+    /// The requests that have long been waiting for a response. Waits up to 200 ms for the workers.
+    public func waitingRequests() -> [RecordedRequest] {
+        let asked = histories.map { store in (store: store, round: store.waiting.withLock { $0.round }) }
+        for mailbox in mailboxes { mailbox.post { $0.wantsWaiting = true } }
+        func lists() -> [[(value: HistoryEntry, text: [UInt8])]] {
+            asked.compactMap { store, round in store.waiting.withLock { $0.round > round ? $0.found : nil } }
+        }
+        for _ in 0..<200 where lists().count < asked.count { usleep(1_000) }
+        return recorded(lists().joined().map { ($0.value.record, $0.text, nil) })
+    }
+
+    private func requests(after cursor: RequestCursor?, failedOnly: Bool) -> RecentRequests {
         let nowMs = System.bootNanoseconds() / 1_000_000
-        let offsetMs = System.wallMilliseconds() - Int64(nowMs)
         var recent = RecentRequests()
         recent.cursor = RequestCursor(run: run, numbers: histories.map { _ in 0 })
         if let cursor, cursor.run == run, cursor.numbers.count == histories.count { recent.cursor = cursor }
-        var entries: [(value: HistoryEntry, text: [UInt8])] = []
+        var entries: [(record: LogRecord, text: [UInt8], serial: String?)] = []
         for (worker, known) in recent.cursor.numbers.enumerated() {
-            let (found, last) = histories[worker].read(after: known, nowMs: nowMs)
-            entries += found
+            let (found, last) = histories[worker].read(after: known, failedOnly: failedOnly, nowMs: nowMs)
+            entries += found.map { entry, text in
+                (entry.record, text, RequestCursor(run: run, numbers: [UInt64(worker), entry.number]).description)
+            }
             recent.cursor.numbers[worker] = last
-            if cursor != nil { recent.lost += Int(last - known) - found.count }
+            if cursor != nil, !failedOnly { recent.lost += Int(last - known) - found.count }
         }
-        if entries.isEmpty { return recent }
-        let (names, reassignments) = shared.withLock { (log.names, $0.reassignments) }
-        recent.requests = entries.map { entry, text in
-            RecordedRequest(
-                record: reassignments.applied(to: entry.record), text: text, names: names,
-                timeMs: offsetMs + Int64(entry.record.startMs))
-        }
-        recent.requests.sort { $0.timeMs < $1.timeMs }
+        recent.requests = recorded(entries)
         return recent
+    }
+
+    /// Adds names and the time of day, and sorts by that time.
+    private func recorded(_ entries: [(record: LogRecord, text: [UInt8], serial: String?)]) -> [RecordedRequest] {
+        if entries.isEmpty { return [] }
+        let offsetMs = System.wallMilliseconds() - Int64(System.bootNanoseconds() / 1_000_000)
+        let (names, reassignments) = shared.withLock { (log.names, $0.reassignments) }
+        let requests = entries.map { record, text, serial in
+            RecordedRequest(
+                record: reassignments.applied(to: record), text: text, names: names,
+                timeMs: offsetMs + Int64(record.startMs), serial: serial)
+        }
+        return requests.sorted { $0.timeMs < $1.timeMs }
     }
 
     /// The busiest clients, paths, hosts or user agents of the last minutes. Waits for no worker.

@@ -3,7 +3,7 @@
 
 public enum ErrorCause: Int, CaseIterable, Sendable, BitwiseCopyable {
     // The client.
-    case invalidRequest, requestTooLarge, http2Error, requestTimeout, clientTimeout, clientClosed
+    case invalidRequest, requestTooLarge, http2Error, requestTimeout, clientTimeout, clientClosed, clientHandshake
     // The configuration.
     case noRoute, denied, unauthorized, passwordsBusy, rateLimited, connectionLimited
     case banned, ruleLimit, authDenied, authFailed
@@ -35,6 +35,7 @@ public enum ErrorCause: Int, CaseIterable, Sendable, BitwiseCopyable {
         case .requestTimeout: "request-timeout"
         case .clientTimeout: "client-timeout"
         case .clientClosed: "client-closed"
+        case .clientHandshake: "client-handshake"
         case .noRoute: "no-route"
         case .denied: "denied"
         case .unauthorized: "unauthorized"
@@ -79,7 +80,7 @@ public enum ErrorCause: Int, CaseIterable, Sendable, BitwiseCopyable {
         case .denied: "403, or the rule's"
         case .unauthorized: "401"
         case .passwordsBusy, .rateLimited: "429"
-        case .connectionLimited: "closed"
+        case .clientHandshake, .connectionLimited: "closed"
         case .banned: "403, or reset"
         case .ruleLimit: "400, 500"
         case .authDenied: "the service's"
@@ -103,6 +104,7 @@ public enum ErrorCause: Int, CaseIterable, Sendable, BitwiseCopyable {
         case .requestTimeout: "the request's headers didn't arrive in time"
         case .clientTimeout: "the client sent or read too slowly"
         case .clientClosed: "the client closed the connection before the response was complete"
+        case .clientHandshake: "the TLS handshake with the client failed"
         case .noRoute: "no route matches the host and path"
         case .denied: "a rule denied the request"
         case .unauthorized: "the password is missing or wrong"
@@ -141,6 +143,7 @@ public enum ErrorCause: Int, CaseIterable, Sendable, BitwiseCopyable {
         case .requestTimeout: "raise timeouts.request if clients are that slow"
         case .clientTimeout: "raise timeouts.client, or lower minimumRate"
         case .clientClosed: "if this is frequent, look for slow responses"
+        case .clientHandshake: "check the name in triad certificates, and the client's TLS version and trusted CAs"
         case .noRoute: "add a route, or give the frontend a default backend"
         case .denied: "change the rule if the request should be allowed"
         case .unauthorized: "check the users of the rule"
@@ -175,7 +178,7 @@ public enum ErrorCause: Int, CaseIterable, Sendable, BitwiseCopyable {
     var termination: LogCause {
         switch self {
         case .invalidRequest, .requestTooLarge, .http2Error, .noRoute, .denied, .unauthorized, .passwordsBusy,
-            .rateLimited, .connectionLimited, .ruleLimit, .invalidResponse, .compressionFailed:
+            .rateLimited, .connectionLimited, .ruleLimit, .invalidResponse, .compressionFailed, .clientHandshake:
             .proxy
         case .requestTimeout, .clientTimeout, .tunnelTimeout: .clientTimeout
         case .clientClosed: .client
@@ -196,7 +199,8 @@ public enum ErrorCause: Int, CaseIterable, Sendable, BitwiseCopyable {
             .ruleLimit, .authDenied, .authFailed, .serverTimeout, .serverAborted, .serverDown, .invalidResponse,
             .serverError, .tunnelTimeout, .compressionFailed, .nodeStopped, .bodyMemoryFull:
             nil
-        case .noRoute, .denied, .unauthorized, .passwordsBusy, .rateLimited, .connectionLimited: .request
+        case .noRoute, .denied, .unauthorized, .passwordsBusy, .rateLimited, .connectionLimited, .clientHandshake:
+            .request
         case .noServer, .connectFailed, .connectTimeout, .serverHandshake, .outOfResources: .connect
         case .queueFull, .queueTimeout: .queue
         case .serverClosed: .head
@@ -207,7 +211,7 @@ public enum ErrorCause: Int, CaseIterable, Sendable, BitwiseCopyable {
     var noticeKind: ProxyNotice.Kind? {
         switch self {
         case .invalidRequest, .requestTooLarge, .http2Error, .clientTimeout, .clientClosed, .ruleLimit, .authDenied,
-            .authFailed, .serverHandshake, .serverTimeout, .invalidResponse, .serverError:
+            .authFailed, .serverHandshake, .serverTimeout, .invalidResponse, .serverError, .clientHandshake:
             nil
         case .requestTimeout, .noRoute, .denied, .unauthorized, .passwordsBusy, .rateLimited, .connectionLimited,
             .banned, .tunnelTimeout, .nodeStopped:

@@ -27,7 +27,7 @@ enum Commands {
     static let groups: [Group] = [
         Group(
             "Daily work",
-            [StatusCommand.command, RequestsCommand.command] + ChangeCommands.daily + [
+            [StatusCommand.command, EventsCommand.command, RequestsCommand.command] + ChangeCommands.daily + [
                 DeployCommand.command, ServerCommands.drain, ServerCommands.ready,
             ]),
         Group(

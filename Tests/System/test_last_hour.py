@@ -10,9 +10,9 @@ pytestmark = pytest.mark.slow
 
 
 def shown(node):
-    """The cluster's requests, and the kinds of its marks, latest first."""
+    """The cluster's requests, and the kinds of its moves, latest first."""
     page = node.get(f"{node.url}/")
-    return re.findall(r"<b>Requests</b> (\d+)", page)[:1] + re.findall(r'</time> <b class="(\w+)"', page)
+    return re.findall(r"<b>Requests</b> (\d+)", page)[:1] + re.findall(r"</time> <b [^>]*>(failover|handover)<", page)
 
 
 def serve(cluster, nodes, *expected):

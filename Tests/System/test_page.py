@@ -256,6 +256,28 @@ def test_the_keyboard_opens_and_closes_a_dialog(page):
     wait("the focus to return", lambda: page.has_focus(button("drain", "api_4")))
 
 
+def test_enter_confirms_a_dialog_and_cancel_does_not(page):
+    page.focus("#query button")
+    page.press("Enter")
+    page.until("byId('ask').open && document.activeElement.name == 'token'")
+    page.click("#ask [value=cancel]")
+    page.until("!byId('ask').open")
+    page.press("Enter")
+    page.until("byId('ask').open && document.activeElement.name == 'token'")
+    page.call("Input.insertText", text=TOKEN)
+    page.press("Enter")
+    page.wait_for("#done", "Sign in: done")
+
+
+def test_a_long_host_name_is_whole_on_a_laptop(page):
+    page.size(1366)
+    assert page.run("""(() => {
+        const host = document.querySelector('.way .host')
+        host.textContent = 'checkout.staging.shop.example.com'
+        return host.scrollWidth <= host.clientWidth && document.documentElement.scrollWidth <= innerWidth
+    })()""")
+
+
 def test_a_screen_reader_gets_roles_and_names(page):
     # On a small screen there are no tables.
     page.size(1280)
@@ -397,7 +419,7 @@ def test_the_focus_stays_when_problems_come_and_go(shop, page, failover):
 def test_the_charts_outlast_the_leader(shop, page, failover):
     def drawn(section):
         # A busy machine may add gaps, handovers and a brief loss of the quorum.
-        paths = f"[...byId({section!r}).querySelectorAll('figure path:not(.gap, .handover, .quorum)')]"
+        paths = f"[...byId({section!r}).querySelectorAll('figure path:not(.gap, .handover, .loss)')]"
         return set(page.run(f"{paths}.filter(e => e.getBBox().height).map(e => e.classList[0])"))
 
     page.until("!!document.querySelector('#hour path.failover')")

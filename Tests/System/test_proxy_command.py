@@ -40,6 +40,8 @@ def reaches(host, port, *numbers):
 def test_it_balances_without_privileges_and_follows_its_options(cluster, host):
     first = start(cluster, host, "--from", ":8080", "--to", BOTH)
     wait("both servers", lambda: reaches(host, 8080, 1, 2))
+    host.run(cluster.binary, "requests", XDG_STATE_HOME=str(cluster.folder / "state")).expect("GET 127.0.0.1")
+    host.run(cluster.binary, "requests", XDG_STATE_HOME=str(cluster.folder)).expect("an admin token is needed", code=1)
     for port, reason in [(":8080", "another process"), (":80", "need root")]:
         host.run(*UNPRIVILEGED, cluster.binary, "proxy", "--from", port, "--to", "3000").expect(reason, code=1)
     assert first.stop(signal.SIGINT) == 0 and "hand over" not in first.output

@@ -34,15 +34,19 @@ class Application(BaseHTTPRequestHandler):
         self.close_connection = True
 
 
+def start_shop(cluster, **sections):
+    cluster.lengthen_lease(2)
+    frontend = {"name": "http", "port": 80, "routes": [{"host": "shop.example", "backend": "api"}]}
+    return cluster.start(frontends=[frontend], **sections)
+
+
 @pytest.fixture
 def nodes(cluster):
     with cluster.servers.entered():
         server = ThreadingHTTPServer((SERVERS, 8080), Application)
     threading.Thread(target=server.serve_forever, args=[0.1], daemon=True).start()
-    cluster.lengthen_lease(2)
-    frontend = {"name": "http", "port": 80, "routes": [{"host": "shop.example", "backend": "api"}]}
     with server:
-        yield cluster.start(frontends=[frontend], workers=1)
+        yield start_shop(cluster, workers=1)
         server.shutdown()
 
 
@@ -79,9 +83,11 @@ def check_filters(node, request_id):
     assert listed(node, "--id", request_id[:12]) == []
     assert (found["cause"], found["userAgent"], found["attempts"][-1]["server"]) == ("server-closed", AGENT, "api_1")
     assert len(listed(node, "--host", "SHOP.example", "--backend", "api", "--client", "10.80.0.0/24", "--path", "/ca")) == 4
-    for option in ("--host=example", "--backend=blog", "--client=10.80.0.5", "--slow=1h", "--since=1ms"):
+    for option in ("--host=example", "--status=3xx", "--client=10.80.0.5", "--slow=1h", "--since=1ms", "--until=1h"):
         assert listed(node, option) == [], option
-    node.triad("requests", "--top", "client", "--failed").expect("remove the filters", code=2)
+    node.triad("requests", "--backend=blog").expect("there is no backend blog; the backends are api", code=1)
+    assert [one["value"] for one in listed(node, "--top", "path", "--failed")] == ["shop.example/checkout"]
+    assert [(one["value"], one["requests"]) for one in listed(node, "--top", "host", "--status=502")] == [("shop.example", 2)]
 
 
 def check_privacy(node):
@@ -140,6 +146,7 @@ def test_any_node_explains_requests_after_a_handover_and_names_missing_nodes(clu
     former.triad("requests").expect("log.requests is false", code=1)
     third.triad("requests").expect(f"the requests of {former.name} are missing", "log.requests is false")
     send(cluster, "GET /unrecorded", 200, to=former.address)
+    wait("the end of all copies", lambda: not any(listed(node, "--path", "/checkout") for node in (successor, third)))
     former.reload().expect()
     assert listed(former, "--path", "/checkout") == listed(former, "--path", "/unrecorded") == []
 

@@ -143,7 +143,7 @@ extension Member {
         let isBetterAwaited = awaited.contains { rank(best) < rank($0) }
         if isBetterAwaited, search.startedAt.duration(to: now) < timing.summary { return }
         logEvent(.handover, "\(configuration.name(me)) hands over leadership: it fails a leadership check")
-        wantHandover(to: best, isAutomatic: true)
+        wantHandover(to: best, because: .failedCheck)
         // If the handover doesn't begin, search again after a pause.
         let again = now.advanced(by: timing.electionTimeoutMax * 2)
         search = CheckHistory.Search(startedAt: again, askAt: again)

@@ -125,16 +125,15 @@ extension Member {
         let name = configuration.name(me)
         switch reason {
         case .fitness:
-            logEvent(
-                .handover,
-                "\(name) hands over leadership: it is less fit than another node (\(describe(condition, now: now)))")
+            let faults = describe(condition, now: now)
+            logEvent(.handover, "\(name) hands over leadership: it is less fit than another node (\(faults))")
             // The best follower overall may lack something that this member has.
             let isBestFitter = best(of: followers).map(fitter.contains) ?? false
-            wantHandover(to: isBestFitter ? nil : best(of: fitter), isAutomatic: true)
+            wantHandover(to: isBestFitter ? nil : best(of: fitter), because: .unfit(faults: faults))
         case .priority:
             logEvent(.handover, "\(name) hands over to a node of higher priority")
             let trusted = preferred.filter { preemptHold(for: $0, now: now) <= wait }
-            wantHandover(to: best(of: trusted), isAutomatic: true)
+            wantHandover(to: best(of: trusted), because: .priority)
         }
     }
 

@@ -87,7 +87,7 @@ extension Member {
         let isMoving = move.handover != nil
         guard fence.isAddressMissing(for: vipTimeout, isMoving: isMoving, now: now) else { return }
         logEvent(.vipFailed, "\(configuration.name(me)) hands over leadership: it can't get the VIP", about: .vip)
-        wantHandover(to: nil, isAutomatic: true)
+        wantHandover(to: nil, because: .missingVIP)
     }
 
     mutating func fenceReported(_ report: FenceReport, now: Instant) {

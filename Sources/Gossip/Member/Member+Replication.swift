@@ -256,36 +256,36 @@ extension Member {
         case .establish, .stage, .publish, .discard, .enlarge, .bans: break
         case .deploy(let change):
             guard let deploy = table.deploys[change.backend], deploy.revision == appliedIndex else { break }
-            logEvent(
+            logEntry(
                 deploy.progress.failure.isEmpty ? .deploy : .deployFailed, deploy.text, about: .backend(change.backend),
                 atMs: deploy.progress.atMs)
         case .setAdmin(let id, let state):
-            logEvent(.adminChange, "\(id) set to \(state.rawValue)", about: .setting(.state, of: id))
+            logEntry(.adminChange, "\(id) set to \(state.rawValue)", about: .setting(.state, of: id))
         case .setWeight(let id, let weight):
-            logEvent(.adminChange, "\(id) has weight \(weight)", about: .setting(.weight, of: id))
+            logEntry(.adminChange, "\(id) has weight \(weight)", about: .setting(.weight, of: id))
         case .add(let id, let address):
-            logEvent(.adminChange, "\(id) added at \(address)", about: .setting(.presence, of: id))
+            logEntry(.adminChange, "\(id) added at \(address)", about: .setting(.presence, of: id))
         case .endOverride(let id, let override):
             let isWeight = if case .weight = override { true } else { false }
-            logEvent(
+            logEntry(
                 .adminChange, "\(id) follows the file instead of its run-time \(override.noun)",
                 about: .setting(isWeight ? .weight : .presence, of: id))
-        case .remove(let id): logEvent(.adminChange, "\(id) removed", about: .setting(.presence, of: id))
+        case .remove(let id): logEntry(.adminChange, "\(id) removed", about: .setting(.presence, of: id))
         case .verdict(let id, let health, let reason, let atMs):
             let loss: LogEvent.Kind = fitness.evacuatedServers.hasSorted(id) ? .evacuation : .serverDown
-            logEvent(
+            logEntry(
                 health == .up ? .serverUp : loss, "\(id) is \(health.rawValue): \(reason)", about: .server(id),
                 atMs: atMs)
         case .scale(let backend, let scaling?):
-            logEvent(
+            logEntry(
                 .scaling, "\(backend) should have \(scaling.desired) servers: \(scaling.reason)",
                 about: .backend(backend))
         case .scale(let backend, nil):
-            logEvent(.scaling, "\(backend) is no longer autoscaled", about: .backend(backend))
+            logEntry(.scaling, "\(backend) is no longer autoscaled", about: .backend(backend))
         case .select(let backend, let server): describe(server, of: backend)
-        case .evacuation(let change): logEvent(.evacuation, change.text, about: change.subject)
-        case .locate(let id, let address?): logEvent(.names, "\(id) is at \(address)", about: .server(id))
-        case .locate(let id, nil): logEvent(.names, "no name resolves to \(id) any more", about: .server(id))
+        case .evacuation(let change): logEntry(.evacuation, change.text, about: change.subject)
+        case .locate(let id, let address?): logEntry(.names, "\(id) is at \(address)", about: .server(id))
+        case .locate(let id, nil): logEntry(.names, "no name resolves to \(id) any more", about: .server(id))
         }
     }
 }

@@ -208,11 +208,11 @@ extension Member {
         let names = { (members: [MemberID]) in members.map { roster.name($0) }.joined(separator: ", ") }
         let fresh = roster.members.filter { former.member(named: roster.name($0)) == nil }
         if !fresh.isEmpty {
-            logEvent(.members, "\(names(fresh)) \(fresh.count == 1 ? "is" : "are") syncing state before joining")
+            logEntry(.members, "\(names(fresh)) \(fresh.count == 1 ? "is" : "are") syncing state before joining")
         }
         guard former.isChanging, !roster.isChanging else { return }
         let gone = roster.members.filter { !roster.votes($0) }
-        logEvent(
+        logEntry(
             .members,
             "the members are now \(names(roster.voters))"
                 + (gone.isEmpty ? "" : "; \(names(gone)) left the cluster and can be switched off"))

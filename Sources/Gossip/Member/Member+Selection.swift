@@ -218,14 +218,14 @@ extension Member {
 
     mutating func describe(_ server: SelectedServer?, of backend: String) {
         guard let server else {
-            return logEvent(
+            return logEntry(
                 .selection, "backend \(backend) is no longer limited to one server", about: .backend(backend))
         }
         let id = ServerID(backend: backend, server: server.name)
         if server.isOpen {
-            logEvent(.selection, "backend \(backend) uses only \(server.name) (\(server.address))", about: .server(id))
+            logEntry(.selection, "backend \(backend) uses only \(server.name) (\(server.address))", about: .server(id))
         } else if !server.reason.isEmpty {
-            logEvent(
+            logEntry(
                 .selection, "backend \(backend) switches to \(server.name), because \(server.reason)",
                 about: .server(id))
         }

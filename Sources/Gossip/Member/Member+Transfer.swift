@@ -8,7 +8,7 @@
 
 extension Member {
     mutating func requestHandover(to target: MemberID?, now: Instant) {
-        if role == .leader { return wantHandover(to: target, isAutomatic: false) }
+        if role == .leader { return wantHandover(to: target, because: .requested) }
         if let leader = currentLeader { return send(.handoverRequest(to: target), to: leader) }
         // A peer that knows the leader forwards the request.
         for peer in configuration.peers where hasRecentContact(peer, now: now) {
@@ -20,14 +20,14 @@ extension Member {
         if role != .leader {
             if let leader = currentLeader, leader != sender { send(.handoverRequest(to: target), to: leader) }
         } else if handoverProblem(to: target, now: now) == nil {
-            wantHandover(to: target, isAutomatic: false)
+            wantHandover(to: target, because: .requested)
         }
     }
 
     /// As leader: asks the runtime to prepare a handover.
-    /// - Parameter isAutomatic: no operator requested the handover.
-    mutating func wantHandover(to target: MemberID?, isAutomatic: Bool) {
-        move.want(isAutomatic: isAutomatic)
+    mutating func wantHandover(to target: MemberID?, because motive: HandoverMotive) {
+        handoverMotive = motive
+        move.want(isAutomatic: motive != .requested)
         emit(.handoverWanted(to: target))
     }
 

@@ -92,6 +92,8 @@ public struct Member: Sendable {
     /// The one-time timeout extension was used since the last contact with the leader or, as leader, with a majority.
     var hadGrace = false
     var move = PlannedMove()
+    /// The motive of the latest `Effect.handoverWanted`.
+    public internal(set) var handoverMotive = HandoverMotive.requested
     /// This member may have lost votes and entries, and no leader has synced it since. It started with an empty disk (a
     /// new cluster or a replaced disk), or its disk lacks a run that peers remember. The state survives restarts.
     public internal(set) var isRecovering: Bool
@@ -326,6 +328,13 @@ public struct Member: Sendable {
     /// - Parameter atMs: the wall-clock time of the event in milliseconds since 1970; 0 means now.
     mutating func logEvent(_ kind: LogEvent.Kind, _ text: String, about subject: EventSubject? = nil, atMs: Int64 = 0) {
         emit(.log(LogEvent(kind: kind, text: text, about: subject, atMs: atMs)))
+    }
+
+    /// Logs the effect of the entry that has just been applied.
+    mutating func logEntry(_ kind: LogEvent.Kind, _ text: String, about subject: EventSubject? = nil, atMs: Int64 = 0) {
+        var event = LogEvent(kind: kind, text: text, about: subject, atMs: atMs)
+        event.entry = appliedIndex
+        emit(.log(event))
     }
 
     /// Requests durable writes, and returns the ticket that `.persisted` will report.

@@ -26,6 +26,15 @@ package struct AdminFields {
         return text
     }
 
+    mutating func textOrNumber(_ key: String) throws(AdminRequest.ParseError) -> String? {
+        switch remove(key) {
+        case nil: return nil
+        case .string(let text): return text
+        case .integer(let number): return String(number)
+        default: throw Self.mistyped(key, "a string or a whole number")
+        }
+    }
+
     package mutating func requiredText(_ key: String) throws(AdminRequest.ParseError) -> String {
         guard let text = try text(key) else { throw AdminRequest.ParseError(text: "\"\(key)\" is missing") }
         return text

@@ -18,6 +18,10 @@ package struct RequestSearch: Sendable, Equatable {
         package var slowMs: Int?
         /// The longest time since the request ended. Each node measures it with its own clock.
         package var sinceMs: Int?
+        /// The shortest time since the request began.
+        package var untilMs: Int?
+        /// A status such as `502`, or a class such as `5xx`.
+        package var status: String?
         package var host: String?
         /// A prefix.
         package var path: String?
@@ -25,6 +29,17 @@ package struct RequestSearch: Sendable, Equatable {
         package var client: String?
         package var backend: String?
         package var id: String?
+
+        /// nil if `status` is missing or invalid.
+        package var statuses: ClosedRange<Int>? {
+            guard let text = status?.lowercased(), text.utf8.count == 3 else { return nil }
+            let isClass = text.hasSuffix("xx")
+            guard let first = Int(isClass ? "\(text.prefix(1))00" : text), 100...999 ~= first else { return nil }
+            return first...(isClass ? first + 99 : first)
+        }
+
+        /// The workers count all requests and all failures. Other filters can only rank the kept requests.
+        package var isCounted: Bool { self == Filter(isFailedOnly: isFailedOnly) }
     }
 
     package var filter = Filter()
@@ -50,6 +65,8 @@ package struct RequestSearch: Sendable, Equatable {
         filter.isFailedOnly = try fields.flag("failed")
         filter.slowMs = try fields.integer("slowMs", in: Self.milliseconds)
         filter.sinceMs = try fields.integer("sinceMs", in: Self.milliseconds)
+        filter.untilMs = try fields.integer("untilMs", in: Self.milliseconds)
+        filter.status = try fields.textOrNumber("status")
         filter.host = try fields.text("host")
         filter.path = try fields.text("path")
         filter.client = try fields.text("client")
@@ -67,9 +84,12 @@ package struct RequestSearch: Sendable, Equatable {
 
     /// Refuses a condition that can never match or would be ignored, because the result would mislead.
     package func validate() throws(AdminRequest.ParseError) {
-        if top != nil, filter != Filter() || !cursors.isEmpty {
-            throw .init(
-                text: "the top list covers all requests of the last \(TopList.minutes) minutes; remove the filters")
+        if top != nil, !cursors.isEmpty { throw .init(text: "a top list can't continue; remove the cursors") }
+        if filter.status != nil, filter.statuses == nil {
+            throw .init(text: "the status must be a number such as 502, or a class such as 5xx")
+        }
+        if let host = filter.host, host.contains(where: { $0 == "/" || $0 == "*" }) {
+            throw .init(text: "the host must be a whole name without a scheme or path, such as shop.example.com")
         }
         if let client = filter.client, Network(client) == nil {
             throw .init(text: "the client must be an address or a network, such as 192.0.2.7 or 2001:db8::/64")
@@ -85,6 +105,9 @@ package struct RequestSearch: Sendable, Equatable {
         writer.field("failed", filter.isFailedOnly)
         writer.field("slowMs", filter.slowMs)
         writer.field("sinceMs", filter.sinceMs)
+        // Earlier versions refuse these fields, even if they are null.
+        if let untilMs = filter.untilMs { writer.field("untilMs", untilMs) }
+        if let status = filter.status { writer.field("status", status) }
         writer.field("host", filter.host)
         writer.field("path", filter.path)
         writer.field("client", filter.client)

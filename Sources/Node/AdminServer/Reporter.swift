@@ -4,7 +4,7 @@
 //   control thread                                    reporter
 //   note (a peer's rows), close (a second)    ───▶    adds them up (ServerLedger)
 //   make (views of a draft)                   ───▶    report, then JSON, metrics, CSV, page
-//   post (a mark, a peer's hour)              ───▶    keeps the last hour (HourRecorder)
+//   post (a peer's hour)                      ───▶    keeps the last hour (HourRecorder)
 //   take, when `descriptor` is readable       ◀───    bulletins for the peers, backend loads, responses
 //
 // The thread renders one round of views at a time, view by view. Aggregation goes first, since it is due every second.
@@ -37,7 +37,6 @@ package final class Reporter: Sendable {
     }
 
     package enum HourTask: Sendable {
-        case mark(Hour.Mark)
         /// Fills gaps from another node's export.
         case merge([UInt8])
         case export
@@ -177,7 +176,6 @@ package final class Reporter: Sendable {
     private func runHourTasks(_ recorder: inout HourRecorder) {
         for task in state.withLock({ exchange(&$0.hourTasks, with: []) }) {
             switch task {
-            case .mark(let mark): recorder.add(mark)
             case .merge(let bytes): recorder.merge(bytes)
             case .export:
                 let bytes = recorder.hour.bytes

@@ -19,7 +19,7 @@ enum StatusRoute: Sendable, Equatable {
 /// One rendering of a report.
 package struct StatusView: Sendable, Equatable {
     enum Kind: Sendable {
-        case json, ready, metrics, page, csv, events, live, bans
+        case json, ready, metrics, page, csv, events, live, bans, timeline
     }
 
     var kind: Kind
@@ -27,6 +27,8 @@ package struct StatusView: Sendable, Equatable {
     var seesClients = false
     /// The backends that the page shows even if it folds others: `?open=web,api`.
     var opened: [String] = []
+    /// The timeline omits rows that ended earlier: `?since=`, in milliseconds since 1970.
+    var sinceMs: Int64 = 0
 
     static let (json, page) = (StatusView(kind: .json), StatusView(kind: .page))
     static let (events, live) = (StatusView(kind: .events), StatusView(kind: .live))
@@ -41,14 +43,16 @@ package struct StatusView: Sendable, Equatable {
     var isStream: Bool { kind == .events || kind == .live }
 
     /// The kinds that can contain client data. All readers of any other kind share one response.
-    private static let tellingOfClients: [Kind] = [.json, .page, .events, .live, .bans]
+    private static let tellingOfClients: [Kind] = [.json, .page, .events, .live, .bans, .timeline]
 
     fileprivate func shown(to caller: StatusAccess.Caller, query: String) -> StatusView {
         let list = query.split(separator: "&").first { $0.hasPrefix("open=") && (kind == .page || kind == .live) }
         let names = (list ?? "").dropFirst("open=".count).replacing("%2C", with: ",").split(separator: ",")
+        let since = query.split(separator: "&").first { $0.hasPrefix("since=") && kind == .timeline }
         return StatusView(
             kind: kind, seesClients: caller.isKnown && Self.tellingOfClients.contains(kind),
-            opened: names.filter(Limits.isName).suffix(PageBackends.openedMax).map(String.init))
+            opened: names.filter(Limits.isName).suffix(PageBackends.openedMax).map(String.init),
+            sinceMs: since.flatMap { Int64($0.dropFirst("since=".count)) } ?? 0)
     }
 }
 
@@ -71,7 +75,8 @@ extension StatusRoute {
         guard let view = Self.views[request.path] else {
             self = .reply(
                 StatusResponse(
-                    404, "no such page; available: /, /status, /metrics, /stats;csv, /events, /health, /ready"))
+                    404,
+                    "no such page; available: /, /status, /metrics, /stats;csv, /events, /timeline, /health, /ready"))
             return
         }
         guard request.method == "GET" || request.method == "HEAD" else {
@@ -101,7 +106,7 @@ extension StatusRoute {
         "/": .page, "/stats": .page, "/status": .json, "/metrics": .metrics, "/events": .events, "/ready": .ready,
         "/live": .live, "/stats;csv": .csv, "/;csv": .csv, "/stats;csv;norefresh": .csv,
         "/health": StatusView?.none,
-        "/bans": StatusView(kind: .bans),
+        "/bans": StatusView(kind: .bans), "/timeline": StatusView(kind: .timeline),
     ]
 
     private static func change(_ verb: String, _ request: StatusRequest, _ decision: StatusAccess.Decision)
@@ -137,6 +142,9 @@ extension StatusView {
         switch kind {
         case .json: return StatusResponse(200, type: "application/json", body: report.json() + [10])
         case .bans: return StatusResponse(200, type: "application/json", body: report.denials.bans.json + [10])
+        case .timeline:
+            let body = report.timeline.json(sinceMs: sinceMs, problems: report.timelineProblems)
+            return StatusResponse(200, type: "application/json", body: body + [10])
         case .ready: return Self.ready(report.unready)
         case .metrics:
             return StatusResponse(

@@ -27,6 +27,10 @@ package protocol DataPlaneInspector: Sendable {
     func trafficSample() -> [SampleEntry]
     func busiestClientShare() -> Double
     func recentRequests(after cursor: RequestCursor?) -> RecentRequests
+    func failedRequests(after cursor: RequestCursor?) -> RecentRequests
+    /// Doesn't block.
+    var failureMark: UInt64 { get }
+    func waitingRequests() -> [RecordedRequest]
     func busiest(_ dimension: TopDimension) -> TopList
     func objection(to settings: ProxySettings) -> ProxyError?
 }

@@ -3,6 +3,7 @@
 
 package import Gossip
 package import NodeConfiguration
+package import NodeStorage
 import NodeSupport
 package import Proxy
 
@@ -41,6 +42,8 @@ package struct NodeSnapshot: Sendable {
     /// Milliseconds since 1970.
     package var wallMs: Int64 = 0
     package var uptime = Duration.zero
+    /// The failed requests of all nodes.
+    package var failedRequests = Journal(.requests)
 
     package init(_ configuration: Configuration, me: MemberID, _ inspectors: Inspectors) {
         (self.configuration, self.me, self.inspectors) = (configuration, me, inspectors)

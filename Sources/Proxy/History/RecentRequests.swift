@@ -33,23 +33,51 @@ public struct RequestCursor: Sendable, Equatable, LosslessStringConvertible {
     public var description: String { ([run] + numbers).map { String($0, radix: 36) }.joined(separator: "-") }
 }
 
-/// A finished request, or a connection that was refused or found no server.
+/// A request without its secrets, or a connection that was refused, failed its TLS handshake or found no server.
 public struct RecordedRequest: Sendable {
     let record: LogRecord
     let text: [UInt8]
     let names: LogNames
     /// The start, in milliseconds since 1970.
     public let timeMs: Int64
+    /// Identifies a finished request among those of its node; nil while the request waits for a response.
+    public let serial: String?
+
+    /// Drops the query, shortens secrets in the path, and keeps only the origin of the referer.
+    init(record: LogRecord, text: [UInt8], names: LogNames, timeMs: Int64, serial: String? = nil) {
+        let pathEnd = min(Int(record.pathEnd), HistoryLimits.lineBytes)
+        let pathStart = min(Int(record.pathStart), pathEnd)
+        let line = Array(text[..<pathStart]) + PathSecrets.shortened(Array(text[pathStart..<pathEnd]))
+        let origin = PathSecrets.origin(of: text[record.referer])
+        var redacted = record
+        self.text = line + text[record.lineBytes..<record.referer.lowerBound] + origin
+        redacted.pathEnd = UInt16(line.count)
+        redacted.refererBytes = UInt8(origin.count)
+        redacted.textBytes = UInt16(self.text.count)
+        if pathEnd < record.lineBytes { redacted.isCut = true }
+        self.record = redacted
+        self.names = names
+        self.timeMs = timeMs
+        self.serial = serial
+    }
 
     public var client: SocketAddress { record.client }
-    /// As the client sent it; empty if it sent none.
-    public var host: String { String(decoding: text[record.host], as: UTF8.self) }
+    public var isConnection: Bool { record.isConnection }
+    /// As the client sent it, for a connection in its TLS handshake; empty if it sent none.
+    public var host: String { String(decoding: text[isConnection ? record.name : record.host], as: UTF8.self) }
+    public var agent: String { String(decoding: text[record.agent], as: UTF8.self) }
     public var path: String { String(decoding: text[record.path], as: UTF8.self) }
     public var id: String { String(decoding: text[record.id], as: UTF8.self) }
     public var status: Int? { record.status > 0 ? Int(record.status) : nil }
     public var totalMs: Int { Int(record.totalMs) }
     public var cause: ErrorCause? { record.error }
     public var isFailed: Bool { record.isFailed }
+
+    /// The cause in words, with the server or the details of a handshake.
+    public var causeText: String? {
+        let explanation = cause?.explanation(server: server)
+        return record.handshakeFault.map { "\(explanation ?? ""): \($0.text)" } ?? explanation
+    }
 
     /// The last server that was tried, without `backend/`.
     public var server: String? {

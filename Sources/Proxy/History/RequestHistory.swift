@@ -3,6 +3,8 @@
 // `RequestHistory` is the worker's side, which allocates only at start. `HistoryStore` owns the memory, and any thread
 // may read it.
 
+import Synchronization
+
 /// A finished request, without the secrets that its target may have had.
 struct HistoryEntry: BitwiseCopyable {
     /// Counts the worker's requests from 1.
@@ -15,6 +17,9 @@ enum HistoryLimits {
     static let failed = 448
     static let slow = 320
     static let slowMs: Int32 = 100
+    /// How many unanswered requests a worker lists, and after how long.
+    static let waiting = 256
+    static let waitingMs: UInt64 = 1_000
     static let lifetimeMs: UInt64 = 86_400_000
     /// The most bytes kept of the method and path, and of the whole text.
     static let lineBytes = 256
@@ -27,9 +32,11 @@ final class HistoryStore: @unchecked Sendable {
     /// The latest requests, followed by the failed and the slow ones.
     let entries = SharedCells<HistoryEntry>(
         count: HistoryLimits.latest + HistoryLimits.failed + HistoryLimits.slow, textBytesMax: HistoryLimits.textBytes)
-    /// The number of the last request that is complete in `entries`.
-    let lastNumber = SharedCells<UInt64>(count: 1, textBytesMax: 0)
+    /// The numbers of the last request that is complete in `entries`, and of the last failed one.
+    let lastNumber = SharedCells<UInt64>(count: 2, textBytesMax: 0)
     let top = SharedCells<TopCounts>(count: TopTable.cellCount, textBytesMax: TopTable.textBytesMax)
+    /// The worker's latest list of unanswered requests, and how many lists it has made.
+    let waiting = Mutex<(round: Int, found: [(value: HistoryEntry, text: [UInt8])])>((0, []))
 
     deinit {
         entries.free()
@@ -38,13 +45,16 @@ final class HistoryStore: @unchecked Sendable {
     }
 
     /// The kept requests with a number above `known` in order, and the last number that was considered.
-    func read(after known: UInt64, nowMs: UInt64) -> (found: [(value: HistoryEntry, text: [UInt8])], last: UInt64) {
+    func read(after known: UInt64, failedOnly: Bool = false, nowMs: UInt64) -> (
+        found: [(value: HistoryEntry, text: [UInt8])], last: UInt64
+    ) {
         guard let last = lastNumber.read(0)?.value, last > known else { return ([], known) }
         var seen: Set<UInt64> = []
         var found: [(value: HistoryEntry, text: [UInt8])] = []
         for cell in 0..<entries.count {
             let entry = entries.read(cell) {
                 $0.number > known && $0.number <= last && $0.record.endMs + HistoryLimits.lifetimeMs > nowMs
+                    && (!failedOnly || $0.record.isFailed)
             }
             if let entry, seen.insert(entry.value.number).inserted { found.append(entry) }
         }
@@ -84,9 +94,14 @@ struct RequestHistory {
         guard isOn, !on else { return }
         entries.erase()
         store.top.erase()
+        report(waiting: [])
         failed = FairShare(capacity: HistoryLimits.failed)
         slow = FairShare(capacity: HistoryLimits.slow)
         top = TopTable(store.top)
+    }
+
+    func report(waiting found: [(value: HistoryEntry, text: [UInt8])]) {
+        store.waiting.withLock { $0 = ($0.round + 1, found) }
     }
 
     /// - Parameter sampleWeight: the request's weight in the traffic sample; 0 if it wasn't drawn.
@@ -115,6 +130,10 @@ struct RequestHistory {
             record.isFailed
             ? failed.place(keys, minute: minute) : HistoryLimits.failed + slow.place(keys, minute: minute)
         write(record, text, to: HistoryLimits.latest + cell)
+        guard record.isFailed else { return }
+        // A reader that sees the new failure must find it.
+        lastNumber.write(0, number)
+        lastNumber.write(1, number)
     }
 
     /// Copies a request without its query. If the text doesn't fit, the referer and the user agent are truncated.
@@ -145,7 +164,7 @@ struct HistoryKeys {
 
     @inline(__always) init(_ record: LogRecord, _ text: Span<UInt8>, seed: UInt64) {
         backend = Bytes.mix(~seed, UInt64(truncatingIfNeeded: record.backend))
-        host = Bytes.mix(Bytes.hash(text, record.host, seed: seed), 1)
+        host = Bytes.mix(Bytes.hash(text, record.isConnection ? record.name : record.host, seed: seed), 1)
         path = Bytes.mix(Bytes.hash(text, record.path, seed: host), 2)
         agent = Bytes.mix(Bytes.hash(text, record.agent, seed: seed), 3)
         client = Bytes.mix(Bytes.mix(seed, record.client.high), record.client.low)

@@ -102,6 +102,8 @@ struct LogRecord: BitwiseCopyable {
     var isWrongPassword = false
     /// `rule` is one of a backend's rules.
     var isBackendRule = false
+    /// The details of `ErrorCause.clientHandshake`.
+    var handshakeFault: HandshakeFault?
 
     init(startMs: UInt64, client: SocketAddress, frontend: Int32, backend: Int32, isConnection: Bool = false) {
         self.startMs = startMs

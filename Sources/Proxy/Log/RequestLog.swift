@@ -136,6 +136,9 @@ struct RequestLog: ~Copyable {
         records.remove(entry)
     }
 
+    /// Frees the slot of a record that doesn't belong in the access log.
+    mutating func discard(_ entry: Slot<LogRecord>) { records.remove(entry) }
+
     /// Whether the log thread must be woken for the records added since the last call.
     mutating func mustWake() -> Bool {
         hasNewRecords = false

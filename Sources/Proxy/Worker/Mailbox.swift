@@ -62,6 +62,8 @@ struct Mail: Sendable {
     var closedServers: Set<Int> = []
     /// A reader of the traffic sample waits for the worker to add its long-lived connections.
     var wantsSample = false
+    /// A reader of the request history waits for the worker to list its unanswered requests.
+    var wantsWaiting = false
     /// Client connections to these local addresses are reset, whatever their state.
     var abandoned: [SocketAddress] = []
     /// The results of password checks.
@@ -127,6 +129,7 @@ final class Mailbox: Sendable {
             $0.content.closeIdle = false
             $0.content.closedServers = []
             $0.content.wantsSample = false
+            $0.content.wantsWaiting = false
             $0.content.abandoned = []
             $0.content.passwords = []
             return taken

@@ -45,14 +45,32 @@ extension Worker {
                 RawNotice(
                     cause: .error(cause), request: [], client: client, frontend: frontend, backend: -1, server: -1))
         }
+        let entry = log.begin(refusal(of: client, at: frontend, cause))
+        remember(entry, sampleWeight: 0)
+        log.end(entry)
+    }
+
+    /// Adds a failed TLS handshake to the history. Port scans and TCP health checks, which name no host, don't count.
+    mutating func recordFailedHandshake(_ slot: ConnectionSlot, _ failure: TLSFailure) {
+        guard let session = connections[slot].channel.session,
+            failure.isOfTLS || session.withServerName({ !$0.isEmpty })
+        else { return }
+        counters.add(cause: .clientHandshake)
+        var record = refusal(of: connections[slot].peer, at: Int(connections[slot].frontend), .clientHandshake)
+        record.handshakeFault = HandshakeFault(failure)
+        let entry = log.begin(record)
+        log.keepName(entry) { session.copyServerName(into: $0) }
+        remember(entry, sampleWeight: 0)
+        log.discard(entry)
+    }
+
+    private mutating func refusal(of client: SocketAddress, at frontend: Int, _ cause: ErrorCause) -> LogRecord {
         var record = LogRecord(
             startMs: nowMs, client: client, frontend: Int32(frontend), backend: -1, isConnection: true)
         record.totalMs = 0
         record.error = cause
         record.cause = cause.termination
         record.phase = .request
-        let entry = log.begin(record)
-        remember(entry, sampleWeight: 0)
-        log.end(entry)
+        return record
     }
 }

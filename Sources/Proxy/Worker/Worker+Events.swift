@@ -236,6 +236,7 @@ extension Worker {
         if !mail.passwords.isEmpty { applyPasswordResults(mail.passwords) }
         if mail.closeIdle { closeIdleClients() }
         if mail.wantsSample { sampleOpenConnections() }
+        if mail.wantsWaiting { reportWaiting() }
         if !mail.abandoned.isEmpty { abandonClients(of: mail.abandoned) }
     }
 

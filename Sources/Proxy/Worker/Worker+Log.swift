@@ -142,6 +142,25 @@ extension Worker {
         }
     }
 
+    /// Lists the requests that have long been waiting for a response. Off the request path, so it may allocate.
+    mutating func reportWaiting() {
+        var found: [(value: HistoryEntry, text: [UInt8])] = []
+        for slot in exchanges.slots where history.isOn && exchanges.isOccupied(slot) {
+            let entry = exchanges[slot].logEntry
+            guard entry.isThere, exchanges[slot].outcomeStage.isWaiting,
+                nowMs >= log[entry].startMs + HistoryLimits.waitingMs
+            else { continue }
+            var record = log[entry]
+            record.totalMs = Int32(clamping: nowMs - record.startMs)
+            record.backend = exchanges[slot].hasBackend ? exchanges[slot].backend : -1
+            log.read(entry) { _, text in
+                found.append((HistoryEntry(number: 0, record: record), text.indices.map { text[$0] }))
+            }
+            if found.count == HistoryLimits.waiting { break }
+        }
+        history.report(waiting: found)
+    }
+
     /// Adds a complete record to the request history.
     mutating func remember(_ entry: Slot<LogRecord>, sampleWeight: UInt32) {
         guard history.isOn else { return }

@@ -83,7 +83,7 @@ extension Worker {
 extension RawNotice {
     /// The request in printable form: `GET /a`.
     var requestText: String {
-        request.reduce(into: "") { text, byte in
+        PathSecrets.shortened(request).reduce(into: "") { text, byte in
             if byte >= 0x20, byte < 0x7f {
                 text.unicodeScalars.append(Unicode.Scalar(byte))
             } else {

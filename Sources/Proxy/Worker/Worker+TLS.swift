@@ -83,6 +83,7 @@ extension Worker {
                 counters.add(.rejected, of: connections[slot].peer, frontend: Int(connections[slot].frontend))
             }
             notice(slot, failure)
+            recordFailedHandshake(slot, failure)
             // Use a lingering close, so that the client can read the TLS alert.
             connections[slot].channel.forgetTLS()
             if failure == .notTLS, !connections[slot].isTCP { askForHTTPS(slot) }

@@ -12,7 +12,7 @@ enum FuzzTarget: String, CaseIterable {
     case request, response, chunked, encodings, configuration, gossip, proxy, hello, hpack, frames
     case checks, answers, authority, names, metrics, documents, imports
     case status, rules, rewrites, worker, calls, entries, storage, files, samples
-    case lists, containers, traefik, hour
+    case lists, containers, traefik, hour, journal
 
     /// Bytes that make sense as one input; the fuzzer stays below.
     static let inputBytesMax = 4096
@@ -57,6 +57,7 @@ enum FuzzTarget: String, CaseIterable {
         case .storage: try StorageFuzz.run(input)
         case .files: try FileFuzz.run(input)
         case .hour: try HourFuzz.run(input)
+        case .journal: try JournalFuzz.run(input)
         case .samples: try SampleFuzz.run(input)
         }
     }

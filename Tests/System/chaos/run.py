@@ -6,6 +6,7 @@ from contextlib import closing
 from dataclasses import dataclass, field
 from pathlib import Path
 
+from chaos import moves
 from chaos.configuration import PORTS, SERVERS
 from chaos.invariants import Violation, ViolationError
 from chaos.operations import OPERATIONS, SkipError
@@ -22,6 +23,8 @@ class Report:
     violations: dict[Violation, int] = field(default_factory=dict)
     # The steps that didn't fit the state.
     skipped: list[str] = field(default_factory=list)
+    # Each step, after the time when it began.
+    steps: list[tuple[float, str]] = field(default_factory=list)
     summary: str = ""
 
 
@@ -29,6 +32,7 @@ def perform(world: World, step: str, report: Report) -> None:
     name, *arguments = step.split()
     line = f"{time.monotonic() - world.history.began:7.2f} s  {time.strftime('%T', time.gmtime())}  {step} ({world.owner()} owns)"
     print(line, flush=True)
+    report.steps.append((time.monotonic(), step))
     try:
         OPERATIONS[name].action(world, *arguments)
     except SkipError:
@@ -93,6 +97,7 @@ def run(
                 if not goes_on():
                     break
             else:
+                moves.check(world, report.steps)
                 finish(world)
         except ViolationError as error:
             judge.review()

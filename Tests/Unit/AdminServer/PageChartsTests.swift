@@ -12,7 +12,7 @@ import Testing
         report.hour.advance(toMs: 1_800_014_415_000)
         report.hour.observedMs.replaceSubrange(116..., with: [30_000, 0, 30_000, 15_000])
         (report.hour.cluster[116].requests, report.hour.cluster[119].requests) = (300, 75)
-        report.hour.add([Hour.Mark(.deploy, "<i>", atMs: report.hour.nowMs)])
+        report.timeline = Timeline(rows: [Timeline.Row(.deploy, "<i>", atMs: report.hour.nowMs)])
         let html = StatusPage.main(report)
         let parts = [
             #""requests" d="M180 100V0H210V100M240 100V100H270V50H300V100""#,
@@ -31,7 +31,7 @@ import Testing
             (server.views, server.work) = ([], .init())
             return .init(name: "b\(number)", servers: [server])
         }
-        report.problems = [Problem(.notice, "autoscaling of backend b29 is paused: no metrics")]
+        report.problems = [Problem(.notice, "retries hide errors of server b29/s").about(["b29"])]
         let html = StatusPage.main(report, opened: ["b3", "gone"])
         #expect((0..<30).filter { html.contains("<section id=\"backend-b\($0)\"") } == [3] + Array(20..<28))
         for tile in [#"b28" class="bad" href"#, #"b29" class="odd" href"#, #"b0" href"#] {

@@ -19,13 +19,18 @@ import Testing
 
     @Test func longPhasesAreNamed() {
         let text = line("server: 'a', ms: {queue: 400, connect: 1, response: 9, total: 2410}")
-        #expect(text.hasSuffix("2.4s  a responded in 9ms; queue 400ms; transfer 2s"))
+        #expect(text.hasSuffix("2.4s  -   a responded in 9ms; queue 400ms; transfer 2s"))
     }
 
     @Test func theDecidingRuleIsNamed() {
         #expect(line("frontend: 'web', rule: 2, causeText: 'denied'").hasSuffix("denied; rule 2 of frontend web"))
         #expect(line("backend: 'wiki', backendRule: 1, server: null").hasSuffix("rule 1 of backend wiki"))
         #expect(line("backend: 'sso', backendRule: 1, cause: 'auth-denied'").hasSuffix("rule 1 of the site's backend"))
+    }
+
+    @Test func aWaitingRequestShowsItsIDAndItsServer() {
+        let text = line("waiting: true, requestId: 'abc', ms: {total: 7000}, attempts: [{server: 'a', cause: null}]")
+        #expect(text.hasSuffix("waiting  7s    abc  a hasn't responded yet"))
     }
 
     @Test func clientsCannotSteerTheTerminal() {

@@ -71,10 +71,28 @@ import Testing
         }
         #expect(
             rig.requests.map { String(decoding: $0.text, as: UTF8.self) } == [
-                "GET /pa", "GET /pa", "", "GET http://aa", "GET /a//b/@c", "GET /a//b/", "GET /a", "GET /a", "GET /a",
+                "GET /pa", "GET /pa", "", "GET http://aa", "GET /a//b", "GET /a//b", "GET /a", "GET /a", "GET /a",
             ])
         #expect(Set(rig.top(.path).entries.map(\.value)) == ["a/p", "a/", "a", ""])
     }
+
+    @Test(arguments: [
+        "cf3k9x-8b1e44d07a5c92f6e3d1b7a0c4958e2f", "550e8400-e29b-41d4-a716-446655440000", "xKqPzR-tWmB_sLdYhGfA",
+        "eyJhbGciOiJIUzI1NiJ9.e30.ZRrHA1JJJW8opsbCGfG", "mzxwqkrtplvbnhgdsfjcywqa", "4111111111111111",
+    ])
+    func secretsInPathsAreShortened(secret: String) {
+        let rig = Rig()
+        rig.add("/reset/\(secret)/done", lines: "Referer: https://b:8443/reset/\(secret)\r\n")
+        let path = "/reset/\(secret.prefix(4)).../done"
+        #expect(rig.requests.map { String(decoding: $0.text, as: UTF8.self) } == ["GET \(path)ahttps://b:8443"])
+        #expect(rig.top(.path).entries.map(\.value) == ["a\(path)"])
+    }
+
+    @Test(arguments: [
+        "/blog/how-to-install-triad-on-debian-12", "/grpc.reflection.v1alpha.ServerReflection/ServerReflectionInfo",
+        "/orders/1234567", "/wiki/%d0%9c%d0%be%d1%81%d0%ba%d0%b2%d0%b0", "/reports/2026-12-30_summary.pdf",
+    ])
+    func ordinaryPathsStay(path: String) { #expect(PathSecrets.shortened(path) == path) }
 
     @Test func longTextsAreTruncated() throws {
         let rig = Rig()

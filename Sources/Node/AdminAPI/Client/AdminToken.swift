@@ -6,10 +6,11 @@ import NodeSupport
 import Proxy
 
 enum AdminToken {
-    /// The admin token from `file` if given, else from TRIAD_TOKEN, else from the local node's token file. Without a
-    /// token the result is nil, and the node decides whether one is needed.
-    static func read(_ file: String?) throws(HTTPError) -> String? {
+    /// The admin token from `file` if given, else from TRIAD_TOKEN, else from `triad proxy` or the local node's token
+    /// file. Without a token the result is nil, and the node decides whether one is needed.
+    static func read(_ file: String?, for urls: [StatusURL] = []) throws(HTTPError) -> String? {
         var text = Environment.variable("TRIAD_TOKEN") ?? ""
+        if text.isEmpty, urls.count == 1 { text = ProxyToken.read(for: urls[0]) ?? "" }
         if file == nil, text.isEmpty, let bytes = try? Disk().read(LocalNode.tokenFile, limit: 4096) {
             text = (try? SavedText.decode(bytes)) ?? ""
         }

@@ -132,7 +132,7 @@ package final class ClusterClient: Sendable {
 
     /// Reads the token, or reads it again. Otherwise the first request that needs it does so.
     @discardableResult package func loadToken() throws(HTTPError) -> String? {
-        let token = try AdminToken.read(tokenFile)
+        let token = try AdminToken.read(tokenFile, for: urls)
         state.withLock { $0.token = token }
         return token
     }

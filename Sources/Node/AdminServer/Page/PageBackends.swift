@@ -15,7 +15,8 @@ enum PageBackends {
     /// - Parameter opened: the backends that the reader has opened.
     static func write(_ report: StatusReport, _ charts: PageCharts, opened: [String], to page: inout HTMLWriter) {
         let isFolding = report.backends.count > unfoldedMax
-        let (all, named) = (report.worstFirst, report.backendsInProblems)
+        let all = report.worstFirst
+        let named = Set(report.problems.flatMap(\.backends))
         let troubled = all.filter { !isFolding || named.contains($0.name) || $0.needsAttention }.map(\.name)
         let pinned = troubled.prefix(unfoldedMax)
         let unfolded = Set(pinned + opened)
@@ -68,14 +69,6 @@ enum PageBackends {
             page.element("p", "… and \(backends.count - tilesMax) more: use the filter.", ["class": "soft"])
         }
         page.close("section")
-    }
-}
-
-extension StatusReport {
-    /// The names that follow the word "backend" in the problems.
-    fileprivate var backendsInProblems: Set<String> {
-        let words = problems.flatMap { $0.what.split(separator: " ") }
-        return Set(zip(words, words.dropFirst()).filter { $0.0 == "backend" }.map { String($0.1) })
     }
 }
 

@@ -9,31 +9,25 @@ struct PageCharts {
     /// The axis has the fewest of these steps that hold all data, so that a new cluster's charts aren't a sliver.
     private static let spans = [10, 30, 60]
     private static let stepSeconds = Int(Hour.stepMs / 1_000)
-    private static let listedMarksMax = 4
+    private static let marksMax = 256
     private static let stepMarksMax = 8
 
     private let hour: Hour
     private let steps: Range<Int>
+    private let marks: [Timeline.Row]
 
-    init(_ hour: Hour) {
+    init(_ hour: Hour, _ timeline: Timeline = Timeline()) {
         let recorded = hour.observedMs.drop { $0 == 0 }.count
         let first = Hour.stepCount - (Self.spans.first { $0 >= recorded } ?? Hour.stepCount)
         (self.hour, steps) = (hour, first..<Hour.stepCount)
+        marks = timeline.rows(sinceMs: hour.startMs(ofStep: first), limit: Self.marksMax)
     }
 
     func writeCluster(to page: inout HTMLWriter) {
         page.raw(
             "<section id=\"hour\"><h2>Last hour <small>all backends, \(HTMLWriter.zone); grey: missing data</small></h2>"
         )
-        write(hour.cluster, hour.marks, to: &page)
-        let latest = Array(hour.marks.reversed())
-        Self.list(latest.prefix(Self.listedMarksMax), to: &page)
-        if latest.count > Self.listedMarksMax {
-            page.raw("<details>")
-            page.element("summary", "\(latest.count - Self.listedMarksMax) earlier")
-            Self.list(latest.dropFirst(Self.listedMarksMax), to: &page)
-            page.raw("</details>")
-        }
+        write(hour.cluster, marks, to: &page)
         page.raw("</section>")
     }
 
@@ -41,20 +35,7 @@ struct PageCharts {
         guard let samples = hour.backends[backend] else {
             return page.element("p", "No requests were recorded in the last hour.", ["class": "soft"])
         }
-        write(samples, hour.marks.filter { $0.backend.isEmpty || $0.backend == backend }, to: &page)
-    }
-
-    /// The list is also the legend of the marks.
-    private static func list(_ marks: ArraySlice<Hour.Mark>, to page: inout HTMLWriter) {
-        page.raw("<ul class=\"marks\">")
-        for mark in marks {
-            page.open("li")
-            page.time(mark.atMs, .seconds)
-            page.raw(" <b class=\"\(mark.kind.rawValue)\">\(mark.kind.rawValue)</b> ")
-            page.sentence(mark.text)
-            page.raw("</li>")
-        }
-        page.raw("</ul>")
+        write(samples, marks.filter { $0.backend.isEmpty || $0.backend == backend }, to: &page)
     }
 
     // MARK: One row of charts
@@ -82,7 +63,7 @@ struct PageCharts {
         let lines: KeyValuePairs<String, (Int) -> Double?>
     }
 
-    private func write(_ samples: [Hour.Sample], _ marks: [Hour.Mark], to page: inout HTMLWriter) {
+    private func write(_ samples: [Hour.Sample], _ marks: [Timeline.Row], to page: inout HTMLWriter) {
         func seconds(_ value: Float) -> Double? { value > 0 ? Double(value) : nil }
         let charts = [
             Chart(
@@ -113,7 +94,7 @@ struct PageCharts {
         (rate < 1 ? JSONWriter.text(rate, decimals: 2) : StatusText.rate(rate)) + "/s"
     }
 
-    private func reading(_ samples: [Hour.Sample], _ step: Int, _ marks: [Hour.Mark]) -> String {
+    private func reading(_ samples: [Hour.Sample], _ step: Int, _ marks: [Timeline.Row]) -> String {
         let (sample, startMs) = (samples[step], hour.startMs(ofStep: step))
         var parts = [hour.observedMs[step] > 0 ? Self.perSecond(rate(samples, step)) : "no data"]
         if sample.failures > 0 {
@@ -126,7 +107,7 @@ struct PageCharts {
         let events = marks.filter { $0.atMs >= startMs && $0.atMs < startMs + Hour.stepMs }
         var lines = [parts.joined(separator: ", ")]
         lines += events.prefix(Self.stepMarksMax).map {
-            $0.kind == .deploy ? $0.text : "\($0.kind.rawValue): \($0.text)"
+            $0.kind == .deploy ? $0.text : "\($0.kind.rawValue): \($0.sentence)"
         }
         if events.count > Self.stepMarksMax { lines.append("and \(events.count - Self.stepMarksMax) more") }
         let text = lines.joined(separator: " – ")
@@ -199,16 +180,16 @@ struct PageCharts {
 
     /// The gaps and the marks, which all charts of a row share. A step that was mostly unobserved is a gap too, or an
     /// outage would look shorter than it was. The current step lags by a second.
-    private func overlay(_ marks: [Hour.Mark]) -> String {
+    private func overlay(_ marks: [Timeline.Row]) -> String {
         let gaps = steps.map { step -> Int? in
             let elapsedMs = min(Hour.stepMs, hour.nowMs - hour.startMs(ofStep: step))
             return Int64(hour.observedMs[step]) * 2 + 1_500 < elapsedMs ? 100 : nil
         }
         let startMs = hour.startMs(ofStep: steps.lowerBound)
         let shown = marks.filter { $0.atMs >= startMs && $0.atMs < hour.startMs(ofStep: Hour.stepCount) }
-        return Hour.Mark.Kind.allCases.reduce(Self.path("gap", Self.outline(gaps))) { paths, kind in
-            let lines = shown.filter { $0.kind == kind }.map { "M\(($0.atMs - startMs) / 1_000) -6V106" }
-            return paths + Self.path(kind.rawValue, lines.joined())
+        return Timeline.Row.Kind.styles.reduce(Self.path("gap", Self.outline(gaps))) { paths, style in
+            let lines = shown.filter { $0.kind.style == style }.map { "M\(($0.atMs - startMs) / 1_000) -6V106" }
+            return paths + Self.path(style, lines.joined())
         }
     }
 }

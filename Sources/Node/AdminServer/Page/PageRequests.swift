@@ -56,7 +56,7 @@ enum PageRequests {
           const time = element("time", { dateTime: record.time });
           const isToday = new Date(record.time).toDateString() === new Date().toDateString();
           time.dataset.format = isToday ? "seconds" : "date";
-          const line = record.method ? `${record.method} ${record.host ?? ""}${record.target ?? ""}` : `connection to ${record.frontend}`;
+          const line = record.method ? `${record.method} ${record.host ?? ""}${record.target ?? ""}` : `connection to ${record.host ?? record.frontend}`;
           const details = Object.entries({ ID: record.requestId, frontend: record.frontend, agent: record.userAgent, referer: record.referer })
             .filter(([, value]) => value).map(([name, value]) => element("small", {}, `${name}: ${value}`));
           const attempts = (record.attempts ?? []).map(({ server, ms, cause }) =>
@@ -64,7 +64,7 @@ enum PageRequests {
           const isFailed = record.cause || record.status >= 500;
           return [
             time, record.node, record.client, element("details", {}, element("summary", {}, line), ...details),
-            element("span", { className: isFailed ? "mark down" : "mark" }, record.status ?? "none"),
+            element("span", { className: isFailed ? "mark down" : "mark" }, record.status ?? (record.waiting ? "waiting" : "none")),
             duration(record.ms.total), attempts, record.causeText || (isFailed ? record.cause ?? "the server sent this status" : []),
           ];
         }

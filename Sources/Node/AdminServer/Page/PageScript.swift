@@ -219,8 +219,8 @@ enum PageScript {
           byId("ask-problem").textContent = "";
           dialog.showModal();
         }
+        form.elements.cancel.addEventListener("click", () => dialog.close());
         form.addEventListener("submit", async event => {
-          if (event.submitter?.value === "cancel") return;
           event.preventDefault();
           const token = form.elements.token.value;
           const body = {};

@@ -19,7 +19,7 @@ enum PageStyle {
         header p{margin:0}.brand{color:var(--accent)}.brand::before{content:"▲ " / ""}[hidden]{display:none!important}
         nav{display:flex;flex-wrap:wrap;gap:.1rem 1rem;flex:1 1 auto;margin-left:1rem}nav a{text-decoration:none;padding:.15rem 0}
         nav a:hover{text-decoration:underline}th[title],dt[title]{text-decoration:underline dotted;text-underline-offset:.2em}
-        th[title],dt[title],.mark[title]{cursor:help}.hop .host{color:var(--ink);overflow:hidden;text-overflow:ellipsis;white-space:nowrap}
+        th[title],dt[title],.mark[title]{cursor:help}.hop .host{color:var(--ink);overflow-wrap:anywhere}
         details{margin-top:1.7rem}summary{font-weight:650;cursor:pointer}details table{margin-top:.7rem}
         .lead{margin:.9rem 0 0;padding:.9rem 1.1rem;border-radius:.7rem;font-size:1.15rem;background:var(--upbg);
         border-left:.4rem solid var(--up)}
@@ -51,6 +51,7 @@ enum PageStyle {
         [id^=way-server-]>.hop{width:11.5rem}.hop b{display:block;overflow-wrap:anywhere}.hop small{display:block;color:var(--soft);font-size:.78rem}
         .hop.odd{border-color:var(--odd);background:var(--oddbg)}.hop.bad{border-color:var(--bad);background:var(--badbg)}
         a.hop:hover{border-color:var(--accent)}.way>ul>li>.flow{flex-grow:0}.way>ul>li>.hop{width:10.5rem}
+        .way .hop:has(.host){width:auto;min-width:8.2rem;max-width:16rem}
         .way .more{padding-left:5.6rem;font-size:.8rem}.nodes{flex:none;display:grid;grid-template-rows:1fr auto 1fr}.nodes::before{content:""}
         .others .hop{display:flex;justify-content:space-between;align-items:baseline;gap:.4rem;margin-top:.3rem;padding:.1rem .65rem}
         .hop.spare{border-left-color:var(--line)}
@@ -85,18 +86,18 @@ enum PageStyle {
         figure svg{width:100%;height:3.2rem;overflow:visible;border-block:1px solid var(--line);cursor:crosshair}#hour svg{height:5.5rem}
         figure path{color:var(--graph);fill:currentColor;fill-opacity:.2;stroke:currentColor;stroke-width:1.5;vector-effect:non-scaling-stroke}
         path.p50{fill-opacity:.7}path.p99{stroke-opacity:.5}path.gap{color:var(--soft);fill-opacity:.15;stroke:none}
-        .failures,.failover,.quorum{color:var(--bad)}.handover{color:var(--up)}.deploy{color:var(--deploy)}.change{color:var(--odd)}
-        path.failover{stroke-width:2}path.deploy,path.quorum{stroke-dasharray:6 3}path.change{stroke-dasharray:2 2}
+        .failures,.failover,.loss{color:var(--bad)}.handover{color:var(--up)}.deploy{color:var(--deploy)}.change{color:var(--odd)}
+        path.failover{stroke-width:2}path.deploy,path.loss{stroke-dasharray:6 3}path.change{stroke-dasharray:2 2}
         .marks{list-style:none;margin:0;padding:0;font-size:.88rem;overflow-wrap:anywhere}.marks time{color:var(--soft)}
-        .marks b{display:inline-block;width:5.6rem;margin-left:.4rem;padding-left:.4rem;border-left:2px solid;line-height:1.1}
-        .marks .deploy,.marks .quorum{border-left-style:dashed}.marks .change{border-left-style:dotted}#hour details{margin:0;font-size:.88rem}
+        .marks b{display:inline-block;width:7rem;margin-left:.4rem;padding-left:.4rem;border-left:2px solid;line-height:1.1}
+        .marks .deploy,.marks .loss{border-left-style:dashed}.marks .change{border-left-style:dotted}#timeline details{margin:0;font-size:.88rem}
         #earlier{margin:0}#earlier summary{padding:.3rem 0;font-size:.88rem}
         #reading{position:fixed;z-index:3;margin:0;padding:.3rem .6rem;width:max-content;max-width:min(28rem,100%);border-radius:.45rem;
         background:var(--ink);color:var(--bg);font-size:.85rem;white-space:pre-line;pointer-events:none}
         .tiles{display:grid;grid-template-columns:repeat(auto-fill,minmax(10.5rem,1fr));gap:.25rem;font-size:.85rem}
         .tiles a{display:flex;gap:.4rem;align-items:baseline;padding:.15rem .5rem;background:var(--card);color:var(--soft);white-space:nowrap;
         border-left:.25rem solid var(--up);border-radius:.3rem;text-decoration:none}.tiles a:hover b{color:var(--accent)}
-        .tiles b{flex:1;overflow:hidden;text-overflow:ellipsis;color:var(--ink);font-weight:400}.fold{float:right;padding:0 .5rem}
+        .tiles b{flex:1;white-space:normal;overflow-wrap:anywhere;color:var(--ink);font-weight:400}.fold{float:right;padding:0 .5rem}
         .tiles .odd{border-color:var(--odd);background:var(--oddbg)}.tiles .bad{border-color:var(--bad);background:var(--badbg)}
         .rows:has(tr:nth-child(20)),#healthy .tiles{max-height:min(70vh,36rem);overflow-y:auto}
         @media(max-width:899px){.charts{grid-template-columns:1fr;gap:.3rem}}

@@ -256,11 +256,11 @@ enum PageTables {
         }
     }
 
-    // MARK: - The timeline
+    // MARK: - The nodes' events
 
     private static let unfoldedEventsMax = 6
 
-    /// One line of the timeline: an event that one or more nodes logged at about the same time.
+    /// One line of the list: an event that one or more nodes logged at about the same time.
     struct Moment {
         var event: StatusEvent
         var nodes: [String]

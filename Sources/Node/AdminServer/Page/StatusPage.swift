@@ -58,8 +58,9 @@ enum StatusPage {
         }
         PageDiagram.write(report, to: &page)
         writeFacts(report, to: &page)
-        let charts = PageCharts(report.hour)
+        let charts = PageCharts(report.hour, report.timeline)
         if !report.isVIPOnly { charts.writeCluster(to: &page) }
+        PageTimeline.write(report, to: &page)
         let rules = report.traffic.frontends.reduce(0) { $0 + $1.rules.count + $1.routes.count }
         if report.backends.reduce(rules, { $0 + $1.servers.count }) > findFrom { page.raw(find) }
         PageBackends.write(report, charts, opened: opened, to: &page)
@@ -85,14 +86,14 @@ enum StatusPage {
         "<section id=\"finder\" class=\"act\"><label>Filter by name, host, address, state or reason "
         + "<input id=\"find\" type=\"search\"></label><ul id=\"found\" aria-live=\"polite\"></ul></section>"
 
-    /// The confirmation dialog for admin actions.
+    /// The confirmation dialog for admin actions. Enter presses the first submit button, so Cancel must not be one.
     private static let ask = """
         <dialog id="ask" aria-labelledby="ask-title"><form method="dialog"><h2 id="ask-title"></h2><p id="ask-what"></p>
         <label id="ask-weight">Weight, 0 to 256<input name="weight" type="number" min="0" max="256" required></label>
         <label id="ask-address">Address or network<input name="address" required></label>
         <label id="ask-span">Duration, such as 1h; empty for no limit<input name="span" value="1h"></label>
         <label>Admin token<input name="token" type="password" autocomplete="current-password" required></label>
-        <p id="ask-problem" role="alert"></p><p class="go"><button value="cancel" formnovalidate>Cancel</button>
+        <p id="ask-problem" role="alert"></p><p class="go"><button type="button" name="cancel" value="cancel">Cancel</button>
         <button name="go" value="go">Confirm</button></p></form></dialog>
         """
 

@@ -36,7 +36,7 @@ struct RequestTable {
     }
 
     private var titles: [String] {
-        guard let top else { return ["TIME (UTC)", "NODE", "CLIENT", "REQUEST", "STATUS", "TOOK", "CAUSE"] }
+        guard let top else { return ["TIME (UTC)", "NODE", "CLIENT", "REQUEST", "STATUS", "TOOK", "ID", "CAUSE"] }
         return [top.rawValue.uppercased(), "REQUESTS", "SHARE", "FAILED", "MEAN", "MAX"]
     }
 
@@ -52,16 +52,18 @@ struct RequestTable {
         let atMs = WallTime.ms(request["time"].text ?? "") ?? 0
         let isToday = atMs / dayMs == nowMs / dayMs
         let time = isToday ? String(StatusText.time(atMs).prefix(8)) : StatusText.date(atMs)
-        let status = request["status"].isMissing ? "" : String(request["status"].integer)
+        let noStatus = request["waiting"].flag ? "waiting" : ""
+        let status = request["status"].isMissing ? noStatus : String(request["status"].integer)
         return [
             time, request["node"].text ?? "", request["client"].text ?? "", subject(of: request), status,
-            StatusText.age(request["ms"]["total"].integer), steps(of: request).joined(separator: "; "),
+            StatusText.age(request["ms"]["total"].integer), request["requestId"].text ?? "",
+            steps(of: request).joined(separator: "; "),
         ]
     }
 
     private static func subject(of request: JSONValue) -> String {
         guard let method = request["method"].text, !method.isEmpty else {
-            return "connection to \(request["frontend"].text ?? "")"
+            return "connection to \(request["host"].text ?? request["frontend"].text ?? "")"
         }
         let target = request["target"].text ?? ""
         let host = target.hasPrefix("/") ? request["host"].text ?? "" : ""
@@ -78,6 +80,8 @@ struct RequestTable {
         if let cause = request["causeText"].text {
             let span = steps.isEmpty ? nil : last.map { StatusText.age($0["ms"].integer) }
             steps.append(span.map { "\(cause) (\($0))" } ?? cause)
+        } else if request["waiting"].flag {
+            steps.append(last?["server"].text.map { "\($0) hasn't responded yet" } ?? "no server is free yet")
         } else if let server = request["server"].text {
             // The request's own phase may include earlier attempts.
             let responseMs = min(ms["response"].integer, last?["ms"].integer ?? .max)

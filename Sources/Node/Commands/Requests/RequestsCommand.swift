@@ -11,9 +11,13 @@ package enum RequestsCommand {
     package static let command = Subcommand(
         name: "requests", summary: "list recent, failed or slow requests of all nodes, or the busiest clients",
         options: [
-            .flag("failed", "list only Triad's own errors, servers' 5xx responses and aborted requests"),
-            .value("slow", "DURATION", "list only requests that took at least this long, such as 1s"),
-            .value("since", "DURATION", "list only requests that ended within this time, such as 10m"),
+            .flag(
+                "failed",
+                "list only Triad's own errors, servers' 5xx responses, aborted requests and failed TLS handshakes"),
+            .value("slow", "DURATION", "list only requests that took, or have waited, at least this long, such as 1s"),
+            .value("since", "TIME", "list only requests that ended since this time, such as 10m or 10:03"),
+            .value("until", "TIME", "list only requests that began by this time"),
+            .value("status", "STATUS", "list only requests with this status, such as 502 or 5xx"),
             .value("host", "HOST", "list only requests for this host name"),
             .value("path", "PATH", "list only requests whose path begins with this"),
             .value("client", "ADDRESS", "list only requests from this address or network"),
@@ -22,7 +26,7 @@ package enum RequestsCommand {
             .flag("follow", "print requests as they end, until Ctrl-C"),
             .value(
                 "top", "WHAT",
-                "rank the last \(TopList.minutes) minutes by client, path, host or agent; takes no filters",
+                "rank the last \(TopList.minutes) minutes by client, path, host or agent; with filters other than --failed, rank the kept requests",
                 .words(TopDimension.allCases.map(\.rawValue))),
             .flag("json", "print one JSON object per line"),
         ] + AdminCommands.options,
@@ -64,7 +68,11 @@ package enum RequestsCommand {
         var search = RequestSearch(top: arguments["top"].flatMap(TopDimension.init(rawValue:)))
         search.filter.isFailedOnly = arguments.has("failed")
         search.filter.slowMs = try arguments.duration("slow", in: spans)?.wholeMilliseconds
-        search.filter.sinceMs = try arguments.duration("since", in: spans)?.wholeMilliseconds
+        let nowMs = System.wallMilliseconds()
+        let window = try TimeWindow(arguments, nowMs: nowMs)
+        search.filter.sinceMs = window.sinceMs.map { Int(nowMs - $0) }
+        search.filter.untilMs = window.untilMs.flatMap { $0 < nowMs ? Int(nowMs - $0) : nil }
+        search.filter.status = arguments["status"]
         search.filter.host = arguments["host"]
         search.filter.path = arguments["path"]
         search.filter.client = arguments["client"]
@@ -89,7 +97,8 @@ package enum RequestsCommand {
         guard response.status == 200 else {
             throw Failure(text: cluster.message(of: response), isTemporary: response.status >= 500)
         }
-        let json = JSONValue(JSON5.parse(response.body, bytesMax: HTTPAnswer.statusBytesMax).value)
+        let json = JSONValue(
+            JSON5.parse(response.body, bytesMax: HTTPAnswer.statusBytesMax, valuesMax: HTTPAnswer.statusBytesMax).value)
         guard json["ok"].flag else {
             throw Failure(text: "the response is malformed; check that --url names a status port", isTemporary: false)
         }

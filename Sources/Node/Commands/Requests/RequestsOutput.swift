@@ -29,9 +29,10 @@ struct RequestsOutput {
             print(rows)
         } else if !asJSON {
             Console.error(
-                search.top == nil ? "no recent request matches" : "no requests in the last \(TopList.minutes) minutes")
+                search.top == nil || search.filter != RequestSearch().filter
+                    ? "no recent request matches" : "no requests in the last \(TopList.minutes) minutes")
         }
-        let asksForCauses = search.filter.isFailedOnly || search.filter.id != nil
+        let asksForCauses = search.filter.isFailedOnly || search.filter.id != nil || search.filter.status != nil
         if asksForCauses, !asJSON {
             let names = Set(rows.compactMap { $0["cause"].text })
             for cause in ErrorCause.allCases where names.contains(cause.name) {
@@ -62,7 +63,8 @@ struct RequestsOutput {
     private mutating func reportNodes(_ response: JSONValue) {
         for entry in response["missing"].elements {
             guard let node = entry["node"].text, missing.insert(node).inserted else { continue }
-            Console.error("warning: the requests of \(node) are missing: \(entry["text"].text ?? "")")
+            let copies = entry["hasCopies"].flag ? "; its failed ones are listed from a standby's copy" : ""
+            Console.error("warning: the requests of \(node) are missing: \(entry["text"].text ?? "")\(copies)")
         }
         for node in response["nodes"].elements.compactMap(\.text) where missing.remove(node) != nil {
             Console.error("\(node) responds again")

@@ -4,6 +4,7 @@
 
 import Glibc
 import Gossip
+import NodeAdminAPI
 import NodeConfiguration
 package import NodeRollout
 import NodeStorage
@@ -43,9 +44,12 @@ package enum ProxyCommand {
                     try requireFreePort(of: file)
                     let folder = NodeFolder(try arguments["directory"] ?? "\(stateDirectory())/\(file.port)")
                     try write(file, to: folder)
+                    provideToken(port: file.statusPort)
+                    let url = "http://127.0.0.1:\(file.statusPort)"
                     Console.out("proxy:       \(file.url) -> \(file.servers.joined(separator: ", "))")
-                    Console.out("status page: http://127.0.0.1:\(file.statusPort)/")
+                    Console.out("status page: \(url)/")
                     Console.out("state:       \(folder.path)")
+                    Console.out("requests:    triad requests --failed\(url == LocalNode.url ? "" : " --url \(url)")")
                     if file.hasTLSServers { Console.error(tlsAdvice) }
                     warnOfOverrides(in: folder)
                     return runNode(folder)
@@ -60,6 +64,17 @@ package enum ProxyCommand {
     private static let tlsAdvice =
         "note: the servers need certificates that this machine trusts. To set tls.caFile, tls.name or tls.verify, "
         + "repeat this command with --print, and edit and run the file that it prints"
+
+    /// Gives the node an admin token that this user's commands find, unless the user has set one.
+    private static func provideToken(port: UInt16) {
+        guard Environment.variable("TRIAD_TOKEN") ?? "" == "" else { return }
+        do {
+            try makeDirectories(stateDirectory())
+            setenv("TRIAD_TOKEN", try ProxyToken.publish(port: port), 1)
+        } catch {
+            Console.error("warning: `triad requests` needs TRIAD_TOKEN here, because no token can be saved: \(error)")
+        }
+    }
 
     /// The effects of `triad add`, `drain` and `deploy` outlast a restart, as on any node.
     private static func warnOfOverrides(in folder: NodeFolder) {
@@ -119,17 +134,10 @@ package enum ProxyCommand {
         throw ChangeError(description: "can't listen on port \(file.port): \(reason)")
     }
 
-    /// The user's state directory (XDG), or a temporary one for a user without a home.
     private static func stateDirectory() throws -> String {
-        if let state = Environment.variable("XDG_STATE_HOME"), state.hasPrefix("/") { return "\(state)/triad" }
-        if let home = Environment.variable("HOME"), Disk.owner(of: home)?.user == geteuid() {
-            return "\(home)/.local/state/triad"
-        }
-        let path = "/tmp/triad-\(geteuid())"
-        _ = try Disk().makeDirectory(path)
-        if Disk.mode(of: path, followsSymlink: false) == S_IFDIR | 0o700, Disk.owner(of: path)?.user == geteuid() {
-            return path
-        }
+        let path = ProxyToken.folder
+        if path == ProxyToken.temporaryFolder { _ = try Disk().makeDirectory(path) }
+        if ProxyToken.isFolderSafe { return path }
         throw ChangeError(description: "other users have access to \(path); name a directory with --directory")
     }
 

@@ -49,7 +49,7 @@ package enum StatusCommand {
         return (try report(in: answer, from: cluster), answer.body)
     }
 
-    static func report(in answer: HTTPAnswer, from cluster: ClusterClient) throws(HTTPError) -> StatusReport {
+    static func requireSuccess(_ answer: HTTPAnswer, from cluster: ClusterClient) throws(HTTPError) {
         guard answer.status == 200 else {
             let hint =
                 answer.status == 401 ? " (put the user and password in the URL: http://USER:PASSWORD@ADDRESS:PORT)" : ""
@@ -58,6 +58,10 @@ package enum StatusCommand {
                     "\(cluster.current.text) answered \(answer.status): \(StatusText.firstLine(answer.text))\(hint)"
             )
         }
+    }
+
+    static func report(in answer: HTTPAnswer, from cluster: ClusterClient) throws(HTTPError) -> StatusReport {
+        try requireSuccess(answer, from: cluster)
         guard let report = StatusReport(json: answer.body) else {
             throw HTTPError(description: "the response from \(cluster.current.text) isn't a node's status")
         }

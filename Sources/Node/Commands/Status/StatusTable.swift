@@ -165,6 +165,10 @@ struct StatusTable {
             for index in parts.indices.dropLast() { parts[index].text += "," }
             rows.append([Cell("VIP \(vip.address) on \(vip.interface):")] + parts)
         }
+        if let move = report.lastMove {
+            let when = "last move, \(StatusText.date(move.atMs)) UTC:"
+            rows.append([Cell(when, .faint), Cell("\(move.kind.rawValue), \(move.details)", isNeverTruncated: true)])
+        }
         if report.isVIPOnly { return rows }
         let here = report.traffic.totals
         let work = report.work

@@ -14,6 +14,8 @@ extension Configuration {
         package var access: AccessLogSettings?
         /// Whether the workers keep recent requests in memory.
         package var keepsRequests = true
+        /// How long failed requests stay on disk; nil: they aren't written.
+        package var keep: Duration?
 
         /// The format of the event log.
         package enum Format: String, Sendable, Equatable, CaseIterable { case text, json }
@@ -51,7 +53,11 @@ extension Configuration {
                 onChange: .trial)
             Key(
                 "requests", \.keepsRequests, .flag,
-                "Keeps recent requests in memory, for `triad requests` and the status page. `false` also erases them.",
+                "Keeps recent requests in memory, for `triad requests` and the status page. `false` also erases them, with all copies.",
+                onChange: .harmless)
+            Key(
+                "keep", optional: \.keep, .duration(.seconds(1)...(.seconds(365 * 86_400))),
+                "Keeps failed requests on disk for this long, such as `\"7d\"`, so that they survive a restart of all nodes. By default no request is written to disk.",
                 onChange: .harmless)
         }
     }

@@ -63,7 +63,7 @@ final class LinuxNode {
         _ = clinux_raise_priority()
         let tasks = ThreadRunner(waking: inputs.finishedTasks)
         let drivers = Drivers(
-            clock: SystemClock(), tasks: tasks, storage: storage,
+            clock: SystemClock(), tasks: tasks, storage: storage, journals: JournalFolder(file.data),
             statusPort: machine.statusPort, dataPlane: dataPlane, scout: machine.scout, machine: machine,
             connections: KernelConnections(), installation: LocalInstallation(), peers: HTTPPeerTransport(tasks),
             inspectors: Inspectors(dataPlane: dataPlane, machine: LinuxInspector(), histories: HTTPPeerHistories()),

@@ -75,7 +75,14 @@ private func makeObservers(_ start: NodeStart, _ drivers: Drivers, _ outputs: Ou
     [
         Telemetry(start.gossip, drivers.machine, outputs.telemetry),
         LastHour(start, drivers.reporter),
-        RequestSearches(drivers.tasks),
+        MoveRecorder(),
+        PresenceRecorder(start, drivers),
+        TimelineRecorder(start),
+        FailedRequests(drivers),
+        // After the four that feed them.
+        JournalKeeper(drivers, outputs.events),
+        JournalKeeper(drivers, outputs.failedRequests),
+        RequestSearches(drivers),
         PeerDiagnosis(start.gossip, formerBoot: drivers.storage.formerBoot),
         PeerStatusPorts(drivers.scout),
         RemovedNodes(drivers.scout),

@@ -92,7 +92,10 @@ final class ControlLoop {
     @discardableResult
     private func readClock() -> Instant {
         let now = drivers.clock.now
-        if now.nanoseconds >= view.now.nanoseconds + stallGapNs { view.stalledAt = now }
+        if now.nanoseconds >= view.now.nanoseconds + stallGapNs {
+            view.stalledAt = now
+            view.lastStall = view.now.duration(to: now)
+        }
         view.now = now
         view.turns.begin(at: now)
         return now
@@ -267,7 +270,10 @@ final class ControlLoop {
         while let (message, sender, boot, isFromFence) = gossip.receive(budget: &budget, until: end) {
             // With a time before the datagram's arrival, the lease promise in the reply would expire too early.
             readClock()
-            if isFromFence { feed(.ended(sender)) }
+            if isFromFence {
+                view.roles.exits[sender] = view.now
+                feed(.ended(sender))
+            }
             feed(.message(message, from: sender, boot: boot))
             // The exact wire version comes with the metrics a second later, but a new cluster needs a lower bound now.
             if peek({ $0.core.wireVersion(of: sender) }) == nil, let isNamed = gossip.knowsNames(sender),

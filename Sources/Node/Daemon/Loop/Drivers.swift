@@ -21,6 +21,7 @@ struct Drivers {
     let clock: any NodeClock
     let tasks: any WorkRunner
     let storage: any StorageDriver
+    let journals: any JournalDisk
     let statusPort: any StatusPortDriver
     let dataPlane: any DataPlaneDriver
     let scout: any ScoutDriver

@@ -8,6 +8,7 @@ import NodeFence
 import NodeRollout
 import NodeScout
 import NodeStatus
+import NodeStorage
 import NodeSupport
 import Proxy
 
@@ -71,6 +72,8 @@ indirect enum NodeEvent {
     case restart
     /// Ends all drains now, and resets their connections.
     case abortDrain
+    /// Adds this node's records to a journal. Urgent ones go to the peers at once.
+    case keep(Journal.Kind, [Journal.Record], isUrgent: Bool)
     /// Frees a large value off the control thread.
     case discard(any Sendable)
 

@@ -8,6 +8,7 @@ import NodeFence
 import NodePlatform
 import NodeScout
 import NodeStatus
+import NodeStorage
 import NodeSupport
 import Proxy
 
@@ -37,6 +38,8 @@ final class Outputs {
     let certificates = Output(AgreedState())
     let containers = Output(Inventory())
     let telemetry = Output(TelemetryState())
+    let events = Output(JournalState(journal: Journal(.events)))
+    let failedRequests = Output(JournalState(journal: Journal(.requests)))
 
     init(servers: ServerList) { self.servers = Output(ServerState(list: servers)) }
 }
@@ -57,6 +60,7 @@ struct NodeView {
     var turns = TurnMeter()
     /// When the control thread last continued after it was frozen or starved of CPU.
     var stalledAt: Instant?
+    var lastStall = Duration.zero
     private let outputs: Outputs
     private let clock: any NodeClock
     private let gossip: GossipSocket
@@ -95,6 +99,8 @@ struct NodeView {
     var certificates: AgreedState { outputs.certificates.wrappedValue }
     var containers: Inventory { outputs.containers.wrappedValue }
     var telemetry: TelemetryState { outputs.telemetry.wrappedValue }
+    var events: JournalState { outputs.events.wrappedValue }
+    var failedRequests: JournalState { outputs.failedRequests.wrappedValue }
 
     // MARK: The cluster
 

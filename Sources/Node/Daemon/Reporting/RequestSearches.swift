@@ -12,11 +12,15 @@ final class RequestSearches: Component {
     /// The last one gets its response in time even if each search waits for a peer's timeout.
     private static let waitingMax = 12
 
+    private let inspectors: Inspectors
     private let merging: BackgroundTask<(AdminTicket, StatusResponse)>
     private var waiting: ArraySlice<(AdminTicket, RequestSearch)> = []
     private var running: [AdminTicket: ClusterSearch] = [:]
 
-    init(_ tasks: any WorkRunner) { merging = BackgroundTask("requests", limit: Self.runningMax, on: tasks) }
+    init(_ drivers: Drivers) {
+        inspectors = drivers.inspectors
+        merging = BackgroundTask("requests", limit: Self.runningMax, on: drivers.tasks)
+    }
 
     override func step(_ event: NodeEvent, _ view: NodeView) {
         switch event {
@@ -29,7 +33,8 @@ final class RequestSearches: Component {
             guard case .search(let ticket) = query.sender else { return }
             running[ticket]?.record(result, from: query.node)
             guard let search = running[ticket], search.awaited.isEmpty else { return }
-            if !merging.start({ (ticket, search.response()) }) { finish(ticket, .busy, view) }
+            let node = view.snapshot(inspectors)
+            if !merging.start({ (ticket, search.response(on: node)) }) { finish(ticket, .busy, view) }
         case .tick: while let (ticket, response) = merging.take() { finish(ticket, response, view) }
         default: break
         }

@@ -40,6 +40,7 @@ extension NodeView {
         (node.peers, node.log, node.hasQuorum) = (peerEndpoints, revisions.log, hasQuorum)
         (node.ports, node.documentKeys, node.wallMs) = (addresses.ports, documentKeys, wallMs)
         node.uptime = uptime
+        node.failedRequests = failedRequests.journal
         node.nodesWithoutSelections = support(for: WireVersion.selections).lacking.map(name)
         node.nodesWithoutOverrides = support(for: WireVersion.overrides).lacking.map(name)
         node.agreed = servers.forced?.table ?? core.table

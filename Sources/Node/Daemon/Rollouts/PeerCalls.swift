@@ -4,6 +4,7 @@
 import Gossip
 import NodeAdminAPI
 import NodeRollout
+import NodeStorage
 import NodeSupport
 
 /// A request to one node, which may be this one. Each `query` event gets exactly one `answer`.
@@ -13,6 +14,7 @@ struct Query: Sendable {
         case follower, lastHour
         case peer(AdminTicket)
         case search(AdminTicket)
+        case journal(Journal.Kind)
     }
 
     let request: PeerRequest
@@ -105,7 +107,7 @@ final class PeerCalls: Component {
         guard let call = incoming.removeValue(forKey: ticket) else { return }
         switch call.request {
         // These responses can have megabytes.
-        case .content, .examine, .sample, .hour, .search:
+        case .content, .examine, .sample, .hour, .search, .journal:
             if !sealing.start({ (ticket, call.response(result)) }) { emit(.respond(ticket, .busy)) }
         default: emit(.respond(ticket, call.response(result)))
         }

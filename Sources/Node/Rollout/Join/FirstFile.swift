@@ -82,7 +82,7 @@ package struct FirstFile {
     package var text: String {
         let schema =
             schema.map { "  // Lets your editor complete and check the keys.\n  \"$schema\": \"\($0)\",\n" } ?? ""
-        return text(adding: schema + (servers == nil && containers == nil ? "" : Self.adaptive))
+        return text(adding: schema + (servers == nil && containers == nil ? "" : Self.balancerKeys))
     }
 
     /// A free port for a single machine on which an application has the default one; otherwise nil.
@@ -97,9 +97,11 @@ package struct FirstFile {
         (converted ?? docker.map(Self.containers)).map { "\($0)\n\(Self.containerLimits)" }
     }
 
-    private static let adaptive = """
+    private static let balancerKeys = """
           // Avoids servers that fail, hang or lag, and retries GET and HEAD requests that meet one.
           adaptive: true,
+          // Failed requests stay on disk for this long, for `triad requests`. They include clients' addresses.
+          log: { keep: "7d" },
 
         """
 

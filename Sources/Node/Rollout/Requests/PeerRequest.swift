@@ -2,6 +2,7 @@
 
 import Gossip
 package import NodeAdminAPI
+package import NodeStorage
 import NodeSupport
 import Proxy
 
@@ -31,6 +32,8 @@ package enum PeerRequest: Sendable, Equatable {
     case hour
     /// The node's part of `triad requests`.
     case search(RequestSearch)
+    /// The records that the node has added to a journal since an earlier response.
+    case journal(Journal.Kind, after: JournalCursor)
 
     /// The requests without arguments. The other codes that begin with 5 belong to earlier versions and must not be
     /// reused.
@@ -64,6 +67,10 @@ package enum PeerRequest: Sendable, Equatable {
         case .search(let search):
             writer.byte(11)
             writer.block(AdminRequest.search(search).body)
+        case .journal(let kind, let cursor):
+            writer.byte(12)
+            writer.byte(kind.rawValue)
+            writer.raw(cursor.bytes)
         default: return Self.codes.first { $0.request == self }?.bytes ?? []
         }
         return writer.bytes
@@ -100,6 +107,9 @@ package enum PeerRequest: Sendable, Equatable {
             let body = reader.block(limit: bytes.count)
             guard case .search(let search) = try? AdminRequest(verb: RequestSearch.verb, body: body) else { return nil }
             self = .search(search)
+        case 12:
+            guard let kind = Journal.Kind(rawValue: reader.byte()) else { return nil }
+            self = .journal(kind, after: JournalCursor(reader.raw(JournalCursor.length)))
         default: return nil
         }
         if !reader.finished { return nil }

@@ -65,7 +65,7 @@ package enum PeerResponse: Sendable, Equatable {
         if !refusal.isEmpty { throw PeerRequestError(description: refusal) }
         let response: PeerResponse? =
             switch request {
-            case .content, .hour: .content(bytes)
+            case .content, .hour, .journal: .content(bytes)
             case .attempt, .restart: .content([])
             case .examine: Examination(bytes).map(Self.examination)
             case .progress: Progress(bytes).map(Self.progress)
@@ -91,7 +91,7 @@ extension PeerRequest {
     /// The response begins with the reason for a refusal, which is empty on success.
     fileprivate var canBeRefused: Bool {
         switch self {
-        case .content, .examine, .attempt, .progress, .sample, .hour: false
+        case .content, .examine, .attempt, .progress, .sample, .hour, .journal: false
         case .binary, .restart, .standing, .fileDigest, .canaryOffer, .canary, .search: true
         }
     }

@@ -2,6 +2,7 @@
 // Pure.
 
 package import NodeAdminAPI
+import NodeConfiguration
 import NodeSupport
 import Proxy
 
@@ -15,6 +16,8 @@ package struct ClusterSearch: Sendable {
     private var results: [String: SearchResult] = [:]
     /// By node, why it has no result.
     private var missing: [String: String] = [:]
+    /// By node without a result, the asking node's copies of its failed requests.
+    private var copies: [String: SearchResult] = [:]
 
     package init(_ search: RequestSearch, nodes: [String]) {
         self.search = search
@@ -33,11 +36,26 @@ package struct ClusterSearch: Sendable {
         }
     }
 
-    /// May have megabytes, so the control thread must not call it.
-    package func response() -> StatusResponse {
+    /// The response with the copies that the asking node has. The control thread must not call it.
+    package func response(on node: NodeSnapshot) -> StatusResponse {
+        var whole = self
+        whole.copies = node.copies(for: search, except: Set(results.keys))
+        let backends = node.configuration.backends.map(\.name)
+        // A backend that was removed may still have requests.
+        let hasMatches = [results, whole.copies].joined().contains { !$0.value.requests.isEmpty || $0.value.total > 0 }
+        if let backend = search.filter.backend, !backends.contains(backend), !hasMatches, search.cursors.isEmpty {
+            let known = backends.isEmpty ? "" : "; the backends are \(backends.listed(atMost: 10))"
+            return .admin(404, "there is no backend \(backend.printable)\(known)")
+        }
+        return whole.response()
+    }
+
+    /// May have megabytes.
+    func response() -> StatusResponse {
         let reasons = missing.sorted { $0.key < $1.key }
-        let found = nodes.compactMap { results[$0] }
+        var found = nodes.compactMap { results[$0] }
         if found.isEmpty { return .admin(503, reasons.map { "\($0): \($1)" }.joined(separator: "; ")) }
+        found.append(contentsOf: copies.sorted { $0.key < $1.key }.map(\.value))
         var writer = JSONWriter()
         writer.object { writer in
             writer.field("ok", true)
@@ -48,6 +66,7 @@ package struct ClusterSearch: Sendable {
                     writer.object { writer in
                         writer.field("node", node)
                         writer.field("text", reason)
+                        writer.field("hasCopies", copies[node] != nil)
                     }
                 }
             }
@@ -68,7 +87,9 @@ package struct ClusterSearch: Sendable {
                 guard let ms = results[node]?.uptimeMs, ms < search.filter.sinceMs ?? Self.recentStartMs else {
                     continue
                 }
-                writer.element("\(node) started \(StatusText.age(ms)) ago, and has no earlier requests")
+                writer.element(
+                    "\(node) started \(StatusText.age(ms)) ago, and has no earlier requests but the failed ones that standbys or log.keep saved"
+                )
             }
         }
         search.writeCursors(to: &writer)
@@ -85,9 +106,8 @@ package struct ClusterSearch: Sendable {
             sums[entry.value] = sum
         }
         let total: Int = found.reduce(0) { $0 +| $1.total }
-        let busiest = sums.values.sorted {
-            $0.requests == $1.requests ? $0.value < $1.value : $0.requests > $1.requests
-        }
+        let count: (TopEntry) -> Int = search.filter.isFailedOnly ? \.failed : \.requests
+        let busiest = sums.values.sorted { (count($1), $0.value) < (count($0), $1.value) }
         writer.array("top") { writer in
             for entry in busiest.prefix(search.limit) {
                 writer.object { writer in
@@ -102,6 +122,10 @@ package struct ClusterSearch: Sendable {
             }
         }
         writer.field("total", total)
-        writer.field("seconds", TopList.minutes *| 60)
+        writer.field("seconds", search.filter.isCounted ? TopList.minutes *| 60 : nil)
+        writer.array("notes") { writer in
+            if search.filter.isCounted { return }
+            writer.element("this ranks the \(StatusText.count(total, "kept request")) that match, not all traffic")
+        }
     }
 }

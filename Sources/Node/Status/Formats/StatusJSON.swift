@@ -69,6 +69,7 @@ extension StatusReport {
         if let change { writer.object("change") { change.write(to: &$0) } } else { writer.null("change") }
         denials.write(to: &writer)
         writer.array("evacuations") { writer in for machine in evacuations { machine.write(to: &writer) } }
+        if let lastMove { lastMove.write(as: "lastMove", to: &writer) } else { writer.null("lastMove") }
     }
 }
 

@@ -66,6 +66,7 @@ extension StatusReport {
         quarantined = root["leftOut"].elements.compactMap(\.text)
         (revision, revisions) = (Int(clamping: root["revision"].count), root["revisions"].elements.map(Revision.init))
         change = Change(root["change"])
+        lastMove = Timeline.Row(root["lastMove"])
         evacuations = root["evacuations"].elements.map { EvacuatedMachine($0) }
         let work = root["clusterTraffic"]
         self.work.metrics = NodeRow(sums: MetricTables.traffic, in: work)

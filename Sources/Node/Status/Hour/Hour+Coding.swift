@@ -15,12 +15,8 @@ extension Hour {
             writer.string(backend.key)
             Self.write(backend.value, to: &writer)
         }
-        writer.list(marks) { writer, mark in
-            writer.varint(Mark.Kind.allCases.firstIndex(of: mark.kind) ?? 0)
-            writer.string(mark.text)
-            writer.string(mark.backend)
-            writer.varint(UInt64(clamping: mark.atMs))
-        }
+        // Earlier versions expect a list of marks here.
+        writer.varint(0)
         return writer.bytes
     }
 
@@ -32,12 +28,6 @@ extension Hour {
         cluster = Self.samples(&reader)
         let named = reader.list(limit: Self.backendsMax) { ($0.string(limit: Limits.nameBytesMax), Self.samples(&$0)) }
         backends = Dictionary(named) { first, _ in first }
-        marks = reader.list(limit: Self.marksMax) { reader in
-            Mark(
-                Mark.Kind.allCases.dropFirst(reader.count(limit: .max)).first ?? .change,
-                reader.string(limit: Self.markBytesMax), backend: reader.string(limit: Limits.nameBytesMax),
-                atMs: Int64(clamping: reader.count(limit: Self.valueMax)))
-        }
         if reader.failed { return nil }
     }
 

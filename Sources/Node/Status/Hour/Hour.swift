@@ -1,14 +1,9 @@
-// Hour: the last hour of the cluster's and each backend's traffic in steps of 30s, and the events that the status page
-// marks on its time axis. Pure. See DESIGN.md.
-
-import NodeSupport
+// Hour: the last hour of the cluster's and each backend's traffic in steps of 30s. Pure. See DESIGN.md.
 
 package struct Hour: Sendable, Equatable {
     package static let stepMs: Int64 = 30_000
     package static let stepCount = 120
     static let backendsMax = 4_096
-    static let marksMax = 256
-    static let markBytesMax = 200
 
     /// The traffic of one step on all nodes, as clients saw it.
     package struct Sample: Sendable, Equatable {
@@ -17,22 +12,6 @@ package struct Hour: Sendable, Equatable {
         /// Response times in seconds; 0 without responses.
         package var p50: Float = 0
         package var p99: Float = 0
-    }
-
-    package struct Mark: Sendable, Equatable {
-        /// The order is the wire format: only append.
-        package enum Kind: String, Sendable, CaseIterable { case change, deploy, handover, failover, quorum }
-
-        package let kind: Kind
-        /// Empty for an event that concerns all backends.
-        package let backend: String
-        package let text: String
-        package var atMs: Int64
-
-        package init(_ kind: Kind, _ text: String, backend: String = "", atMs: Int64) {
-            (self.kind, self.backend, self.atMs) = (kind, backend, atMs)
-            self.text = text.utf8.count > Hour.markBytesMax ? "\(text.cut(toBytes: Hour.markBytesMax - 3))…" : text
-        }
     }
 
     static let idle = [Sample](repeating: Sample(), count: stepCount)
@@ -44,8 +23,6 @@ package struct Hour: Sendable, Equatable {
     package internal(set) var cluster = idle
     /// Only the backends that had traffic.
     package internal(set) var backends: [String: [Sample]] = [:]
-    /// Oldest first.
-    package internal(set) var marks: [Mark] = []
 
     package func startMs(ofStep index: Int) -> Int64 {
         (nowMs / Self.stepMs - Int64(Self.stepCount - 1 - index)) * Self.stepMs
@@ -64,7 +41,6 @@ package struct Hour: Sendable, Equatable {
             backends[name]?.scroll(by: passed, filling: Sample())
             if backends[name] == Self.idle { backends[name] = nil }
         }
-        marks = marks.filter { $0.atMs >= startMs(ofStep: 0) }
         return true
     }
 
@@ -72,7 +48,6 @@ package struct Hour: Sendable, Equatable {
     mutating func adjustClock(byMs offsetMs: Int64) {
         guard abs(offsetMs) >= Self.stepMs else { return }
         nowMs += offsetMs
-        for index in marks.indices { marks[index].atMs += offsetMs }
     }
 
     /// Changes one sample of a backend, unless the backend would exceed the limit.
@@ -81,21 +56,7 @@ package struct Hour: Sendable, Equatable {
         change(&backends[backend, default: Self.idle][step])
     }
 
-    /// Adds the marks that have no twin within `toleranceMs`. Each node sees an event at a slightly different time.
-    mutating func add(_ fresh: [Mark], toleranceMs: Int64 = 2_000) {
-        let unknown = fresh.filter { mark in
-            !marks.contains { abs($0.atMs - mark.atMs) <= toleranceMs && $0.text == mark.text }
-        }
-        marks = (marks + unknown).sorted { $0.atMs < $1.atMs }
-        while marks.count > Self.marksMax {
-            // A script that changes weights all the time must not displace a failover.
-            let counts = Mark.Kind.allCases.map { kind in (kind: kind, count: marks.count { $0.kind == kind }) }
-            let commonest = counts.max { $0.count < $1.count }?.kind
-            marks.remove(at: marks.firstIndex { $0.kind == commonest } ?? 0)
-        }
-    }
-
-    /// Takes the steps that another node has observed for longer, and its marks.
+    /// Takes the steps that another node has observed for longer.
     mutating func merge(_ other: consuming Hour) {
         other.adjustClock(byMs: nowMs - other.nowMs)
         other.advance(toMs: nowMs)
@@ -112,7 +73,6 @@ package struct Hour: Sendable, Equatable {
             let samples = other.backends[name] ?? Self.idle
             for step in steps { update(name, step: step) { $0 = samples[step - lead] } }
         }
-        add(other.marks, toleranceMs: Self.stepMs)
     }
 }
 

@@ -44,8 +44,6 @@ package struct HourRecorder: Sendable {
     /// How long a peer must be heard until each of its rows has arrived twice, so that its traffic is known.
     package static func warmUp(rowCount: Int) -> Duration { .seconds(3 + 2 * rowCount / rowsPerSecond) }
 
-    package mutating func add(_ mark: Hour.Mark) { hour.add([mark]) }
-
     /// Fills gaps from another node's `Hour.bytes`. Malformed bytes change nothing.
     package mutating func merge(_ bytes: [UInt8]) { if let other = Hour(bytes) { hour.merge(other) } }
 

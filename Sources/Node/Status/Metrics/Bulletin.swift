@@ -60,6 +60,8 @@ package enum Bulletin: Equatable, Sendable {
     case flows(FlowMessage)
     /// An encoded `MirrorMessage`. The thread that replicates the kernel's flows decodes it.
     case mirror([UInt8])
+    /// New records of the journal with this code, in `JournalFormat`.
+    case journal(UInt8, [UInt8])
 
     enum Limit {
         static let datagramsPerSecond = 16
@@ -85,6 +87,7 @@ package enum Bulletin: Equatable, Sendable {
     private static let checksByte: UInt8 = 0x8a
     private static let usageByte: UInt8 = 0x8b
     private static let pathsByte: UInt8 = 0x8c
+    private static let journalByte: UInt8 = 0x8d
 
     /// nil when the bytes aren't exactly one well-formed bulletin.
     package static func decode(_ bytes: [UInt8]) -> Bulletin? {
@@ -100,6 +103,7 @@ package enum Bulletin: Equatable, Sendable {
         if kind == usageByte { bulletin = .usage(UsageReport.reports(from: reader.rows { UsageReport(from: &$0) })) }
         if kind == flowsByte { bulletin = .flows(FlowMessage(from: &reader)) }
         if kind == mirrorByte { bulletin = .mirror(reader.raw(reader.remaining)) }
+        if kind == journalByte { bulletin = .journal(reader.byte(), reader.raw(reader.remaining)) }
         if kind == problemsByte {
             let (part, count) = (reader.count(limit: Limit.problemParts), reader.count(limit: Limit.problemParts))
             bulletin = .problems(reader.rows { Problem(from: &$0) }, part: part, count: count)
@@ -124,6 +128,7 @@ package enum Bulletin: Equatable, Sendable {
         case .usage(let reports): Self.usageByte.followed(by: reports.map(\.bytes))
         case .flows(let message): Self.flowsByte.followed(by: [message.bytes])
         case .mirror(let bytes): Self.mirrorByte.followed(by: [bytes])
+        case .journal(let code, let bytes): Self.journalByte.followed(by: [[code], bytes])
         case .problems(let problems, let part, let count):
             Self.problemsByte.followed(
                 by: [[UInt8(clamping: part), UInt8(clamping: count)], problems.flatMap(\.bytes)])

@@ -63,6 +63,8 @@ package enum NodeField: Int, RowField, CaseIterable {
     case measuresPaths
     /// The node's `Abilities`, and 1 from a node that sends each ICMP echo at its own time.
     case presentAbilities, absentAbilities, spreadsEchoes
+    /// The state of the node's journals: see `JournalKeeper`. 0 from versions without journals.
+    case eventsJournal, requestsJournal
 
     package static let count = allCases.count
 

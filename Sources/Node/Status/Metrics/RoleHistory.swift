@@ -15,7 +15,9 @@ package struct RoleHistory: Sendable {
     /// The current owner, or else the last known one.
     package private(set) var lastOwner: MemberID?
     /// The last owner other than this node, and when it was last seen owning the VIP.
-    private var lastOther: (member: MemberID, at: Instant)?
+    package private(set) var lastOther: (member: MemberID, at: Instant)?
+    /// When each member's fence last reported that its main process had exited.
+    package var exits: [MemberID: Instant] = [:]
     /// The minimum remaining lease time before a renewal, since the last `resetLeaseLow`.
     private var leaseLow: Duration?
 

@@ -66,7 +66,7 @@ package struct BackendFact: Fact {
     /// `waitForServer`, in milliseconds; 0 without it.
     var serverWaitMs = 0
 
-    package var problems: [Problem] { findings.map(\.ofBackend) }
+    package var problems: [Problem] { findings.map { $0.about([name]).ofBackend } }
 
     private var findings: [Problem] {
         let all = Problem.Requests(backend: name, areFailed: false)

@@ -42,7 +42,7 @@ package struct MissedBackendsFact: Fact {
         let names = backends.count > Self.namesMax ? backends.prefix(Self.namesMax) + ["others"] : backends
         let what = "node \(node) reaches no server of backend\(backends.count > 1 ? "s" : "") \(names.listed)"
         let why = "another node does, so check the routes, VLANs and firewalls between \(node) and those servers"
-        return [Problem(.warning, "\(what): \(why)\(outlook.text)")]
+        return [Problem(.warning, "\(what): \(why)\(outlook.text)").about(backends)]
     }
 }
 

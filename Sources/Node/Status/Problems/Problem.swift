@@ -32,6 +32,8 @@ package struct Problem: Sendable, Equatable {
     var hasEvent = false
     /// The problem concerns one backend, so a large site may have hundreds like it.
     package var isOfBackend = false
+    /// The backends that the problem is about. Problems that other nodes report have none.
+    package var backends: [String] = []
     /// The page links to these. Problems that other nodes report have none.
     package var requests: Requests?
 
@@ -42,6 +44,12 @@ package struct Problem: Sendable, Equatable {
     var ofBackend: Problem {
         var problem = self
         problem.isOfBackend = true
+        return problem
+    }
+
+    func about(_ backends: [String]) -> Problem {
+        var problem = self
+        problem.backends = backends
         return problem
     }
 

@@ -11,5 +11,7 @@ package struct SelectionFact: Fact {
         (self.backend, self.failureReason) = (backend, failureReason)
     }
 
-    package var problems: [Problem] { [Problem(.outage, failureReason.text(backend: backend)).ofBackend] }
+    package var problems: [Problem] {
+        [Problem(.outage, failureReason.text(backend: backend)).about([backend]).ofBackend]
+    }
 }

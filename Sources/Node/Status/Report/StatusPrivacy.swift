@@ -17,6 +17,7 @@ extension StatusReport {
         for (index, text) in problems.map(\.text).enumerated() {
             report.problems[index].text = Printable.lines(seesClients ? text : text.withoutConfigurationValues)
         }
+        report.timeline.isRedacted = !seesClients
         report.unserved = unserved.map(Printable.lines)
         report.denials.bans.showsAddresses = seesClients
         if !seesClients {

@@ -90,6 +90,12 @@ package struct StatusReport: Sendable, Equatable {
     package var denials = Denials()
     package var evacuations: [EvacuatedMachine] = []
 
+    /// `/status` has only the last move, and `/timeline` all rows.
+    package var timeline = Timeline()
+    package var lastMove: Timeline.Row?
+    /// Why the timeline may be incomplete.
+    package var timelineProblems: [String] = []
+
     /// Only the page shows it.
     package var hour = Hour()
 

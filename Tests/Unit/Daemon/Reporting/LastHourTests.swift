@@ -1,4 +1,4 @@
-// LastHourTests: every node has the last hour's traffic and marks, whatever happens to one of them, in bounded memory.
+// LastHourTests: every node has the last hour's traffic, whatever happens to one of them, in bounded memory.
 
 import Testing
 
@@ -38,11 +38,8 @@ extension SimulatedCluster {
         try run(for: .seconds(4))
     }
 
-    fileprivate func expectOnAll(_ totals: [Int], _ marks: [Hour.Mark.Kind], line: Int = #line) {
-        for node in running {
-            #expect(node.hour.totals == totals + totals, "\(node.id), line \(line)")
-            #expect(node.hour.marks.map(\.kind) == marks, "\(node.id), line \(line): \(node.hour.marks)")
-        }
+    fileprivate func expectOnAll(_ totals: [Int], line: Int = #line) {
+        for node in running { #expect(node.hour.totals == totals + totals, "\(node.id), line \(line)") }
     }
 }
 
@@ -55,7 +52,7 @@ extension SimulatedCluster {
         let first = try #require(cluster.owner)
         first.kill(withFence: true)
         try cluster.serve()
-        cluster.expectOnAll([200, 10], [.failover])
+        cluster.expectOnAll([200, 10])
         try cluster.start(first.id)
         for node in cluster.followers + [try #require(cluster.owner)] {
             try cluster.run(for: .milliseconds(2_200))
@@ -63,7 +60,7 @@ extension SimulatedCluster {
             try cluster.run("the restart") { cluster[node.id] !== node }
         }
         try cluster.run(for: .seconds(9))
-        cluster.expectOnAll([200, 10], [.failover, .handover])
+        cluster.expectOnAll([200, 10])
         #expect(cluster["n1"].hour.backends["api"]?.map(\.p50).max() == 0.0075)
     }
 
@@ -73,7 +70,6 @@ extension SimulatedCluster {
         let (away, other) = (cluster.followers[0], cluster.followers[1])
         if isFrozen { away.process.isFrozen = true } else { cluster.world.isolate(away.id) }
         try cluster.run(for: .seconds(2))
-        try cluster.request(.setWeight(ServerID(backend: "api", server: "a"), 5), on: other.id)
         try cluster.serve()
         let awayMs = away.hour.observedMs.reduce(0, +)
         let otherMs = other.hour.observedMs.reduce(0, +)
@@ -81,37 +77,6 @@ extension SimulatedCluster {
         cluster.heal()
         try cluster.run(for: .seconds(9))
         #expect(away.hour.totals == [200, 10, 200, 10])
-        #expect(away.hour.marks.map(\.kind) == (isFrozen ? [.change] : [.quorum, .change]))
-        #expect(away.hour.marks.allSatisfy { $0.atMs < cluster.world.wallMs - 15_000 })
-    }
-
-    @Test func anOutageIsMarkedWhereItBeginsAndEnds() throws {
-        let cluster = try SimulatedCluster.settled()
-        try cluster.serve()
-        for node in cluster.followers { node.kill() }
-        try cluster.run(for: .seconds(10))
-        cluster.heal()
-        try cluster.run(for: .seconds(12))
-        cluster.expectOnAll([100, 5], [.quorum, .failover])
-    }
-
-    @Test func deploysAndEffectiveReloadsAreMarked() throws {
-        let cluster = try SimulatedCluster.settled(nodes: 1)
-        for keys in ["slowStart: '7s'", "slowStart: '7s'", "invalid: 1"] {
-            try cluster.reload(SimulatedCluster.site(backend: keys))
-        }
-        try cluster.request(.deploy("api", ["10.0.0.31:80"], ["watch": "1s"]))
-        try cluster.run(to: .deployed)
-        try cluster.run(for: .seconds(1.5))
-        #expect(cluster["n1"].hour.marks.map { "\($0.kind) \($0.backend)" } == ["change ", "deploy api", "deploy api"])
-    }
-
-    @Test func aReloadOfOneNodeIsMarkedOnAll() throws {
-        let cluster = try SimulatedCluster.settled()
-        try cluster.run(for: .seconds(8))
-        try cluster.reload(SimulatedCluster.site(backend: "slowStart: '7s'"))
-        try cluster.run(for: .seconds(4))
-        cluster.expectOnAll([0, 0], [.change])
     }
 
     @Test func rowsInRotationGiveASteadyRateAcrossAClockJump() {
@@ -142,35 +107,28 @@ extension SimulatedCluster {
         own.advance(toMs: Self.noon + 10_000)
         other.advance(toMs: own.nowMs + Int64(offsetMs))
         (other.observedMs[100], other.cluster[100].requests) = (30_000, 7)
-        other.add([Hour.Mark(.deploy, "x", atMs: other.nowMs)])
         for _ in 0..<2 { own.merge(try #require(Hour(other.bytes))) }
-        #expect(own.cluster[step].requests == 7 && own.marks.count == 1)
+        #expect(own.cluster[step].requests == 7)
     }
 
     @Test func memoryIsBoundedAndFreedAfterAnHour() {
         var hour = Hour()
         hour.advance(toMs: Self.noon)
         let long = String(repeating: "x", count: 60)
-        let marks = (0..<270).map {
-            Hour.Mark(
-                $0 == 0 ? .failover : .change, "\($0)" + long + long + long + long, backend: long, atMs: Self.noon)
-        }
-        hour.add(marks)
         var one = hour
         one.backends[long + "1234"] = Hour.idle.map { _ in Hour.Sample(requests: 1e9, failures: 1e9, p50: 9, p99: 9) }
         #expect(hour.bytes.count + (one.bytes.count - hour.bytes.count) * 4_097 < 10 << 20)
 
         for number in 0..<4_200 { hour.update("\(long)\(number)") { $0.requests = 1 } }
         hour.advance(toMs: Self.noon + Hour.stepMs)
-        #expect([hour.backends.count, hour.marks.count] == [4_096, 256] && hour.marks[0].kind == .failover)
+        #expect(hour.backends.count == 4_096)
         // Each allocation has at most 48 bytes of headers, and a dictionary's slot has 24 bytes.
-        var bytes = hour.backends.capacity * 32 + hour.marks.capacity * MemoryLayout<Hour.Mark>.stride
+        var bytes = hour.backends.capacity * 32
         for (name, samples) in hour.backends {
             bytes += name.utf8.count + samples.capacity * MemoryLayout<Hour.Sample>.stride + 96
         }
-        for mark in hour.marks { bytes += mark.text.utf8.count + mark.backend.utf8.count + 96 }
         #expect(bytes < 9 << 20)
         one.advance(toMs: Self.noon + 3_600_000)
-        #expect(one.backends.isEmpty && one.marks.isEmpty)
+        #expect(one.backends.isEmpty)
     }
 }

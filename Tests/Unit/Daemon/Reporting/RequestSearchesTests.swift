@@ -22,7 +22,7 @@ import Testing
 
     @Test func searchesBeyondTheLimitWaitOrAreRefused() throws {
         let bench = try ComponentBench(SimulatedCluster.text(nodes: 1))
-        bench.component = RequestSearches(bench.node.drivers.tasks)
+        bench.component = RequestSearches(bench.node.drivers)
         let effects = (0..<17).flatMap {
             bench.step(.request(.search(RequestSearch()), AdminTicket(slot: $0, generation: 0)))
         }

@@ -26,6 +26,8 @@ final class DaemonSimulation {
     /// By node, the servers of `db` with a session. Clients connect as early, and stay as long, as the proxy lets them.
     private var sessions: [[SocketAddress]] = [[], [], []]
     private var unservedSince: Instant?
+    /// The VIP's successive owners, each with whether a fault may have caused its turn.
+    private var owners: [(id: String, isAfterFault: Bool)] = []
 
     init(seed: UInt64, wrap: @escaping (Component) -> Component = { $0 }) throws {
         cluster = try SimulatedCluster(model.text, files: ["list": model.list], seed: seed, wrap: wrap)
@@ -48,6 +50,7 @@ final class DaemonSimulation {
         // Some problems are reported only after they have lasted.
         try cluster.run(for: .seconds(4))
         try converge()
+        try eventually("one row for each move", timelineError)
         isDisturbed = true
         for node in cluster.nodes { try stop(node) }
     }
@@ -165,6 +168,10 @@ final class DaemonSimulation {
 
     private func checkInvariants() {
         let owner = cluster.owner
+        // A node that is killed before it learns of its VIP has never served a client.
+        if let owner, owner.view.core.holdsAddress, owner.id != owners.last?.id {
+            owners.append((owner.id, isDisturbed))
+        }
         for (index, node) in cluster.nodes.enumerated() {
             let usable = node.usable("db")
             sessions[index] = node.isRunning ? node.proxyWriters.filter((usable + sessions[index]).contains) : []
@@ -188,6 +195,24 @@ final class DaemonSimulation {
             }
         }
         return isServing ? nil : "no node serves clients"
+    }
+
+    /// All nodes are back, so each former owner has given its reason.
+    private func timelineError() -> String? {
+        let wanted = zip(owners, owners.dropFirst()).map { "\($0.id) \($1.id)" }
+        for node in cluster.nodes {
+            let moves = node.moves
+            let listed = moves.map { "\($0.from ?? "") \($0.to ?? "")" }
+            if listed != wanted { return "\(node.id) lists \(listed) instead of \(wanted)" }
+            for (move, owner) in zip(moves, owners.dropFirst()) {
+                let possible: [Reason] = owner.isAfterFault ? Reason.allCases : [.unfit, .checkFailed]
+                let reason = move.reason ?? .unknown
+                let fits =
+                    (reason.isPlanned || possible.contains(reason)) && ![.unknown, .unreachable].contains(reason)
+                if !fits || move.durationMs == nil { return "\(node.id) says: \(move.details)" }
+            }
+        }
+        return nil
     }
 
     private func statusError(of id: String) throws -> String? {

@@ -16,6 +16,7 @@ import Testing
 final class SimulatedNode {
     let process: SimulatedProcess
     let storage: SimulatedStorage
+    let journals: SimulatedJournals
     let gossipPorts: SimulatedGossipPorts
     let statusPort: SimulatedStatusPort
     let dataPlane: SimulatedDataPlane
@@ -42,6 +43,7 @@ final class SimulatedNode {
         _ = try Disk().makeDirectory(file.data)
         process = SimulatedProcess(id, world)
         storage = SimulatedStorage(process, world.node(id)?.storage.image ?? StorageImage())
+        journals = world.node(id)?.journals ?? SimulatedJournals()
         gossipPorts = SimulatedGossipPorts(process)
         start = try NodeStart(file, node: id, storage, gossipPorts, world)
         start.fileError = found.problem
@@ -55,7 +57,8 @@ final class SimulatedNode {
         installation = SimulatedInstallation(folder: "\(world.folder)/\(id)")
         let peers = SimulatedPeers(process)
         drivers = Drivers(
-            clock: world, tasks: process, storage: storage, statusPort: statusPort, dataPlane: dataPlane, scout: scout,
+            clock: world, tasks: process, storage: storage, journals: journals, statusPort: statusPort,
+            dataPlane: dataPlane, scout: scout,
             machine: machine, connections: connections, installation: installation, peers: peers,
             inspectors: Inspectors(dataPlane: dataPlane, machine: installation, histories: peers),
             reporter: try Reporter()
@@ -79,6 +82,10 @@ final class SimulatedNode {
 
     /// The texts of this run's events.
     func events(_ kind: EventKind) -> [String] { view.log.events.filter { $0.kind == kind.rawValue }.map(\.text) }
+
+    /// The rows of `triad events`, and those among them in which the VIP went from one node to another.
+    var timeline: [Timeline.Row] { view.events.timeline.rows() }
+    var moves: [Timeline.Row] { timeline.filter { $0.move != nil } }
 
     func write(_ name: String, _ text: String) { process.world.write(name, text, on: id) }
 

@@ -61,6 +61,9 @@ extension SimulatedDataPlane: DataPlaneInspector {
     func trafficSample() -> [SampleEntry] { [] }
     func busiestClientShare() -> Double { 0 }
     func recentRequests(after cursor: RequestCursor?) -> RecentRequests { RecentRequests() }
+    func failedRequests(after cursor: RequestCursor?) -> RecentRequests { RecentRequests() }
+    var failureMark: UInt64 { 0 }
+    func waitingRequests() -> [RecordedRequest] { [] }
     func busiest(_ dimension: TopDimension) -> TopList { TopList() }
     func objection(to settings: ProxySettings) -> ProxyError? { applyError.map(ProxyError.init) }
 }

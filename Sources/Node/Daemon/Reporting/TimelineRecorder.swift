@@ -1,0 +1,131 @@
+// TimelineRecorder: selects the events that the timeline is made of, and passes them to the journal. See
+// Status/Timeline/DESIGN.md.
+
+import Gossip
+import NodeConfiguration
+import NodeRollout
+import NodeStatus
+import NodeStorage
+import NodeSupport
+
+final class TimelineRecorder: Component {
+    private var outages: OutageWatch
+    private var fileHash: String
+    private var lastRevision = 0
+
+    init(_ start: NodeStart) {
+        outages = OutageWatch(node: start.configuration.nodes[start.me.index].id)
+        fileHash = start.configuration.source.hash
+    }
+
+    override func step(_ event: NodeEvent, _ view: NodeView) {
+        switch event {
+        case .core(.log(let note)): recordAgreed(note, view)
+        case .recorded(let event) where event.kind == EventKind.containers.rawValue && view.hasCaughtUp:
+            keep(view.event(.containers, "containers: \(event.text)"))
+        case .recorded(let event) where event.kind == EventKind.stopped.rawValue:
+            for event in outages.finish() { keep(event, isUrgent: true) }
+        case .problemsFound(let findings):
+            // A node that has just started has yet to check its servers.
+            let hasClients = view.servesClients && view.hasQuorum && view.uptime > PeerFact.settlingTime
+            for event in outages.step(findings, hasClients: hasClients, nowMs: view.wallMs) { keep(event) }
+        case .reloadFinished(problem: nil): recordReload(view)
+        case .secondElapsed: recordRevisions(view)
+        default: break
+        }
+    }
+
+    /// All nodes apply an entry of the cluster's log, some much later. The key lets the earliest record win.
+    private func recordAgreed(_ note: LogEvent, _ view: NodeView) {
+        let kind = EventKind(note.kind)
+        var event = view.event(kind, note.text, atMs: note.atMs > 0 ? note.atMs : nil)
+        event.backend = note.subject?.backendName ?? ""
+        // The text tells apart the entries of a cluster that was rebuilt.
+        let key = note.entry.map { "entry \($0) \(note.text.cut(toBytes: 40))" }
+        switch (kind, note.subject) {
+        case (.serverUp, .server(let id)), (.serverDown, .server(let id)):
+            let reason = view.core.table[id].flatMap { $0.health == .up || $0.reason.isEmpty ? nil : $0.reason }
+            event.subject = id.description
+            event.text = kind == .serverUp ? "" : "went down\(reason.map { ": \($0)" } ?? "")"
+            keep(event, key: key)
+        case (.deploy, _), (.deployFailed, _):
+            // Each step replaces the one before.
+            guard let deploy = view.core.table.deploys[event.backend] else { return }
+            if !deploy.plan.options.note.isEmpty { event.note = ", \"\(deploy.plan.options.note)\"" }
+            keep(event, key: "deploy \(event.backend) \(deploy.id)", rank: note.entry ?? 0)
+        case (.evacuation, .server), (.names, _): break
+        default: if key != nil { keep(event, key: key) }
+        }
+    }
+
+    private func recordRevisions(_ view: NodeView) {
+        guard let revision = view.revisions.log?.last, assign(revision.number, to: &lastRevision) else { return }
+        let changes = revision.sections + revision.fileNames
+        keep(revision, changes: changes.isEmpty ? "no changes" : "changed \(changes.listed(atMost: 8))", rank: 0, view)
+    }
+
+    /// A reload knows more about the changes than the revision does.
+    private func recordReload(_ view: NodeView) {
+        let isNewFile = assign(view.configuration.source.hash, to: &fileHash)
+        guard view.reload.hasChanges, let reload = view.log.events.last(where: { $0.kind == EventKind.reload.rawValue })
+        else { return }
+        guard let revision = view.revisions.log?.last, revision.text == fileHash,
+            isNewFile || revision.number != lastRevision
+        else { return keep(view.event(.reload, "reloaded the file: \(reload.text)", about: view.node.id)) }
+        // A node that was away loads several revisions at once.
+        if revision.number - lastRevision <= 1 { keep(revision, changes: reload.text, rank: 1, view) }
+    }
+
+    private func keep(_ revision: Revision, changes: String, rank: UInt64, _ view: NodeView) {
+        let origin = revision.origin > 0 ? " (rollback to \(revision.origin))" : ""
+        var event = view.event(.reload, "revision \(revision.number)\(origin): \(changes)", atMs: revision.atMs)
+        if !revision.note.isEmpty { event.note = ", \"\(revision.note)\"" }
+        if !revision.from.isEmpty { event.note += ", by \(revision.from)" }
+        keep(event, key: "revision \(revision.number) \(revision.atMs)", rank: rank)
+    }
+}
+
+extension Component {
+    /// Adds an event to the timeline.
+    /// - Parameters:
+    ///   - key: identifies what several nodes may record, or one node several times.
+    ///   - isUrgent: only this node knows it, and may be about to exit.
+    final func keep(_ event: KeptEvent, key: String? = nil, rank: UInt64 = 0, isUrgent: Bool = false) {
+        announce(.keep(.events, [event.record(key: key, rank: rank)], isUrgent: isUrgent))
+    }
+}
+
+extension NodeView {
+    func event(_ kind: EventKind, _ text: String, about subject: String = "", atMs: Int64? = nil) -> KeptEvent {
+        KeptEvent(kind, text, about: subject, node: node.id, atMs: atMs ?? wallMs)
+    }
+
+    /// An event that says what a node did.
+    func event(_ kind: EventKind, of member: MemberID, _ reason: Reason, _ details: String = "") -> KeptEvent {
+        var event = event(kind, reason.predicate + details, about: name(member))
+        event.reason = reason
+        return event
+    }
+}
+
+extension KeptEvent {
+    init?(_ record: Journal.Record) { self.init(payload: record.payload, node: record.origin, atMs: record.atMs) }
+
+    func record(key: String?, rank: UInt64 = 0) -> Journal.Record {
+        Journal.Record(
+            key: key ?? "\(node) \(atMs) \(kind.rawValue) \((subject.isEmpty ? text : subject).cut(toBytes: 200))",
+            rank: rank, origin: node, atMs: atMs, groups: [family.rawValue, subject.isEmpty ? backend : subject],
+            payload: payload)
+    }
+
+    /// The start and the end of something share their room, so that both are dropped at about the same time.
+    private var family: EventKind {
+        switch kind {
+        case .serverUp: .serverDown
+        case .nodeUp: .nodeDown
+        case .problemOver: .problem
+        case .vipReleased: .vipAcquired
+        default: kind
+        }
+    }
+}

@@ -1,0 +1,71 @@
+// Timeline+Moves: one row for each time that a node took the VIP. Pure.
+//
+// The new owner records when it took the VIP, and what it saw of the former owner. The former owner records why it gave
+// the VIP up, or after a restart how its process had ended. That reason replaces the new owner's guess.
+
+import NodeConfiguration
+import NodeSupport
+
+extension Timeline {
+    /// How much the clocks of two nodes may differ.
+    static let skewMs: Int64 = 2_000
+
+    static func moves(_ events: [KeptEvent]) -> [Row] {
+        // Terms order the owners even if their clocks disagree.
+        let arrivals = events.filter { $0.kind == .vipAcquired }.sorted { ($0.term, $0.atMs) < ($1.term, $1.atMs) }
+        let ends = Dictionary(
+            grouping: events.filter { $0.kind == .vipReleased || $0.kind == .nodeDown }, by: \.subject)
+        return arrivals.indices.map { index in
+            let arrival = arrivals[index]
+            let previous = index > 0 ? arrivals[index - 1] : nil
+            guard let from = formerOwner(before: arrival, previous) else {
+                var row = Row(.start, "\(arrival.subject) \(Reason.started.predicate)", atMs: arrival.atMs)
+                row.to = arrival.subject
+                row.reason = .started
+                return row
+            }
+            // The bounds are by the former owner's own clock.
+            let start = previous.flatMap { $0.subject == from ? $0.atMs : nil } ?? arrival.atMs - arrival.gapMs - skewMs
+            let end = arrivals[index...].first { $0.subject == from }?.atMs ?? .max
+            let tenure = (ends[from] ?? []).filter { $0.atMs >= start && $0.atMs <= end }
+            let departure =
+                tenure.first { $0.kind == .vipReleased }
+                ?? tenure.first { $0.reason?.endsProcess == true && $0.atMs <= arrival.atMs + skewMs }
+            // If all nodes were down and the former owner still is, the new owner's own end is the best estimate.
+            let lastSign = (tenure + (ends[arrival.subject] ?? [])).map(\.atMs).filter {
+                $0 >= start && $0 <= arrival.atMs
+            }
+            let estimateMs = (departure?.atMs ?? lastSign.max()).map { max(0, arrival.atMs - $0) }
+            return move(arrival, from: from, departure, gapMs: arrival.former == from ? arrival.gapMs : estimateMs)
+        }
+    }
+
+    /// The new owner may have missed a whole tenure, or have started since the last one.
+    private static func formerOwner(before arrival: KeptEvent, _ previous: KeptEvent?) -> String? {
+        guard !arrival.former.isEmpty else { return previous?.subject }
+        guard let previous, previous.atMs > arrival.atMs - arrival.gapMs + skewMs else { return arrival.former }
+        return previous.subject
+    }
+
+    private static func move(_ arrival: KeptEvent, from: String, _ departure: KeptEvent?, gapMs: Int64?) -> Row {
+        let guess = arrival.former == from && arrival.reason != .forced ? arrival.reason : nil
+        // A fence that reported the end of its main process shows that the machine kept running.
+        let known = departure.flatMap { $0.reason == .died && guess == .killed ? nil : $0 }
+        let reason = known?.reason ?? guess ?? .unreachable
+        var why = "\(from) \(known?.text ?? reason.predicate)"
+        if known == nil, reason == .unreachable { why += "; only \(from) can tell why" }
+        if arrival.reason == .forced { why += "; \(arrival.subject) \(Reason.forced.predicate)" }
+        let gap = "\(gapMs.map(StatusText.age) ?? "some time") without an owner"
+        let isPlanned = reason.isPlanned && arrival.reason != .forced
+        var row =
+            from == arrival.subject
+            ? Row(.outage, "the VIP, \(gap): \(why); \(from) took it again", atMs: arrival.atMs - (gapMs ?? 0))
+            : Row(isPlanned ? .handover : .failover, "\(gap): \(why)", atMs: arrival.atMs)
+        row.endMs = arrival.atMs
+        row.from = from
+        row.to = arrival.subject
+        row.reason = reason
+        row.durationMs = gapMs
+        return row
+    }
+}

@@ -1,0 +1,82 @@
+// Timeline+Outages: one row for each time that clients weren't served. Pure.
+//
+// Each node that has clients records its own part (`OutageWatch`). Parts that touch, as before and after a move of the
+// VIP, are one outage.
+
+import NodeConfiguration
+import NodeSupport
+import Proxy
+
+extension Timeline {
+    private static let outagePauseMs: Int64 = 5_000
+
+    private struct Part {
+        var event: KeptEvent
+        /// nil while it lasts.
+        var endMs: Int64?
+        /// nil if the node went down before it had recorded them.
+        var failures: UInt64?
+    }
+
+    static func outages(_ events: [KeptEvent]) -> [Row] {
+        let downs = Dictionary(grouping: events.filter { $0.kind == .nodeDown }, by: \.subject)
+        let bySubject = Dictionary(
+            grouping: events.filter { $0.kind == .problem || $0.kind == .problemOver }, by: \.subject)
+        return bySubject.sorted { $0.key < $1.key }.flatMap { _, events in
+            series(merged(parts(events, downs: downs))) { continues($0.endMs, at: $1.event.atMs) }.compactMap(outage)
+        }
+    }
+
+    private static func parts(_ events: [KeptEvent], downs: [String: [KeptEvent]]) -> [Part] {
+        var parts: [Part] = []
+        var open: [String: Int] = [:]
+        for event in events {
+            if event.kind == .problem {
+                open[event.node] = parts.count
+                parts.append(Part(event: event, endMs: downs[event.node]?.first { $0.atMs >= event.atMs }?.atMs))
+            } else if let index = open.removeValue(forKey: event.node) {
+                parts[index].event.text = event.text
+                parts[index].endMs = event.atMs
+                parts[index].failures = event.failures
+            }
+        }
+        return parts
+    }
+
+    private static func merged(_ parts: [Part]) -> [Part] {
+        var outages: [Part] = []
+        for part in parts {
+            guard var last = outages.last, last.endMs.map({ part.event.atMs - $0 <= outagePauseMs }) ?? true else {
+                outages.append(part)
+                continue
+            }
+            // The later part decides, because the end of an earlier one may be lost with its node.
+            last.endMs = part.endMs.map { max($0, last.endMs ?? $0) }
+            last.failures = sum([last, part])
+            outages[outages.count - 1] = last
+        }
+        return outages
+    }
+
+    private static func sum(_ parts: [Part]) -> UInt64? {
+        let counts = parts.compactMap(\.failures)
+        return counts.isEmpty ? nil : counts.reduce(0) { $0 +| $1 }
+    }
+
+    private static func outage(_ series: [Part]) -> Row? {
+        guard let first = series.first, let last = series.last else { return nil }
+        var row = Row(.outage, "", atMs: first.event.atMs)
+        row.backend = first.event.backend
+        row.endMs = last.endMs ?? .max
+        if last.endMs != nil { row.durationMs = series.reduce(0) { $0 + ($1.endMs ?? 0) - $1.event.atMs } }
+        var extent = row.durationMs.map { "for \(StatusText.age($0))" } ?? "not over yet"
+        if series.count > 1 {
+            extent = "\(series.count) times, last at \(StatusText.date(last.event.atMs)) UTC, in all \(extent)"
+        }
+        row.text = "\(row.backend.isEmpty ? "" : "\(row.backend), ")\(extent): \(last.event.text)"
+        guard !row.backend.isEmpty, last.endMs != nil, let failures = sum(series) else { return row }
+        row.failures = failures
+        row.text += "; \(StatusText.count(failures, "request")) failed"
+        return row
+    }
+}

@@ -1,0 +1,111 @@
+// TimelineRecordingTests: every node has one row for each happening, with its reason, whatever happens to the nodes.
+
+import Testing
+
+@testable import Gossip
+@testable import NodeAdminAPI
+@testable import NodeConfiguration
+@testable import NodeDaemon
+@testable import NodeStatus
+
+extension SimulatedCluster {
+    /// The rows after the first, which is the cluster's start.
+    fileprivate func expectOnAll(_ kinds: [Timeline.Row.Kind], line: Int = #line) throws {
+        try run(for: .seconds(5))
+        for node in running {
+            let rows = node.timeline
+            #expect(rows.dropFirst().map(\.kind) == kinds, "\(node.id), line \(line): \(rows.map(\.details))")
+        }
+    }
+}
+
+@Suite struct TimelineRecordingTests {
+    private static let faults: [Reason: @Sendable (SimulatedNode, SimulatedWorld) -> Void] = [
+        .died: { node, _ in node.kill(withFence: true) },
+        .killed: { node, _ in node.kill() },
+        .stalled: { node, _ in node.process.isFrozen = true },
+        .noQuorum: { node, world in world.isolate(node.id) },
+        .linkLost: { node, world in
+            node.machine.linkFaults["eth0"] = .noCarrier
+            world.isolate(node.id)
+        },
+    ]
+
+    @Test(arguments: [Reason.died, .killed, .stalled, .noQuorum, .linkLost])
+    func aFailoverGainsItsReasonWhenTheOwnerReturns(reason: Reason) throws {
+        let cluster = try SimulatedCluster.settled()
+        let first = try #require(cluster.owner)
+        let standby = cluster.followers[0]
+        Self.faults[reason]?(first, cluster.world)
+        try cluster.run(for: .seconds(8))
+        #expect(standby.moves.map(\.reason) == [reason == .killed ? .killed : .unreachable])
+        cluster.heal()
+        try cluster.expectOnAll([.nodeDown, .failover, .nodeUp])
+        for node in cluster.nodes {
+            #expect(node.moves.map(\.from) == [first.id] && node.moves.map(\.reason) == [reason])
+            #expect(node.moves.allSatisfy { $0.durationMs ?? .max < 1_000 })
+            #expect(node.timeline.first { $0.kind == .nodeDown }?.reason == reason)
+        }
+    }
+
+    @Test func aNodeThatStopsHasGivenItsReason() throws {
+        let cluster = try SimulatedCluster.settled()
+        cluster.owner?.send(.stopSignal)
+        try cluster.run(for: .seconds(2))
+        for node in cluster.running {
+            #expect(node.moves.map { "\($0.kind) \($0.reason ?? .unknown)" } == ["handover stopped"])
+        }
+    }
+
+    @Test(arguments: [1, 3]) func aPowerLossOfAllNodesIsRecordedAfterwards(nodes: Int) throws {
+        let cluster = try SimulatedCluster.settled(nodes: nodes)
+        try cluster.request(.setWeight(ServerID(backend: "api", server: "a"), 5))
+        try cluster.run(for: .seconds(4))
+        for node in cluster.nodes { node.kill(withFence: true) }
+        try cluster.run(for: .seconds(30))
+        cluster.heal()
+        try cluster.run(for: .seconds(8))
+        for node in cluster.nodes {
+            let rows = node.timeline
+            #expect(rows.count == 5 && rows[1].details == "api/a has weight 5", "\(rows.map(\.details))")
+            let move = try #require(node.view.events.timeline.lastMove)
+            #expect(move.reason == .died && 30_000...35_000 ~= move.durationMs ?? 0)
+        }
+    }
+
+    @Test func aNodeThatCatchesUpAddsNoRows() throws {
+        let cluster = try SimulatedCluster.settled()
+        cluster.world.isolate(cluster.followers[0].id)
+        try cluster.run(for: .seconds(4))
+        try cluster.request(.setWeight(ServerID(backend: "api", server: "a"), 5), on: cluster.followers[1].id)
+        try cluster.run(for: .seconds(10))
+        cluster.heal()
+        try cluster.expectOnAll([.nodeDown, .change, .nodeUp])
+    }
+
+    @Test func aDeployAndAnEffectiveReloadAreOneRowEach() throws {
+        let cluster = try SimulatedCluster.settled(nodes: 1)
+        for keys in ["slowStart: '7s'", "slowStart: '7s'", "invalid: 1"] {
+            try cluster.reload(SimulatedCluster.site(backend: keys))
+        }
+        try cluster.request(.deploy("api", ["10.0.0.31:80"], ["watch": "1s"]))
+        try cluster.run(to: .deployed)
+        try cluster.expectOnAll([.change, .deploy])
+    }
+
+    @Test(arguments: [false, true]) func aDiskThatIsFullOrHangsOnlyDelaysTheFile(hangs: Bool) throws {
+        let cluster = try SimulatedCluster.settled(nodes: 1)
+        let node = cluster["n1"]
+        try cluster.run(for: .seconds(1))
+        if hangs { node.process.delays["journal-disk"] = .seconds(15) } else { node.journals.isFull = true }
+        let before = node.journals.files["events"]
+        try cluster.request(.setWeight(ServerID(backend: "api", server: "a"), 5))
+        try cluster.run(for: .seconds(7))
+        try cluster.expectOnAll([.change])
+        #expect(try cluster.problems().mention("can't save events") && node.ownsVIP)
+        #expect(node.journals.files["events"] == before)
+        node.journals.isFull = false
+        try cluster.run(for: .seconds(7))
+        #expect(try cluster.problems() == [] && node.journals.files["events"] != before)
+    }
+}

@@ -1,0 +1,74 @@
+// TimelineTests: many events become few rows, and outages have the times and the counts of their clients.
+
+import Testing
+
+@testable import NodeConfiguration
+@testable import NodeStatus
+
+@Suite struct TimelineTests {
+    private func event(
+        _ kind: EventKind, _ subject: String, at second: Int, _ text: String = "", on node: String = "n1"
+    )
+        -> KeptEvent
+    {
+        KeptEvent(kind, text, about: subject, node: node, atMs: Int64(second) * 1_000)
+    }
+
+    private func rows(_ events: [KeptEvent]) -> [String] {
+        Timeline(events.sorted { $0.atMs < $1.atMs }).rows().map { "\($0.kind.rawValue) \($0.details)" }
+    }
+
+    @Test func aFlappingServerIsOneRow() {
+        let flaps = (0..<500).flatMap {
+            [event(.serverDown, "api/a", at: $0 * 20, "went down"), event(.serverUp, "api/a", at: $0 * 20 + 10)]
+        }
+        #expect(
+            rows(flaps + [event(.serverDown, "api/b", at: 50, "went down")]) == [
+                "flapping api/a went down; 500 times, last at 1970-01-01 02:46:20 UTC, and came back",
+                "server-down api/b went down",
+            ])
+    }
+
+    @Test func serversThatFailTogetherAreOneRow() {
+        let events = (10..<30).flatMap {
+            [event(.serverDown, "api/\($0)", at: $0 % 3, "went down"), event(.serverUp, "api/\($0)", at: 60)]
+        }
+        #expect(
+            rows(events).map { $0.split(separator: " and ")[1] } == ["13 more went down", "13 more came back after 1m"])
+    }
+
+    @Test func termsOrderTheOwnersWhenClocksDisagree() {
+        var arrivals = [event(.vipAcquired, "n1", at: 100), event(.vipAcquired, "n2", at: 40, on: "n2")]
+        arrivals[1].term = 2
+        arrivals[1].former = "n1"
+        arrivals[1].gapMs = 240
+        var departure = event(.vipReleased, "n1", at: 110, "lost the link on eth0")
+        departure.reason = .linkLost
+        #expect(
+            rows(arrivals + [departure]).contains("failover n1 → n2, 240ms without an owner: n1 lost the link on eth0"))
+    }
+
+    @Test func anOutageHasTheTimesOfItsFailures() {
+        var watch = OutageWatch(node: "n1")
+        var events: [KeptEvent] = []
+        // Requests fail from second 10 to 40. The problem lags at both ends.
+        for second in 0..<70 {
+            let problem = Problem(.outage, "clients of backend shop get errors: why").about(["shop"]).ofBackend
+            var findings = Findings(13..<55 ~= second ? [problem] : [], [])
+            findings.failures["shop"] = 7 + 10 * UInt64(min(max(0, second - 9), 31))
+            events += watch.step(findings, hasClients: true, nowMs: Int64(second) * 1_000)
+        }
+        #expect(rows(events) == ["outage shop, for 30s: why; 310 requests failed"])
+        #expect(rows([events[0]]) == ["outage shop, not over yet: why"])
+        #expect(rows([events[0], event(.nodeDown, "n1", at: 25, "died")])[0] == "outage shop, for 15s: why")
+    }
+
+    @Test func anonymousReadersSeeNoNotesAndNobodyGetsControlCharacters() {
+        var change = event(.reload, "", at: 1, "revision 2: \u{1b}[2J")
+        change.note = ", by ann"
+        var timeline = Timeline([change])
+        #expect(timeline.rows().map(\.text) == ["revision 2: ?[2J, by ann"])
+        timeline.isRedacted = true
+        #expect(timeline.rows().map(\.text) == ["revision 2: ?[2J"])
+    }
+}
