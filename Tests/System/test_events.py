@@ -27,6 +27,10 @@ def moves(node):
     return [(row["from"], row["to"], row["reason"]) for row in events(node) if row["from"]]
 
 
+def presence(node, subject):
+    return [row["kind"] for row in events(node) if row["kind"].startswith("node-") and subject.name in row["text"]]
+
+
 def successor(cluster, former):
     others = [node for node in cluster.nodes if node is not former]
     return wait("a new owner", lambda: next((node for node in others if node.status()["vips"][0]["heldHere"]), None))
@@ -47,10 +51,7 @@ def live_through_six_incidents(cluster):
         owners.append(owner := successor(cluster, former))
         reasons.append(reason)
         wait("the first row", lambda: moves(owner)[-1:] == [(former.name, owner.name, "unreachable")])
-        wait(
-            "the absence",
-            lambda: [row["kind"] for row in events(owner) if row["text"].startswith(f"{former} ")][-1:] == ["node-down"],
-        )
+        wait("the absence", lambda: presence(owner, former)[-1:] == ["node-down"])
         remedy(former)
         cluster.wait_until_healthy()
         wait("the reason", lambda: moves(owner)[-1] == (former.name, owner.name, reason))

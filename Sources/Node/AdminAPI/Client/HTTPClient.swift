@@ -45,7 +45,7 @@ package struct HTTPClient {
         guard response.status == 200 else { return response }
         let proof = TokenProof(
             token: token, challenge: StatusText.firstLine(response.text), method: body == nil ? "GET" : "POST",
-            path: path, bodyDigest: SHA256.digest(body ?? []).hexadecimal())
+            path: String(path.prefix { $0 != "?" }), bodyDigest: SHA256.digest(body ?? []).hexadecimal())
         return try send(path, body, authorization: proof.authorization)
     }
 

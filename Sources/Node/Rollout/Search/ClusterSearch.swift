@@ -10,7 +10,6 @@ package struct ClusterSearch: Sendable {
     /// A search without `since` mentions the nodes that have started within this time.
     private static let recentStartMs = 3_600_000
 
-    /// Has the latest cursor of each node, also of a missing one.
     private var search: RequestSearch
     private let nodes: [String]
     private var results: [String: SearchResult] = [:]
@@ -28,9 +27,7 @@ package struct ClusterSearch: Sendable {
 
     package mutating func record(_ result: PeerResult, from node: String) {
         switch result {
-        case .success(.found(let found)):
-            results[node] = found
-            search.cursors[node] = found.cursor
+        case .success(.found(let found)): results[node] = found
         case .success: missing[node] = "its response is malformed"
         case .failure(let error): missing[node] = error.description
         }
@@ -92,7 +89,10 @@ package struct ClusterSearch: Sendable {
                 )
             }
         }
-        search.writeCursors(to: &writer)
+        // A missing node keeps its cursor.
+        var next = search
+        for (node, result) in results { next.cursors[node] = result.cursor }
+        next.writeCursors(to: &writer)
     }
 
     private func writeTop(_ found: [SearchResult], to writer: inout JSONWriter) {
