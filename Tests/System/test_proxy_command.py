@@ -119,7 +119,7 @@ def test_mistakes_get_the_remedy(cluster, host):
         ("proxy --from :9000 --to unix:/run/app.sock", "use a TCP port"),
         ("check --config a.json5", "triad check FILE"),
         ("stop", "SIGTERM"),
-        ("reload", "triad keygen"),
+        ("reload", "--token-file FILE or TRIAD_TOKEN"),
         ("proxy --from :99999 --to 3000", "as in :8080"),
         ("proxy --from https://:8443 --to 3000", "needs a host name"),
         ("proxy --from :9000 --to app", '--to: the port is missing: "app:8080"'),
