@@ -115,7 +115,8 @@ enum MetricFuzz {
                 var replica = FlowReplica()
                 replica.receive(delta)
                 try require(replica.count == replica.records.count, "the connections are miscounted")
-            case .flows(.received): break
+            // `JournalFuzz` covers the content of a journal's datagrams.
+            case .flows(.received), .journal: break
             case .usage(let reports): _ = reports.reduce(ServerTraffic()) { $0.adding($1.traffic).since($1.traffic) }
             case .mirror(let bytes): try mirror(bytes, from: node)
             case .checks(let reports):
