@@ -183,4 +183,12 @@ int clinux_password_is_supported(const char *hash);
 /// The size of the terminal behind a descriptor; 0, or -1 when it is none.
 int clinux_terminal_size(int descriptor, int *columns, int *rows);
 
+typedef signed char clinux_marks __attribute__((ext_vector_type(16)));
+
+/// One bit for each byte that isn't 0, the first byte in the lowest bit. Swift has no operation for this one instruction.
+static inline unsigned short clinux_marked_bytes(clinux_marks marks) {
+    typedef _Bool bits __attribute__((ext_vector_type(16)));
+    return __builtin_bit_cast(unsigned short, __builtin_convertvector(marks, bits));
+}
+
 #endif

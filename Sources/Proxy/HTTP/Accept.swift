@@ -4,6 +4,7 @@
 enum Accept {
     /// Whether the media ranges rank text/html above application/json, or equally and first.
     static func prefersHTML(_ bytes: Span<UInt8>, _ list: Range<Int>) -> Bool {
+        guard list.count >= "text/html".utf8.count else { return false }
         var html = 0
         var json = 0
         var namesHTMLFirst = false

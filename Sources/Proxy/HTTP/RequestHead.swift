@@ -64,17 +64,22 @@ struct RequestHead {
         -> RequestHead
     {
         var head = RequestHead()
-        try head.parseLine(bytes)
-        if let refusal = table.parse(bytes, from: head.fieldsStart) { throw refusal }
-        let framing = try table.framing(bytes)
-        try head.parseHost(bytes, table)
-        let endsWithLF = try table.endsWithLF(bytes, from: head.fieldsStart)
-        try head.applyFraming(framing, bodyMax: bodyMax, endsWithLF: endsWithLF)
-        head.nominates = framing.nominates
-        // RFC 9110, 9.3.8.
-        if head.method == .trace, !head.framing.isDone { throw .traceBody }
-        try head.parseOptions(bytes, table, framing)
+        try head.read(bytes, into: &table, bodyMax: bodyMax)
         return head
+    }
+
+    /// Like `parse`, but fills in a new head where it is.
+    mutating func read(_ bytes: Span<UInt8>, into table: inout FieldTable, bodyMax: UInt64) throws(Refusal) {
+        try parseLine(bytes)
+        if let refusal = table.parse(bytes, from: fieldsStart) { throw refusal }
+        let summary = try table.framing(bytes)
+        try parseHost(bytes, table)
+        let endsWithLF = try table.endsWithLF(bytes, from: fieldsStart)
+        try applyFraming(summary, bodyMax: bodyMax, endsWithLF: endsWithLF)
+        nominates = summary.nominates
+        // RFC 9110, 9.3.8.
+        if method == .trace, !framing.isDone { throw .traceBody }
+        try parseOptions(bytes, table, summary)
     }
 
     /// Validates the request line before the head is complete; nil if the line is valid.

@@ -27,7 +27,18 @@ struct IncomingRequest {
     var hasBackend = true
     var isRoutedByRule = false
     /// The request as the frontend's rules see it; nil if it has no rules.
-    var asked: RuleRequest?
+    var asked: RuleRequest? { didSet { sentPathStart = asked?.target.lowerBound } }
+    /// Where the path began before rules could change it; nil without `asked`, which is expensive to test.
+    private(set) var sentPathStart: Int?
+
+    @inline(__always) var hasRules: Bool { sentPathStart != nil }
+
+    /// The head with the path that the client sent.
+    @inline(__always) var sentHead: RequestHead {
+        var sent = head
+        if let sentPathStart { sent.path = sentPathStart..<head.path.upperBound }
+        return sent
+    }
 }
 
 /// A response in processing (`Worker+ResponsePhases`): its received head, and how to rewrite it for the client.

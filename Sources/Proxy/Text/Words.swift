@@ -2,6 +2,8 @@
 // Unsafe code is allowed in this file (see TidyTests): each load follows a bounds check. For the same reason additions
 // are unchecked: an offset below a length can't overflow.
 
+import CLinux
+
 extension Bytes {
     private typealias Block = SIMD16<UInt8>
     private typealias Marks = SIMDMask<SIMD16<Int8>>
@@ -86,15 +88,18 @@ extension Bytes {
         var at = range.lowerBound
         // Nothing matches in a range that is out of bounds.
         guard at >= 0, end <= bytes.count else { return at }
-        // A block may include bytes after the range; they are ignored.
-        while at < end, at &+ 16 <= bytes.count {
-            let block = bytes.bytes.unsafeLoadUnaligned(fromUncheckedByteOffset: at, as: Block.self)
-            let odd = unsafeBitCast(isOdd(block), to: SIMD2<UInt64>.self)
-            if odd[0] | odd[1] == 0 {
-                at &+= 16
+        // A block may include bytes after the range, and the last block some before `at`. Both are ignored.
+        let lastStart = bytes.count &- 16
+        while at < end, lastStart >= 0 {
+            let start = min(at, lastStart)
+            let block = bytes.bytes.unsafeLoadUnaligned(fromUncheckedByteOffset: start, as: Block.self)
+            let marked = clinux_marked_bytes(unsafeBitCast(isOdd(block), to: SIMD16<Int8>.self))
+            let odd = UInt32(marked) &>> UInt32(truncatingIfNeeded: at &- start)
+            if odd == 0 {
+                at = start &+ 16
                 continue
             }
-            at &+= odd[0] != 0 ? odd[0].trailingZeroBitCount >> 3 : 8 &+ odd[1].trailingZeroBitCount >> 3
+            at &+= odd.trailingZeroBitCount
             if at >= end { return end }
             if !belongs(bytes[at]) { return at }
             at &+= 1

@@ -71,7 +71,7 @@ struct Exchange: BitwiseCopyable {
     var upgrades = false
     /// The request ID for logs; empty if there is none.
     var id = RequestID()
-    /// A hash of what the request asks for: see `Worker.noteResource`.
+    /// A hash of what the request asks for: see `Worker.identifyResource`.
     var resource: UInt64 = 0
     var rules = RuleProgress()
     var login = LoginState()

@@ -12,7 +12,7 @@ extension Worker {
     }
 
     /// Request phase: refuses a banned client behind a trusted proxy.
-    @inline(__always) mutating func admitUnbanned(_ slot: ExchangeSlot, _ request: IncomingRequest) -> Bool {
+    @inline(__always) mutating func admitUnbanned(_ slot: ExchangeSlot, _ request: inout IncomingRequest) -> Bool {
         guard request.policy.trustsPeer || request.policy.trustsSender,
             isBanned(exchanges[slot].client, at: exchanges[slot].frontend)
         else { return true }

@@ -22,15 +22,19 @@ extension Worker {
         counters.mark(client: StableHash.of(exchanges[slot].client), hasFailed: hasFailed, slot: server)
     }
 
-    /// Identifies what the request asks for. A server may refuse the same URL without credentials, or with another method.
-    @inline(__always) mutating func noteResource(_ slot: ExchangeSlot, _ request: IncomingRequest) {
-        let head = request.head
-        exchanges[slot].resource = buffers.bytes(request.from) { bytes in
-            let path = head.path.lowerBound..<(Bytes.find(UInt8(ascii: "?"), bytes, head.path) ?? head.path.upperBound)
-            let method = Bytes.hash(bytes, 0..<head.methodEnd, seed: head.hasCredentials ? 1 : 2)
-            let host = Bytes.hash(bytes, head.authority.isEmpty ? head.host : head.authority, seed: method)
-            return Bytes.hash(bytes, path, seed: host)
+    /// Identifies what the request asks for, for deploys and for adaptive balancing.
+    @inline(__always) mutating func identifyResource(_ slot: ExchangeSlot, _ request: IncomingRequest) {
+        let (head, backend) = (request.head, Int(exchanges[slot].backend))
+        let (url, method) = buffers.bytes(request.from) { bytes in
+            let host = head.authority.isEmpty ? head.host : head.authority
+            let site = Bytes.hash(bytes, host, seed: UInt64(truncatingIfNeeded: backend))
+            let url = Bytes.hash(bytes, head.path.lowerBound..<Bytes.skipPath(bytes, head.path), seed: site)
+            return (url, Bytes.hash(bytes, 0..<head.methodEnd, seed: head.hasCredentials ? 1 : 2))
         }
+        // A server may refuse the same URL without credentials, or with another method.
+        exchanges[slot].resource = url ^ method
+        let isSafe = head.method == .get || head.method == .head
+        exchanges[slot].watch.path = isSafe && backends[backend].isAdaptive ? url : nil
     }
 
     /// Remembers what the established servers serve, and counts the new servers' 4xx that are no change from that.

@@ -21,7 +21,7 @@ struct CompressedBody: BitwiseCopyable {
 
 extension Worker {
     /// Request phase: records which encoding the client accepts.
-    @inline(__always) mutating func negotiateEncoding(_ slot: ExchangeSlot, _ request: IncomingRequest) -> Bool {
+    @inline(__always) mutating func negotiateEncoding(_ slot: ExchangeSlot, _ request: inout IncomingRequest) -> Bool {
         let rules = compression(slot)
         guard rules.isOn else { return true }
         exchanges[slot].mayCompress = true

@@ -30,11 +30,8 @@ extension Worker {
     @inline(__always) mutating func findKey(_ slot: ExchangeSlot, _ request: IncomingRequest) {
         let backend = Int(exchanges[slot].backend)
         guard backends[backend].keyKind != .none else { return }
-        var head = request.head
         // Nothing of the client's path is left if a rule has replaced all of it.
-        if let asked = request.asked, request.isPathReplaced {
-            head.path = asked.target.lowerBound..<head.path.upperBound
-        }
+        let head = request.isPathReplaced ? request.sentHead : request.head
         exchanges[slot].key = key(slot, backend, head, request.from)
     }
 

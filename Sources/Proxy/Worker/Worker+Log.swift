@@ -16,10 +16,7 @@ extension Worker {
     /// Records the parsed request head.
     @inline(__always) mutating func logHead(_ slot: ExchangeSlot, _ request: IncomingRequest) {
         guard exchanges[slot].logEntry.isThere else { return }
-        // Rules may have changed `head.path`.
-        var head = request.head
-        if let asked = request.asked { head.path = asked.target.lowerBound..<head.path.upperBound }
-        logText(slot, head, request.from)
+        logText(slot, request.sentHead, request.from)
         log.update(exchanges[slot].logEntry) {
             // After forward authentication the head is read again.
             if $0.headMs < 0 { $0.headMs = $0.lap(nowMs) }

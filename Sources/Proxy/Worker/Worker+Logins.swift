@@ -92,7 +92,7 @@ extension Worker {
         logHead(slot, request)
         findKey(slot, request)
         findStick(slot, request.from)
-        findPath(slot, request)
+        identifyResource(slot, request)
         exchanges[slot].login.headBytes = Int32(request.from.count)
         exchanges[slot].login.isPending = true
         exchanges[slot].login.isCounted = true

@@ -13,33 +13,38 @@
 extension Worker {
     /// Runs the phases for the complete request head at the start of `input`.
     mutating func serveRequest(_ slot: ExchangeSlot, headBytes: Int) {
+        let connection = exchanges[slot].connection
+        let input = connections[connection].input
+        let from = BufferRange(buffer: input.buffer, start: input.start, end: input.start + Int32(headBytes))
+        // WHY every phase takes it `inout`: Swift copies a variable of this size for each call that takes it by value.
+        var request = IncomingRequest(head: RequestHead(), from: from, peer: connections[connection].peer)
         guard
             // Parse the head, and choose a backend by the frontend's routes.
-            var request = readHead(slot, headBytes),
+            readHead(slot, &request),
             // Find the client's address, which a trusted proxy may report.
             findClient(slot, &request),
             // Remove forged identity headers, and note the frontend's response headers, which refusals get too.
             beginRules(slot, &request),
             // Refuse that client if it is banned.
-            admitUnbanned(slot, request),
+            admitUnbanned(slot, &request),
             // Apply the client's rate limit.
-            admitRequest(slot, request),
+            admitRequest(slot, &request),
             // Answer an ACME challenge.
-            answerChallenge(slot, request),
+            answerChallenge(slot, &request),
             // Apply the frontend's rules: their gates, a local response, another backend or another path.
             applyFrontendRules(slot, &request),
             // Refuse a path that a server could read as one with another backend, or with none.
-            admitRoute(slot, request),
+            admitRoute(slot, &request),
             // Refuse a body whose length exceeds the backend's limit.
-            admitBodyLength(slot, request),
+            admitBodyLength(slot, &request),
             // Write the head for the server, with the frontend's header changes.
             var head = writeHead(slot, &request),
             // Apply the backend's rules to that head.
-            applyBackendRules(slot, request, &head),
+            applyBackendRules(slot, &request, &head),
             // Make it the exchange's request.
             adoptRequest(slot, head),
             // Choose an encoding for the response, if the backend or the frontend compresses.
-            negotiateEncoding(slot, request),
+            negotiateEncoding(slot, &request),
             // Append the body bytes that have already arrived, or collect the whole body first (Worker+Bodies).
             beginBody(slot, request)
         else { return }
@@ -49,46 +54,41 @@ extension Worker {
 
     // MARK: the frontend
 
-    private mutating func readHead(_ slot: ExchangeSlot, _ headBytes: Int) -> IncomingRequest? {
-        let connection = exchanges[slot].connection
-        guard headBytes <= limits.headBytesMax else {
+    private mutating func readHead(_ slot: ExchangeSlot, _ request: inout IncomingRequest) -> Bool {
+        let from = request.from
+        guard from.count <= limits.headBytesMax else {
             refuse(slot, .headSize)
-            return nil
+            return false
         }
-        let input = connections[connection].input
-        let from = BufferRange(buffer: input.buffer, start: input.start, end: input.start + Int32(headBytes))
-        buffers.work(on: from, frontend: exchanges[slot].frontend, client: connections[connection].peer)
-        let outcome = buffers.bytes(from) { bytes -> Result<RequestHead, Refusal> in
+        buffers.work(on: from, frontend: exchanges[slot].frontend, client: request.peer)
+        let refusal = buffers.bytes(from) { bytes -> Refusal? in
             do throws(Refusal) {
-                return .success(try RequestHead.parse(bytes, into: &fields, bodyMax: bodyBytesMax))
+                try request.head.read(bytes, into: &fields, bodyMax: bodyBytesMax)
+                return nil
             } catch {
-                return .failure(error)
+                return error
             }
         }
-        switch outcome {
-        case .failure(let refusal):
+        if let refusal {
             refuse(slot, refusal)
-            return nil
-        case .success(let head):
-            let frontend = Int(exchanges[slot].frontend)
-            let routed = route(head, frontend, from)
-            exchanges[slot].backend = routed ?? frontends[frontend].backend
-            var request = IncomingRequest(head: head, from: from, peer: connections[connection].peer)
-            request.hasBackend = routed != nil || frontends[frontend].hasDefaultBackend
-            return request
+            return false
         }
+        let frontend = Int(exchanges[slot].frontend)
+        let routed = frontends[frontend].routeCount == 0 ? nil : route(request.head, frontend, from)
+        exchanges[slot].backend = routed ?? frontends[frontend].backend
+        request.hasBackend = routed != nil || frontends[frontend].hasDefaultBackend
+        return true
     }
 
     /// The slot of the backend of the first matching route.
     @inline(__always)
     private func route(_ head: RequestHead, _ frontend: Int, _ from: BufferRange) -> Int32? {
-        if frontends[frontend].routeCount == 0 { return nil }
         let first = Int(frontends[frontend].firstRoute)
         let rules = first..<first + Int(frontends[frontend].routeCount)
         return buffers.bytes(from) { tables.routes.backend($0, head, of: rules) }
     }
 
-    @inline(__always) private mutating func admitRoute(_ slot: ExchangeSlot, _ request: IncomingRequest) -> Bool {
+    @inline(__always) private mutating func admitRoute(_ slot: ExchangeSlot, _ request: inout IncomingRequest) -> Bool {
         if request.head.hasPlainPath || !request.hasBackend || allReadingsAgree(slot, request) { return true }
         counters.ruleResponse(status: Refusal.pathReadings.status, frontend: exchanges[slot].frontend)
         refuse(slot, .pathReadings)
@@ -178,7 +178,9 @@ extension Worker {
 
     // MARK: the head and the body
 
-    @inline(__always) private mutating func admitBodyLength(_ slot: ExchangeSlot, _ request: IncomingRequest) -> Bool {
+    @inline(__always) private mutating func admitBodyLength(_ slot: ExchangeSlot, _ request: inout IncomingRequest)
+        -> Bool
+    {
         guard request.head.framing.kind == .length, request.hasBackend,
             request.head.framing.remaining > backends[Int(exchanges[slot].backend)].bodyBytesMax
         else { return true }
@@ -200,7 +202,7 @@ extension Worker {
         Rewrite.request(request, fields, buffers, into: &writer)
         writer.reopen()
         endHead(slot, &writer, writesID: request.policy.writesID)
-        guard request.asked != nil else { return writer }
+        guard request.hasRules else { return writer }
         return changeRequest(slot, request, &writer) ? writer : nil
     }
 
@@ -239,12 +241,11 @@ extension Worker {
 
     private mutating func beginBody(_ slot: ExchangeSlot, _ request: IncomingRequest) -> Bool {
         sampleRequest(slot, request, status: 0)
-        noteResource(slot, request)
+        identifyResource(slot, request)
         if exchanges[slot].rules.repairsLocation { keepHosts(slot, request) }
         finishHead(slot, request)
         findKey(slot, request)
         findStick(slot, request.from)
-        findPath(slot, request)
         if collectsBody(slot, request) {
             beginCollecting(slot)
             return false

@@ -4,20 +4,6 @@
 extension Worker {
     // MARK: choosing
 
-    /// Gives a GET or HEAD request the key under which adaptive balancing learns how long its path takes.
-    @inline(__always) mutating func findPath(_ slot: ExchangeSlot, _ request: IncomingRequest) {
-        let backend = Int(exchanges[slot].backend)
-        guard backends[backend].isAdaptive, exchanges[slot].isSafe else {
-            exchanges[slot].watch.path = nil
-            return
-        }
-        exchanges[slot].watch.path = buffers.bytes(request.from) { bytes in
-            let site = Bytes.hash(bytes, request.head.host, seed: UInt64(truncatingIfNeeded: backend))
-            let path = request.head.path
-            return Bytes.hash(bytes, path.lowerBound..<Bytes.skipPath(bytes, path), seed: site)
-        }
-    }
-
     /// Chooses a server of a backend in which some may lag or be avoided.
     @inline(never) mutating func chooseAdaptively(_ slot: ExchangeSlot, limits: ConcurrencyLimits?) -> Int? {
         let request = adaptiveRequest(slot, limits: limits)

@@ -124,7 +124,7 @@ extension Worker {
 
     /// Request phase: evaluates the frontend's rules, and applies all but their header changes.
     @inline(__always) mutating func applyFrontendRules(_ slot: ExchangeSlot, _ request: inout IncomingRequest) -> Bool {
-        guard var asked = request.asked else { return true }
+        guard request.hasRules, var asked = request.asked else { return true }
         let list = frontends[Int(exchanges[slot].frontend)].ruleList
         var decision = Decision()
         let stop = decide(slot, by: list, .frontend, &asked, original: asked, &decision)
@@ -151,7 +151,7 @@ extension Worker {
 
     /// Request phase: applies the backend's rules to the written head. If it returns false, it has released the head.
     @inline(__always) mutating func applyBackendRules(
-        _ slot: ExchangeSlot, _ request: IncomingRequest, _ head: inout HeadWriter
+        _ slot: ExchangeSlot, _ request: inout IncomingRequest, _ head: inout HeadWriter
     ) -> Bool {
         if backends[Int(exchanges[slot].backend)].ruleList.isEmpty || head.overflowed { return true }
         let original = request.asked ?? ruleRequest(slot, request)

@@ -20,9 +20,7 @@ extension Worker {
     @inline(__always) mutating func sampleRequest(_ slot: ExchangeSlot, _ request: IncomingRequest, status: Int) {
         let stream = exchanges[slot].connection
         let connection = connections[stream].parent.isThere ? connections[stream].parent : stream
-        // Rules may have changed `head.path`, and the sample needs the path that the client sent.
-        var head = request.head
-        if let asked = request.asked { head.path = asked.target.lowerBound..<head.path.upperBound }
+        let head = request.sentHead
         let backend = status == 0 ? exchanges[slot].backend : -1
         let (kind, client) = (kind(connection, status: status, backend: backend), exchanges[slot].client)
         let keys = buffers.bytes(request.from) { bytes in
