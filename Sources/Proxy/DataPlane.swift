@@ -45,7 +45,7 @@ public final class DataPlane: Sendable {
         var names: LogNames {
             let (frontends, backends) = slots.names
             func bytes(_ names: [String]) -> [[UInt8]] { names.map { Array($0.utf8) } }
-            return LogNames(frontends: bytes(frontends), backends: bytes(backends), servers: bytes(servers.ids))
+            return LogNames(frontends: bytes(frontends), backends: bytes(backends), servers: servers.idBytes)
         }
     }
 
@@ -108,9 +108,8 @@ public final class DataPlane: Sendable {
                 ([$0.backend] + $0.routes.map(\.backend) + $0.backendsOfRules)
                     .allSatisfy(settings.backends.indices.contains)
             })
-        precondition(
-            settings.backends.flatMap(\.requestRules).flatMap(\.backends).allSatisfy(settings.backends.indices.contains)
-        )
+        let ruled = settings.backends.indices.flatMap { settings.backends[$0].requestRules.flatMap(\.backends) }
+        precondition(ruled.allSatisfy(settings.backends.indices.contains))
         try checkPages(settings)
         let settings = budget.applied(to: settings)
         let usage = usage
@@ -132,8 +131,7 @@ public final class DataPlane: Sendable {
             }
             log.setNames(shared.names)
             log.set(settings.accessLog)
-            for (index, mailbox) in mailboxes.enumerated() {
-                let fresh = shared.slots.settings(forWorker: index)
+            for (mailbox, fresh) in zip(mailboxes, shared.slots.settings(forWorkers: mailboxes.count)) {
                 mailbox.post {
                     $0.replace(fresh)
                     $0.replace(backends)
@@ -209,7 +207,8 @@ public final class DataPlane: Sendable {
     private func checkPages(_ settings: ProxySettings) throws(ProxyError) {
         let owners =
             settings.frontends.map { ("frontend", $0.name, $0.errorPages + $0.requestRules.compactMap(\.body)) }
-            + settings.backends.map { ("backend", $0.name, $0.requestRules.compactMap(\.body)) }
+            + settings.backends.filter { !$0.requestRules.isEmpty }
+            .map { ("backend", $0.name, $0.requestRules.compactMap(\.body)) }
         for (kind, name, pages) in owners {
             for page in pages where page.body.count > pageBytesMax {
                 throw ProxyError(
@@ -228,9 +227,8 @@ public final class DataPlane: Sendable {
             let last = shared.table
             if let last, table.version <= last.version { return }
             shared.table = table
-            if let last,
-                let changes = shared.servers.changes(from: last, to: table, backends: shared.slots.backendSlots)
-            {
+            let slots = shared.slots.slotsByName
+            if let last, let changes = shared.servers.changes(from: last, to: table, slotOf: { slots[$0] }) {
                 guard !changes.isEmpty else { return }
                 limitConcurrency(changes.lazy.map(\.entry))
                 for mailbox in mailboxes { mailbox.post { $0.add(changes) } }

@@ -12,6 +12,8 @@ struct ServerUsage {
 struct ServerRegistry: Sendable {
     private(set) var slots: [String: Int] = [:]
     private(set) var ids: [String] = []
+    /// Each id as the access log needs it.
+    private(set) var idBytes: [[UInt8]] = []
     /// The hash of each id.
     private var keys: [UInt64] = []
     /// Counts the translated tables.
@@ -34,8 +36,10 @@ struct ServerRegistry: Sendable {
         generation += 1
         reassigned = []
         // Mark all known servers first, so that no slot that this table still uses is reassigned.
-        for entry in table.backends.lazy.flatMap(\.servers) {
-            if let slot = slots[entry.id] { lastNamed[slot] = generation }
+        for backend in table.backends {
+            for number in backend.servers.indices {
+                if let slot = slots[backend.servers[number].id] { lastNamed[slot] = generation }
+            }
         }
         let named = Dictionary(table.backends.map { ($0.name, $0.servers) }, uniquingKeysWith: { first, _ in first })
         peak = max(peak, named.values.reduce(0) { $0 + $1.count })
@@ -52,9 +56,7 @@ struct ServerRegistry: Sendable {
 
     /// The entries that differ between two tables. Returns nil if the tables do not list the same servers in the same
     /// order, or if so many differ that sending the whole table is no more expensive.
-    func changes(
-        from last: ServerTable, to table: ServerTable, backends: [(name: String, slot: Int)]
-    ) -> [ServerChange]? {
+    func changes(from last: ServerTable, to table: ServerTable, slotOf: (String) -> Int?) -> [ServerChange]? {
         guard last.backends.count == table.backends.count else { return nil }
         var changes: [ServerChange] = []
         for (old, new) in zip(last.backends, table.backends) where old != new {
@@ -62,10 +64,8 @@ struct ServerRegistry: Sendable {
             for number in new.servers.indices where new.servers[number] != old.servers[number] {
                 let entry = new.servers[number]
                 guard entry.id == old.servers[number].id, changes.count < Self.changesMax else { return nil }
-                guard let slot = slots[entry.id], let backend = backends.first(where: { $0.name == new.name }) else {
-                    continue
-                }
-                changes.append(ServerChange(slot: backend.slot, number: number, entry: slotted(entry, slot)))
+                guard let slot = slots[entry.id], let backend = slotOf(new.name) else { continue }
+                changes.append(ServerChange(slot: backend, number: number, entry: slotted(entry, slot)))
             }
         }
         return changes
@@ -100,6 +100,7 @@ struct ServerRegistry: Sendable {
             slots[ids[free]] = nil
             slots[id] = free
             ids[free] = id
+            idBytes[free] = Array(id.utf8)
             keys[free] = StableHash.of(id.utf8)
             lastNamed[free] = generation
             reassigned.append(free)
@@ -108,6 +109,7 @@ struct ServerRegistry: Sendable {
         if isFull { return nil }
         slots[id] = ids.count
         ids.append(id)
+        idBytes.append(Array(id.utf8))
         keys.append(StableHash.of(id.utf8))
         lastNamed.append(generation)
         backendSlots.append(-1)

@@ -43,6 +43,8 @@ struct SlotRegistry {
     private var backends: [Backend] = []
     /// The slots of the settings' frontends, in their order.
     private var order: [Int] = []
+    /// The slots of the settings' backends.
+    private(set) var slotsByName: [String: Int] = [:]
     /// The most backends that any settings had.
     private var backendsPeak = 0
     /// The slots that the latest settings took from former frontends and backends.
@@ -71,25 +73,26 @@ struct SlotRegistry {
     /// The frontends of the settings, in their order.
     var frontendSlots: [(settings: FrontendSettings, slot: Int)] { order.map { (frontends[$0].settings, $0) } }
 
-    /// The settings snapshot for worker `index`.
-    func settings(forWorker index: Int) -> WorkerSettings {
-        WorkerSettings(
-            generation: generation,
-            frontends: order.map { slot in
+    /// The settings snapshot for each worker.
+    func settings(forWorkers count: Int) -> [WorkerSettings] {
+        let shared = backends.indices.filter { backends[$0].goneSince == nil }.map {
+            BackendEntry(slot: $0, settings: backends[$0].settings, backendSlots: backends[$0].backendSlots)
+        }
+        return (0..<count).map { index in
+            let own = order.map { slot in
                 FrontendEntry(
                     slot: slot, settings: frontends[slot].settings, backendSlots: frontends[slot].backendSlots,
                     socket: frontends[slot].sockets[index])
-            },
-            backends: backends.indices.filter { backends[$0].goneSince == nil }
-                .map {
-                    BackendEntry(slot: $0, settings: backends[$0].settings, backendSlots: backends[$0].backendSlots)
-                },
-            timeouts: timeouts, limits: limits, accessLog: accessLog, keepsRequests: keepsRequests)
+            }
+            return WorkerSettings(
+                generation: generation, frontends: own, backends: shared, timeouts: timeouts, limits: limits,
+                accessLog: accessLog, keepsRequests: keepsRequests)
+        }
     }
 
     /// The names of frontends and backends by slot, including removed ones.
     var names: (frontends: [String], backends: [String]) {
-        (frontends.map(\.settings.name), backends.map(\.name))
+        (frontends.map(\.settings.name), backends.indices.map { backends[$0].name })
     }
 
     /// Applies `settings`: opens missing sockets and releases those no longer needed. Clients of unchanged addresses
@@ -135,19 +138,20 @@ struct SlotRegistry {
     ) throws(ProxyError) -> [Int] {
         backendsPeak = max(backendsPeak, settings.count)
         reassignedBackends = []
-        let names = Set(settings.map(\.name))
+        let names = Set(settings.indices.map { settings[$0].name })
         let inUse = drainingBackends(usage)
         var former = FormerSlots(
             backends.indices.filter { !names.contains(backends[$0].name) }
                 .compactMap { slot in backends[slot].goneSince.map { ($0, slot) } }, peak: backendsPeak)
         for slot in backends.indices where backends[slot].goneSince == nil { backends[slot].goneSince = generation }
-        var known = Dictionary(
-            backends.enumerated().map { ($1.name, $0) }, uniquingKeysWith: { first, _ in first })
+        var known = Dictionary(backends.indices.map { (backends[$0].name, $0) }) { first, _ in first }
         var slots: [Int] = []
+        slotsByName = Dictionary(minimumCapacity: settings.count)
         for backend in settings {
             let slot = if let own = known[backend.name] { own } else { try freeBackend(backend, &former, inUse) }
-            known[backends[slot].name] = nil
+            if backends[slot].name != backend.name { known[backends[slot].name] = nil }
             known[backend.name] = slot
+            slotsByName[backend.name] = slot
             if backends[slot].goneSince == nil { throw ProxyError("two backends are named \(backend.name)") }
             backends[slot] = Backend(name: backend.name, settings: backend)
             slots.append(slot)

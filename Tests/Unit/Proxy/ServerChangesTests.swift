@@ -95,13 +95,14 @@ private struct Draws {
         var registry = ServerRegistry()
         let first = table(1, ["api/a", "api/b", "api/c"])
         let entries = registry.entries(of: first, backends: backends)
-        #expect(registry.changes(from: first, to: first, backends: backends) == [])
+        let slotOf = { (name: String) in backends.first { $0.name == name }?.slot }
+        #expect(registry.changes(from: first, to: first, slotOf: slotOf) == [])
         let heavy = table(2, ["api/a", "api/b", "api/c"], weight: 5)
-        let changes = try #require(registry.changes(from: first, to: heavy, backends: backends))
+        let changes = try #require(registry.changes(from: first, to: heavy, slotOf: slotOf))
         #expect(changes.count == 1 && changes[0].slot == 4 && changes[0].number == 1)
         #expect(changes[0].entry.weight == 5 && changes[0].entry.slot == entries[0].servers[1].slot)
         for other in [["api/a", "api/b"], ["api/a", "api/c", "api/b"], ["api/a", "api/b", "api/d"]] {
-            #expect(registry.changes(from: first, to: table(2, other), backends: backends) == nil)
+            #expect(registry.changes(from: first, to: table(2, other), slotOf: slotOf) == nil)
         }
     }
 

@@ -43,7 +43,7 @@ import Testing
         var registry = SlotRegistry()
         let nobody = SlotUsage(generation: .max, frontends: { _ in 0 }, backends: { _ in 0 })
         try registry.adopt(settings, workers: 1, usage: nobody)
-        let client = LastClient(registry.settings(forWorker: 0).frontends.last?.socket)
+        let client = LastClient(registry.settings(forWorkers: 1)[0].frontends.last?.socket)
         settings.frontends.removeLast()
         try registry.adopt(settings, workers: 1, usage: nobody)
         // Another one, which finds every slot taken.
