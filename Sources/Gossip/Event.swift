@@ -225,8 +225,9 @@ public enum Effect: Equatable, Sendable {
     case yield(order: UInt64)
     /// Forward TCP packets for the VIP that belong to no local connection to draining members. nil stops forwarding.
     case forward(to: FlowRoute?)
-    /// Servers were added or removed, or too many changed to report individually.
-    case tableChanged
+    /// More than the state of existing servers has changed.
+    /// - Parameter backends: those whose records or deploys have changed; nil: any may have.
+    case tableChanged(backends: [String]?)
     /// This server's admin state, weight or agreed health changed.
     case serverChanged(ServerID)
     /// A document was published or discarded.

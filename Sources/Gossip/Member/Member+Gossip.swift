@@ -214,6 +214,13 @@ extension Member {
 
     // MARK: Agreed health
 
+    mutating func reconfigure(servers: [ServerID], _ leadership: LeadershipRules) {
+        if servers == configuration.servers, leadership == configuration.leadership { return }
+        configuration.servers = servers.sorted()
+        configuration.leadership = leadership
+        recountServers()
+    }
+
     /// As leader: appends a `verdict` entry for each server whose agreed health differs from the majority view.
     mutating func decideVerdicts(now: Instant) {
         guard role == .leader else { return dueVerdicts.removeAll() }
@@ -354,6 +361,18 @@ extension Command {
             .endOverride,
             .evacuation:
             nil
+        }
+    }
+
+    /// The backend whose records, deploy or selection the command changes.
+    var backend: String? {
+        switch self {
+        case .setAdmin(let id, _), .setWeight(let id, _), .verdict(let id, _, _, _), .add(let id, _), .remove(let id),
+            .locate(let id, _), .endOverride(let id, _):
+            id.backend
+        case .deploy(let change): change.backend
+        case .select(let backend, _): backend
+        case .establish, .scale, .stage, .publish, .discard, .enlarge, .bans, .evacuation: nil
         }
     }
 

@@ -193,6 +193,7 @@ extension Member {
 
     mutating func applyCommitted(now: Instant) {
         var changed: [ServerID] = []
+        var backends: [String] = []
         var hasNewSet = false
         let (revisions, withheld) = (table.documents.revisions, (table.deploys.digest, table.evacuations.digest))
         var newestVersion = table.wireVersion
@@ -211,12 +212,13 @@ extension Member {
                 } else if !entry.command.isOfDocuments, !entry.command.isOfBans {
                     hasNewSet = true
                 }
+                if let backend = entry.command.backend { backends.append(backend) }
                 if isUnreported { describe(entry.command) }
             }
             appliedBans(entry, outcome, now: now)
             applied(entry, outcome, now: now)
         }
-        if hasNewSet { tableChanged() } else { for server in changed { serverChanged(server) } }
+        if hasNewSet { tableChanged(backends: backends) } else { for server in changed { serverChanged(server) } }
         if table.documents.revisions != revisions { emit(.documentsChanged) }
         // Once the table needs no newer wire version, compact the newer entries off the disk to allow a downgrade.
         if newestVersion > WireVersion.oldest, table.wireVersion < newestVersion { return takeSnapshot(trailing: 0) }
@@ -236,12 +238,16 @@ extension Member {
         return table.apply(entry)
     }
 
-    mutating func tableChanged() {
+    mutating func tableChanged(backends: [String]? = nil) {
+        recountServers()
+        emit(.tableChanged(backends: backends))
+    }
+
+    mutating func recountServers() {
         servers = table.servers(configured: configuration.servers)
         for index in views.indices { views[index].keep(only: servers) }
         dueVerdicts.insertAll()
         fitness.reachChanged()
-        emit(.tableChanged)
     }
 
     /// `tableChanged` for one existing server, at a cost that doesn't depend on the number of servers.

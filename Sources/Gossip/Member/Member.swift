@@ -257,11 +257,9 @@ public struct Member: Sendable {
         case .singleBackends(let backends): configure(backends, now: now)
         case .selectionsInEffect(let digest): selectionsTookEffect(digest: digest, now: now)
         case .reconfigured(let servers, let digest, let sections, let leadership):
-            configuration.servers = servers.sorted()
             configuration.digest = digest
             configuration.sections = sections
-            configuration.leadership = leadership
-            tableChanged()
+            reconfigure(servers: servers, leadership)
         }
         runTimers(now: now)
     }

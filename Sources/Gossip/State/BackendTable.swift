@@ -130,13 +130,20 @@ public struct BackendTable: Equatable, Sendable {
         return presumed.isEmpty ? added : added.compactMap { self[$0.id] }
     }
 
+    /// One backend's records, including presumed health, sorted.
+    public func records(of backend: String) -> [ServerRecord] {
+        let start = records.partitioningIndex { $0.id.backend < backend }
+        let own = records[start...].prefix { $0.id.backend == backend }
+        return presumed.isEmpty ? Array(own) : own.compactMap { self[$0.id] }
+    }
+
     /// The servers in use, sorted: the configured and the added ones, without the removed ones.
     /// - Parameter configured: sorted.
     public func servers(configured: [ServerID]) -> [ServerID] {
         let removed = records.filter(\.isRemoved).map(\.id)
         let kept = removed.isEmpty ? configured : configured.filter { !removed.hasSorted($0) }
         let extra = added.map(\.id).filter { !kept.hasSorted($0) }
-        return extra.isEmpty ? kept : [kept, extra].joined().sorted()
+        return extra.isEmpty ? kept : (kept + extra).sorted()
     }
 
     /// This request, or a later one of the same origin, has been applied.

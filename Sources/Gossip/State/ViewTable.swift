@@ -78,10 +78,17 @@ struct View: Sendable {
     /// - Parameter servers: sorted.
     mutating func keep(only servers: [ServerID]) {
         var position = 0
-        entries.removeAll { entry in
-            while position < servers.count, servers[position] < entry.server { position += 1 }
-            return position == servers.count || servers[position] != entry.server
+        var kept = 0
+        for index in entries.indices {
+            let server = entries[index].server
+            // Equality is the usual case, and the quicker test.
+            while position < servers.count, servers[position] != server, servers[position] < server { position += 1 }
+            guard position < servers.count, servers[position] == server else { continue }
+            entries.swapAt(kept, index)
+            kept += 1
+            position += 1
         }
+        entries.removeLast(entries.count - kept)
     }
 
     private mutating func set(_ entry: ViewEntry) {
