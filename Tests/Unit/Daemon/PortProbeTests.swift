@@ -132,6 +132,13 @@ import Testing
         #expect(later.evaluate([vip: .silent], [vip: .silent]) == nil, "these reports are about the previous owner")
     }
 
+    @Test(arguments: [false, true]) func aMissingAddressExcusesAllButTheFirewall(isFirewall: Bool) {
+        var scene = Scene(firewall: isFirewall ? [vip: "this machine's firewall blocks TCP 80"] : [:])
+        #expect(scene.evaluate([vip: .silent], [vip: .silent]) == .blocked)
+        scene.verdict.excuseMissingAddress()
+        #expect(scene.verdict.blocked == (isFirewall ? [vip] : []))
+    }
+
     @Test func anOwnerThatAcceptsClientsKeepsTheVIP() {
         var scene = Scene()
         scene.verdict.record(busy: ["http"], now: scene.now)

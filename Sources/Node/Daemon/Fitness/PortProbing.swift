@@ -59,6 +59,9 @@ final class PortProbing: Component {
             firewall.collect(now: view.now)
             watchTenure(view)
             if view.now >= nextRound { probe(view) }
+        case .fence(.restored):
+            tenure?.lapsedAt = view.now
+            verdict.excuseMissingAddress()
         case .problemsFound(let findings): verdict.record(busy: findings.busy, now: view.now)
         case .bulletin(.probes(let report), _, _) where report.isReset: reset(now: view.now)
         case .bulletin(.probes(let report), let sender, _) where view.now >= resetUntil:

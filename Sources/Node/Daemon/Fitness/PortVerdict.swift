@@ -55,6 +55,9 @@ struct PortVerdict: Sendable {
         for frontend in failing.keys where busy.contains(frontend) { failing[frontend] = now }
     }
 
+    /// The VIP was missing from this machine, which explains all failed probes that the firewall doesn't.
+    mutating func excuseMissingAddress() { blocks = blocks.filter { $0.value.wasFirewall } }
+
     mutating func evaluate(_ evidence: Evidence, now: Instant) {
         blocks = blocks.filter { block in evidence.targets.contains { $0.address == block.key } }
         let before = failing
