@@ -71,6 +71,7 @@ enum Rules {
         "Sources/Node/Support/Files/Disk.swift",  // file reads and writes to and from arrays
         "Sources/Node/Support/Processes/Subprocess.swift",  // child processes, the kill timer
         "Sources/Node/Support/Processes/SignalDescriptor.swift",  // signalfd's records
+        "Sources/Node/Configuration/Reader/StoredProperty.swift",  // a property at its offset
         "Sources/Node/DockerAgent/UnixSocket.swift",  // sockaddr_un
         "Sources/Node/DockerAgent/Traefik/YAMLDocument.swift",  // libyaml's structures
         "Sources/Node/DockerAgent/Relay/RelayedConnection.swift",  // one buffer for all connections

@@ -59,8 +59,9 @@ extension Key {
         } else {
             read = nil
         }
-        isSame = { $0[keyPath: path] == $1[keyPath: path] }
-        digested = { form.digested($0[keyPath: path]) }
+        let property = StoredProperty(path)
+        isSame = { property.value(in: $0) == property.value(in: $1) }
+        digested = { form.digested(property.value(in: $0)) }
         copy = { $1[keyPath: path] = $0[keyPath: path] }
     }
 

@@ -155,20 +155,20 @@ extension Configuration.Backend {
         let check = self.check.overridden(by: own)
         if check.kind == .disabled { return check }
         var probe = check
-        probe.greeting = self.sendProxy
+        probe.greeting = settings.rules.sendProxy
         let isElsewhere = check.port != nil || check.address != nil
         // The check uses the backend's TLS unless it has its own `tls` key. gRPC is excluded, as it sends its scheme.
         if case .service(var service) = check.kind, service.service != .grpc, case .automatic = checkTLS,
-            self.tls != nil
+            settings.tls != nil
         {
             service.isBehindTLS = true
             probe.kind = .service(service)
         }
         switch checkTLS {
-        case .automatic: probe.tls = isElsewhere || check.kind == .icmp ? nil : self.tls
+        case .automatic: probe.tls = isElsewhere || check.kind == .icmp ? nil : settings.tls
         case .never: probe.tls = nil
-        case .always: probe.tls = self.tls ?? TLSClientSettings()
-        case .own(let settings): probe.tls = settings
+        case .always: probe.tls = settings.tls ?? TLSClientSettings()
+        case .own(let own): probe.tls = own
         }
         if check.kind == .handshake, probe.tls == nil {
             // Where TLS passes through, the clients verify the certificate, for a name that Triad doesn't know.
