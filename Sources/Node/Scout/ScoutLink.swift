@@ -32,7 +32,7 @@ package final class ScoutLink {
         static let retryNs: UInt64 = 5_000_000
     }
 
-    /// The parts of the scout's work. Each is always sent in full.
+    /// The parts of the scout's work. Each is sent in full, except that `targets` are sent as changes.
     private struct Parts: OptionSet {
         let rawValue: UInt8
         static let targets = Parts(rawValue: 1)
@@ -55,9 +55,13 @@ package final class ScoutLink {
 
     /// The work that the scout is to do.
     private struct Work {
-        var targets: [ProbeTarget] = []
+        /// All probes, by id.
+        var targets: [String: ProbeTarget] = [:]
+        /// The ids of the latest `setTargets`.
+        var requested: Set<String> = []
+        /// The ids of the ICMP checks.
+        var pings: Set<String> = []
         var machine = MachineChecks()
-        var addresses: [String: SocketAddress] = [:]
         var names: Set<HostName> = []
         var resolvers: [SocketAddress] = []
         var duty = CertificateOrders.Duty()
@@ -85,6 +89,8 @@ package final class ScoutLink {
     private var mayPing = false
     /// The parts that still have to be sent.
     private var stale: Parts = []
+    /// The ids of the probes that were added, changed or removed since the scout was last told.
+    private var unsent: [String] = []
     /// The scout process has just started. Its first work includes the last known check and DNS results.
     private var isNew = false
     /// The revisions of the documents that the scout has, by name.
@@ -130,6 +136,7 @@ package final class ScoutLink {
         if !found.isEmpty {
             quarantine.keep()
             stale = .all
+            unsent += work.targets.keys.sorted()
             sendStale()
         }
         return found
@@ -137,22 +144,40 @@ package final class ScoutLink {
 
     // MARK: checks
 
-    /// Run exactly these checks from now on. One that stays (same id and address) keeps its health.
+    /// Replaces the checks of the previous call. One that stays (same id and address) keeps its health.
     package func setTargets(_ servers: [ProbeTarget], machine: MachineChecks = MachineChecks()) {
         let wanted = servers + machine.probes
-        if wanted == work.targets, machine == work.machine { return }
-        (work.targets, work.machine) = (wanted, machine)
+        let former = exchange(&work.requested, with: Set(wanted.map(\.id)))
+        if machine != work.machine {
+            for id in work.machine.ids where !machine.ids.contains(id) { views[id] = nil }
+            failedRuns.formIntersection(machine.ids)
+            work.machine = machine
+            stale.insert(.targets)
+        }
+        changeTargets(wanted, removing: former.subtracting(work.requested).sorted())
+    }
+
+    /// Adds, replaces and removes checks, at a cost that doesn't depend on how many others there are.
+    package func changeTargets(_ changed: [ProbeTarget], removing ids: [String]) {
+        for id in ids {
+            work.targets[id] = nil
+            work.pings.remove(id)
+            views[id] = nil
+        }
+        unsent += ids
+        for target in changed where work.targets[target.id] != target {
+            let former = work.targets.updateValue(target, forKey: target.id)
+            if former?.address != target.address { views[target.id] = nil }
+            if target.settings.kind == .icmp { work.pings.insert(target.id) } else { work.pings.remove(target.id) }
+            unsent.append(target.id)
+        }
         // A process can't regain a capability, so another scout takes over.
         if let child, needsPing, !mayPing {
             Subprocess.destroy(child.process)
             System.close(child.faultFile)
             (self.child, timers.startAt) = (nil, 0)
         }
-        work.addresses = Dictionary(wanted.map { ($0.id, $0.address) }) { first, _ in first }
-        for command in machine.commands { work.addresses[command.id] = .nowhere }
-        failedRuns.formIntersection(machine.ids)
-        views = views.filter { work.addresses[$0.key] == $0.value.address }
-        stale.insert(.targets)
+        if !unsent.isEmpty { stale.insert(.targets) }
         sendStale()
     }
 
@@ -173,7 +198,8 @@ package final class ScoutLink {
 
     private func record(_ view: ProbeView) {
         // Ignore results for a server that was removed or moved meanwhile.
-        guard work.addresses[view.id] == view.address else { return }
+        let isCommand = work.machine.commands.contains { $0.id == view.id }
+        guard isCommand || work.targets[view.id]?.address == view.address else { return }
         let before = views.updateValue(view, forKey: view.id)
         if work.machine.ids.contains(view.id) {
             guard view.checkedNs != before?.checkedNs else { return }
@@ -233,10 +259,10 @@ package final class ScoutLink {
         return child.stream.isIdle && stale.isEmpty ? timers.silentAt : min(timers.retryAt, timers.silentAt)
     }
 
-    private var needsPing: Bool { work.targets.contains { $0.settings.kind == .icmp } }
+    private var needsPing: Bool { !work.pings.isEmpty }
 
     private var hasWork: Bool {
-        !work.addresses.isEmpty || !work.names.isEmpty
+        !work.targets.isEmpty || !work.machine.commands.isEmpty || !work.names.isEmpty
             || work.duty.leads && !(work.duty.sites.isEmpty && work.documents.isEmpty)
     }
 
@@ -293,6 +319,7 @@ package final class ScoutLink {
         }
         put(.begin(node: node, of: nodeCount))
         (stale, isNew, sentRevisions) = (.all, true, [:])
+        unsent = work.targets.keys.sorted()
         sendStale()
     }
 
@@ -300,8 +327,10 @@ package final class ScoutLink {
     private func sendStale() {
         guard !stale.isEmpty, child?.stream.isIdle == true else { return }
         if stale.contains(.targets) {
-            let wanted = work.targets.filter { !quarantine.contains(.check, $0.id) }
-            put(.check(wanted, known: isNew ? Array(views.values) : []))
+            let ids = exchange(&unsent, with: [])
+            let wanted = ids.compactMap { work.targets[$0] }.filter { !quarantine.contains(.check, $0.id) }
+            let removed = ids.filter { work.targets[$0] == nil }
+            put(.check(wanted, removed: removed, known: isNew ? Array(views.values) : []))
             let known = work.machine.ids.compactMap { views[$0] }
             put(.checkMachine(work.machine.ids, commands: work.machine.commands, known: known))
         }

@@ -10,9 +10,9 @@ import Proxy
 enum ScoutCommand: Sendable, Equatable {
     /// The first message: this node's index and the number of nodes.
     case begin(node: Int, of: Int)
-    /// Check exactly these servers from now on.
+    /// Add these checks, or replace those with their IDs, and end the `removed` ones.
     /// - Parameter known: the previous scout's results for them.
-    case check([ProbeTarget], known: [ProbeView])
+    case check([ProbeTarget], removed: [String] = [], known: [ProbeView])
     /// The leadership checks: the IDs of all of them, and those that are commands. The others are targets of `check`.
     case checkMachine([String], commands: [CommandTarget], known: [ProbeView])
     /// Run the leadership checks at once.
@@ -36,9 +36,10 @@ enum ScoutCommand: Sendable, Equatable {
             coder = ScoutCoder(kind: 1)
             coder.number(&node)
             coder.number(&count)
-        case .check(var targets, var known):
+        case .check(var targets, var removed, var known):
             coder = ScoutCoder(kind: 2)
             coder.targets(&targets)
+            coder.texts(&removed)
             coder.views(&known)
         case .suspect(var id):
             coder = ScoutCoder(kind: 3)
@@ -86,9 +87,11 @@ enum ScoutCommand: Sendable, Equatable {
             return .begin(node: node, of: count)
         case 2:
             var (targets, known): ([ProbeTarget], [ProbeView]) = ([], [])
+            var removed: [String] = []
             coder.targets(&targets)
+            coder.texts(&removed)
             coder.views(&known)
-            return .check(targets, known: known)
+            return .check(targets, removed: removed, known: known)
         case 3:
             var id = ""
             coder.text(&id)

@@ -113,10 +113,10 @@ package struct ScoutProcess: ~Copyable {
     private mutating func obey(_ command: ScoutCommand, now: UInt64) throws(SystemError) {
         switch command {
         case .begin(let node, let count): prober = Prober(kind: Source.probe.rawValue, node: node, of: count)
-        case .check(let targets, let known):
+        case .check(let targets, let removed, let known):
             // A key could be read in a core dump.
             if targets.contains(where: { $0.settings.tls?.certificate != nil }) { System.forbidCoreDumps() }
-            prober.setTargets(targets, known: Self.byID(known), now: now)
+            prober.changeTargets(targets, removing: removed, known: Self.byID(known), now: now)
         case .checkMachine(let ids, let targets, let known):
             machineChecks = ids.map { ($0, 0) }
             commands.setTargets(targets, known: Self.byID(known), now: now, reactor: reactor)

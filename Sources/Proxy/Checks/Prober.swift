@@ -98,8 +98,8 @@ public struct Prober: ~Copyable {
         var kept: [Target] = []
         kept.reserveCapacity(wanted.count)
         var index: [String: Int] = [:]
-        // New targets start soon, but not in one burst: at most 4,000 a second, or they would starve the workers.
-        let stepNs: UInt64 = max(250_000, min(5_000_000, 200_000_000 / UInt64(max(1, wanted.count))))
+        // New targets start soon, but not in one burst: at most 2,000 a second, or they would starve the workers.
+        let stepNs: UInt64 = max(500_000, min(5_000_000, 200_000_000 / UInt64(max(1, wanted.count))))
         var fresh: UInt64 = 0
         var changed: [String] = []
         for target in wanted where index[target.id] == nil {
@@ -136,6 +136,12 @@ public struct Prober: ~Copyable {
         }
         for index in targets.indices { schedule(index) }
         for (number, id) in changed.enumerated() { recheck(id, now: now + (fresh + UInt64(number)) * stepNs) }
+    }
+
+    /// Adds targets or replaces those with their IDs, and removes others. The rest stay.
+    public mutating func changeTargets(_ changed: [ProbeTarget], removing ids: [String], known: Views, now: UInt64) {
+        let gone = Set(ids + changed.map { $0.id })
+        setTargets(targets.map { $0.target }.filter { !gone.contains($0.id) } + changed, known: known, now: now)
     }
 
     /// Probes a suspected server at once. Unknown IDs are ignored.

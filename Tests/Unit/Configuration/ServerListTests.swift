@@ -45,6 +45,27 @@ import Testing
         }
     }
 
+    @Test(arguments: UInt64(1)...20) func aRefreshedBackendIsAsGoodAsAFreshList(seed: UInt64) throws {
+        let configuration = try Example.full.with(backend: "panicThreshold: \"50%\"").load()
+        var random = SplitMix64(state: seed)
+        func pick<Value>(_ values: [Value]) -> Value { values[Int(random.next() % UInt64(values.count))] }
+        var table = BackendTable()
+        var list = ServerList(configuration: configuration, table: table)
+        for index: UInt64 in 1...60 {
+            let name = pick(["api_1", "api_2", "late", "later"])
+            let id = ServerID(backend: "api", server: name)
+            let address = "10.0.0.\(pick([70, 71, 72])):8080"
+            let commands: [Command] = [
+                .add(id, address: address), .remove(id), .locate(id, address: address), .setAdmin(id, .drain),
+                .verdict(id, .down, reason: "refused", atMs: 1), .verdict(id, .up, reason: "connected", atMs: 2),
+            ]
+            let command = pick(commands)
+            _ = table.apply(Entry(index: index, term: 1, request: nil, command: command))
+            _ = list.refresh([0], table, nodes: configuration.nodes) { configuration.backends[$0] }
+            #expect(list == ServerList(configuration: configuration, table: table), "\(command)")
+        }
+    }
+
     /// Its sessions may be ended, so it takes the cluster's word, and not in a panic, when the word isn't believed.
     @Test func aServerIsDownByTheAgreedVerdictAlone() throws {
         func down(_ threshold: String, _ commands: [Command], isOutHere: Bool = false) throws -> [Bool] {

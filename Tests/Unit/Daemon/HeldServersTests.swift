@@ -131,3 +131,9 @@ import Testing
         #expect(held.byBackend["v1"] == [former])
     }
 }
+
+extension HeldServers {
+    mutating func begin(from before: Configuration, to after: Configuration, table: ServerTable) {
+        begin(Plan(from: before, to: after), table: table, for: Array(after.backends.indices))
+    }
+}

@@ -21,21 +21,26 @@ package struct BackendOverrides {
 
     /// By backend. A backend without overrides and deploys is absent.
     package static func all(in configuration: Configuration, _ table: BackendTable) -> [String: BackendOverrides] {
-        let records = Dictionary(grouping: table.records.filter(\.hasOverride), by: \.id.backend)
-        let baselines = Dictionary(table.baselines.map { ($0.key, $0) }) { first, _ in first }
+        let changed = Set(table.records.filter { $0.hasOverride }.map { $0.id.backend })
+        let baselines = table.baselinesByKey
         var all: [String: BackendOverrides] = [:]
-        for backend in configuration.backends where !backend.isDiscovered {
-            let deploy = table.deploys[backend.name]
-            guard records[backend.name] != nil || deploy != nil else { continue }
-            all[backend.name] = BackendOverrides(backend, records[backend.name] ?? [], baselines, deploy)
+        for index in configuration.backends.indices {
+            let name = configuration.backends[index].name
+            guard changed.contains(name) || table.deploys[name] != nil else { continue }
+            all[name] = BackendOverrides(configuration.backends[index], table.records(of: name), baselines, table)
         }
         return all
     }
 
-    private init(
-        _ backend: Configuration.Backend, _ records: [ServerRecord], _ baselines: [UInt64: FileBaseline],
-        _ deploy: Deploy?
+    /// nil for a backend without overrides and deploys.
+    /// - Parameter all: the backend's records.
+    init?(
+        _ backend: Configuration.Backend, _ all: [ServerRecord], _ baselines: [UInt64: FileBaseline],
+        _ table: BackendTable
     ) {
+        let records = all.filter { $0.hasOverride }
+        let deploy = table.deploys[backend.name]
+        if backend.isDiscovered || records.isEmpty && deploy == nil { return nil }
         self.records = records
         self.baselines = baselines
         planned = Set(deploy?.plan.servers.map(\.name) ?? [])
@@ -71,6 +76,10 @@ package struct BackendOverrides {
     package var unused: [ServerID] {
         records.filter { $0.isRemoved && entry(of: $0.id) != nil && aliases[$0.id.server] == nil }.map(\.id)
     }
+}
+
+extension BackendTable {
+    var baselinesByKey: [UInt64: FileBaseline] { Dictionary(baselines.map { ($0.key, $0) }) { first, _ in first } }
 }
 
 extension ServerRecord {

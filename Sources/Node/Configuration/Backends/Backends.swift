@@ -37,6 +37,8 @@ extension Configuration {
 
         // WHY not through the subscript: these are read for each server, and a key path is resolved at run time.
         package var name: String { settings.name }
+        package var balance: Balance { settings.rules.balance }
+        package var isChecked: Bool { if case .disabled = check.kind { false } else { true } }
         package var slowStartMs: Int { settings.rules.slowStartMs }
         package var serverWaitMs: Int { settings.rules.serverWaitMs }
         package var outlier: OutlierSettings? { settings.rules.outlier }

@@ -143,6 +143,16 @@ extension ConfigurationReader {
 
 extension Configuration {
     package var names: Set<HostName> {
-        Set(backends.flatMap { $0.servers.compactMap(\.hostName) + [$0.discovery].compactMap { $0 } })
+        Set(backends.indices.flatMap { backends[$0].hostNames })
+    }
+}
+
+extension Configuration.Backend {
+    /// The names of its servers, and that of `discover`.
+    package var hostNames: [HostName] {
+        // By index, because a server is expensive to copy.
+        var names = servers.indices.compactMap { servers[$0].hostName }
+        if let discovery { names.append(discovery) }
+        return names
     }
 }

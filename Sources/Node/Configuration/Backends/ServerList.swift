@@ -1,7 +1,8 @@
 // ServerList: the servers in use on this node: those in the configuration, with the cluster's run-time changes applied.
-// The list is rebuilt when servers are added or removed, and updated in place when one server changes.
+// A change of one server or one backend updates the list in place.
 
 package import Gossip
+import NodeSupport
 package import Proxy
 
 /// One server in use.
@@ -26,9 +27,9 @@ package struct ActiveServer: Sendable, Equatable {
     package let health: Health
     package let reason: String
     package let sinceMs: Int64
-    package fileprivate(set) var origin = ServerOrigin.file
+    package internal(set) var origin = ServerOrigin.file
     /// The id of the file's entry for the server, which may differ from the server's; nil without an entry.
-    package fileprivate(set) var listedID: String?
+    package internal(set) var listedID: String?
     var deploy = DeployPart()
     /// The evacuated machine that the server is on.
     package fileprivate(set) var evacuatedWith: String?
@@ -99,7 +100,9 @@ package struct ServerList: Sendable, Equatable {
     package private(set) var machines = MachineMap([])
     /// The evacuated machine of each address. Both tables have addresses with port 0.
     package private(set) var evacuatedHosts: [SocketAddress: String] = [:]
-    private var byHost: [SocketAddress: [Position]] = [:]
+    private var byHost: [SocketAddress: Set<Position>] = [:]
+    private var details: [BackendList.Details] = []
+    private var baselines: [UInt64: FileBaseline]
 
     package init(configuration: Configuration, table: BackendTable) {
         names = configuration.backends.map(\.name)
@@ -107,91 +110,89 @@ package struct ServerList: Sendable, Equatable {
         discovers = configuration.backends.map { $0.discovery != nil }
         thresholds = configuration.backends.map(\.panicThreshold)
         failsOpen = configuration.backends.map { configuration.isAdaptive($0) && $0.mayFailOpen }
-        let added = Dictionary(grouping: table.added, by: \.id.backend)
-        let overrides = BackendOverrides.all(in: configuration, table)
-        machines = MachineMap(configuration.nodes)
-        for backend in configuration.backends {
-            append(backend, added[backend.name] ?? [], overrides[backend.name], table)
+        baselines = table.baselinesByKey
+        backends = names.map { _ in [] }
+        details = names.map { _ in BackendList.Details() }
+        panics = names.map { _ in nil }
+        for (index, backend) in configuration.backends.enumerated() {
+            replace(index, with: BackendList(backend, table, baselines))
         }
+        placeServers(among: configuration.nodes)
+        _ = adoptEvacuations(of: table)
+        for index in names.indices { finish(index) }
+    }
+
+    /// Rebuilds backends whose records, deploys or addresses have changed, and follows the table's evacuations.
+    /// - Parameter backend: returns the configuration of the backend with this index.
+    /// - Returns: the indices of all rebuilt backends.
+    package mutating func refresh(
+        _ changed: Set<Int>, _ table: BackendTable, nodes: [Configuration.NodeEntry],
+        backend: (Int) -> Configuration.Backend
+    ) -> Set<Int> {
+        var rebuilt = changed
+        if assign(table.baselinesByKey, to: &baselines) {
+            rebuilt.formUnion(details.indices.filter { details[$0].hasOverrides })
+        }
+        var hasMoved = false
+        for index in rebuilt {
+            let fresh = BackendList(backend(index), table, baselines)
+            hasMoved = hasMoved || fresh.details.placements != details[index].placements
+            replace(index, with: fresh)
+        }
+        if hasMoved { placeServers(among: nodes) }
+        // An evacuation has overwritten the state of the servers that now return.
+        for index in adoptEvacuations(of: table) where rebuilt.insert(index).inserted {
+            replace(index, with: BackendList(backend(index), table, baselines))
+        }
+        for index in rebuilt { finish(index) }
+        return rebuilt
+    }
+
+    private mutating func replace(_ index: Int, with fresh: BackendList) {
+        for (number, server) in backends[index].enumerated() {
+            let host = server.address.at(0)
+            positions[server.id] = nil
+            byHost[host]?.remove(Position(backend: index, number: number))
+            if byHost[host]?.isEmpty == true { byHost[host] = nil }
+        }
+        for (number, server) in fresh.servers.enumerated() {
+            let position = Position(backend: index, number: number)
+            positions[server.id] = position
+            byHost[server.address.at(0), default: []].insert(position)
+        }
+        withHostName.subtract(details[index].withHostName)
+        withHostName.formUnion(fresh.details.withHostName)
+        if fresh.awaitsServers { awaitingServers.insert(names[index]) } else { awaitingServers.remove(names[index]) }
+        backends[index] = fresh.servers
+        details[index] = fresh.details
+    }
+
+    private mutating func placeServers(among nodes: [Configuration.NodeEntry]) {
+        machines = MachineMap(nodes)
+        for backend in details {
+            for server in backend.placements {
+                machines.place(server.address, on: server.machine, isListed: server.isListed)
+            }
+        }
+    }
+
+    /// - Returns: the backends with servers whose evacuation begins or ends.
+    private mutating func adoptEvacuations(of table: BackendTable) -> Set<Int> {
+        let before = exchange(&evacuatedHosts, with: [:])
         for record in table.evacuations.records {
             for host in machines.hosts(of: record) { evacuatedHosts[host] = record.machine }
         }
-        for (backend, servers) in backends.enumerated() {
-            for (number, server) in servers.enumerated() {
-                let (position, host) = (Position(backend: backend, number: number), server.address.at(0))
-                positions[server.id] = position
-                byHost[host, default: []].append(position)
-                if let machine = evacuatedHosts[host] { backends[backend][number].evacuate(with: machine) }
-            }
-        }
-        panics = zip(thresholds, backends).map { Panic($1, threshold: $0) }
+        let hosts = Set(before.keys).union(evacuatedHosts.keys).filter { before[$0] != evacuatedHosts[$0] }
+        return Set(hosts.flatMap { byHost[$0] ?? [] }.map { $0.backend })
     }
 
-    private mutating func append(
-        _ backend: Configuration.Backend, _ added: [ServerRecord], _ overrides: BackendOverrides?, _ table: BackendTable
-    ) {
-        func origin(of record: ServerRecord) -> ServerOrigin {
-            record.origin == .name ? .discovery : overrides?.isDeployed(record) == true ? .deploy : .added
+    /// Applies the evacuations and the panic threshold to a backend that has just been replaced.
+    private mutating func finish(_ index: Int) {
+        for number in backends[index].indices {
+            guard let machine = evacuatedHosts[backends[index][number].address.at(0)] else { continue }
+            backends[index][number].evacuate(with: machine)
         }
-        var servers: [ActiveServer] = []
-        for entry in backend.servers {
-            let id = overrides?.aliases[entry.id] ?? ServerID(backend: backend.name, server: entry.id)
-            let record = table[id]
-            // The table keeps a host name's address for a moment after the file has dropped the name.
-            let isOutdated = record?.origin == .name && entry.hostName == nil
-            let address = isOutdated ? entry.address : record?.socketAddress ?? entry.address
-            // The file says where an address is, also after a deploy has replaced its server.
-            if !backend.isDiscovered, address.unusableKind == nil {
-                machines.place(address, on: entry.machine, isListed: entry.hostName == nil)
-            }
-            if record?.isRemoved ?? false { continue }
-            if entry.hostName != nil { withHostName.insert(id) }
-            // The host name isn't resolved yet.
-            if address.unusableKind != nil { continue }
-            var server = Self.server(
-                id, address, entry.names, weight: entry.weight, isBackup: entry.isBackup,
-                isSpare: entry.isSpare || backend.autoscale != nil,
-                connectionsMax: entry.maxConnections ?? backend.maxConnections, record)
-            server.origin = backend.isDiscovered ? .docker : backend.discovers(entry) ? .discovery : .file
-            if server.origin == .file { server.listedID = entry.id }
-            if let record, record.origin == .operator, entry.target != .address(address) {
-                server.origin = origin(of: record)
-            }
-            servers.append(server)
-        }
-        let named = Set(servers.map(\.id))
-        for record in added where !named.contains(record.id) {
-            guard let address = record.socketAddress else { continue }
-            let isDiscovered = backend.discovery != nil && record.id.server == address.serverID
-            if record.origin == .name, !isDiscovered { continue }
-            let names = ServerNames(host: record.origin == .name ? backend.discovery?.host : nil)
-            var server = Self.server(
-                record.id, address, names, weight: 1, isBackup: false, isSpare: backend.autoscale != nil,
-                connectionsMax: backend.maxConnections, record)
-            server.origin = origin(of: record)
-            servers.append(server)
-        }
-        let deploy = table.deploys[backend.name]
-        let isFollowingFile = deploy?.isRunning == true && deploy?.plan.origin == .file
-        if let overrides, isFollowingFile || overrides.unused.contains(where: overrides.isRelisted) {
-            awaitingServers.insert(backend.name)
-        }
-        backends.append(deploy?.applied(to: servers) ?? servers)
-    }
-
-    private static func server(
-        _ id: ServerID, _ address: SocketAddress, _ names: ServerNames, weight: Int, isBackup: Bool, isSpare: Bool,
-        connectionsMax: Int?,
-        _ record: ServerRecord?
-    ) -> ActiveServer {
-        ActiveServer(
-            id: id, name: id.description, address: address, names: names, weight: record?.weight ?? weight,
-            ownWeight: weight,
-            isBackup: isBackup, isSpare: isSpare, connectionsMax: connectionsMax ?? 0, admin: record?.admin ?? .ready,
-            operatorState: record?.admin ?? .ready,
-            health: record?.health ?? .unknown,
-            reason: record?.reason ?? "",
-            sinceMs: record?.sinceMs ?? 0)
+        panics[index] = Panic(backends[index], threshold: thresholds[index])
     }
 
     package func position(of id: ServerID) -> Position? { positions[id] }
@@ -205,8 +206,25 @@ package struct ServerList: Sendable, Equatable {
     /// The servers in `maint` or `drain` that this list no longer has. Those that DNS or Docker withdrew don't count, because
     /// they return with their state.
     package func endedStates(since before: ServerList) -> [ActiveServer] {
-        before.backends.joined().filter { server in
-            guard server.operatorState != .ready, positions[server.id] == nil else { return false }
+        endedStates(among: before.serversOutOfService)
+    }
+
+    /// The servers that an operator has set to `maint` or `drain`.
+    package var serversOutOfService: [ActiveServer] {
+        var found: [ActiveServer] = []
+        // By index, because a server is expensive to copy.
+        for servers in backends {
+            for number in servers.indices where servers[number].operatorState != .ready {
+                found.append(servers[number])
+            }
+        }
+        return found
+    }
+
+    /// The same for the `serversOutOfService` of an earlier list.
+    package func endedStates(among former: [ActiveServer]) -> [ActiveServer] {
+        former.filter { server in
+            guard positions[server.id] == nil else { return false }
             let isDiscovered = server.origin == .discovery && names.contains(server.id.backend)
             return !isDiscovered && server.origin != .docker && !withHostName.contains(server.id)
         }
@@ -222,7 +240,7 @@ package struct ServerList: Sendable, Equatable {
     package mutating func update(_ id: ServerID, _ record: ServerRecord?) -> (position: Position, isPanicNew: Bool)? {
         guard let position = position(of: id) else { return nil }
         let old = backends[position.backend][position.number]
-        var server = Self.server(
+        var server = BackendList.server(
             id, old.address, old.names, weight: old.ownWeight, isBackup: old.isBackup, isSpare: old.isSpare,
             connectionsMax: old.connectionsMax, record
         ).with(old.deploy)
@@ -239,13 +257,13 @@ package struct ServerList: Sendable, Equatable {
     /// own check agrees. In panic mode, all servers that are `servesInPanic` are usable.
     /// - Parameter ownHealth: the result of this node's own check of the named server.
     package func table(version: UInt64, ownHealth: (String) -> CheckVerdict) -> ServerTable {
-        ServerTable(
-            version: version,
-            backends: names.indices.map { index in
-                BackendServers(
-                    name: names[index],
-                    servers: backends[index].map { entry($0, of: index, ownHealth: ownHealth($0.name)) })
-            })
+        ServerTable(version: version, backends: names.indices.map { entries(of: $0, ownHealth: ownHealth) })
+    }
+
+    /// The entries of one backend in `table(version:ownHealth:)`.
+    package func entries(of index: Int, ownHealth: (String) -> CheckVerdict) -> BackendServers {
+        BackendServers(
+            name: names[index], servers: backends[index].map { entry($0, of: index, ownHealth: ownHealth($0.name)) })
     }
 
     /// The entry of one server in `table(version:ownHealth:)`.
@@ -276,17 +294,21 @@ package struct ServerList: Sendable, Equatable {
 
     /// The targets of this node's health checks.
     package func probeTargets(configuration: Configuration) -> [ProbeTarget] {
-        zip(configuration.backends, backends).flatMap { backend, servers in
-            let settings = backend.probe
-            var own: [String: ProbeSettings] = [:]
-            for server in backend.servers where server.check != Configuration.ServerCheck() {
-                own[server.id] = backend.probe(with: server.check)
-            }
-            return servers.map {
-                ProbeTarget(
-                    id: $0.name, address: $0.address, settings: own[$0.listedID ?? $0.id.server] ?? settings,
-                    names: $0.names)
-            }
+        zip(configuration.backends, backends).flatMap { $0.probeTargets(for: $1) }
+    }
+}
+
+extension Configuration.Backend {
+    package func probeTargets(for inUse: [ActiveServer]) -> [ProbeTarget] {
+        let settings = probe
+        var own: [String: ProbeSettings] = [:]
+        for server in servers where server.check != Configuration.ServerCheck() {
+            own[server.id] = probe(with: server.check)
+        }
+        return inUse.map {
+            ProbeTarget(
+                id: $0.name, address: $0.address, settings: own[$0.listedID ?? $0.id.server] ?? settings,
+                names: $0.names)
         }
     }
 }
@@ -301,10 +323,11 @@ extension Configuration {
     package func echoProblem() -> String? {
         for isIPv6 in [false, true] {
             // One test per address family covers all backends.
-            let backend = backends.first {
-                $0.check.kind == .icmp && $0.servers.contains { $0.address.isIPv6 == isIPv6 && $0.hostName == nil }
+            let index = backends.indices.first { index in
+                guard case .icmp = backends[index].check.kind else { return false }
+                return backends[index].servers.contains { $0.address.isIPv6 == isIPv6 && $0.hostName == nil }
             }
-            if let backend {
+            if let backend = index.map({ backends[$0] }) {
                 do throws(SystemError) {
                     try EchoSocket(isIPv6: isIPv6).close()
                 } catch {

@@ -162,7 +162,7 @@ extension ConfigurationReader {
                     "\(check.address.host) is the VIP, so every node would check the owner instead of itself; use 127.0.0.1"
                 )
             }
-            guard guardsFiles, !check.command.isEmpty else { continue }
+            guard !onlyListsFiles, !check.command.isEmpty else { continue }
             configuration.source.hiddenPaths[check.name] = configuration.secretPaths(hiddenFrom: check.command)
         }
     }

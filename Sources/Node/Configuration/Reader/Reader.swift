@@ -31,7 +31,8 @@ package struct ConfigurationReader {
     var watchedFiles: [FileState] = []
     var certificateEntries: Set<[String]> = []
     package internal(set) var namedFiles: [NamedFile] = []
-    var guardsFiles = true
+    /// The caller wants nothing but `namedFiles`.
+    var onlyListsFiles = false
     /// By path, since several rules may name one large file.
     var userFiles: [String: UserList] = [:]
     /// Each backend's index, by name. Known before the frontends are read.
@@ -92,6 +93,7 @@ package struct ConfigurationReader {
 
     /// Reads `bytes` as the content of that file.
     package mutating func read(_ bytes: [UInt8]) -> Result<Configuration, ConfigurationProblems> {
+        let begunMs = Int64(System.wallMilliseconds())
         let text: String
         do {
             text = try SavedText.decode(bytes)
@@ -119,6 +121,7 @@ package struct ConfigurationReader {
         configuration.guardFindings = report.guardFindings
         configuration.isBypassSearchComplete = report.isBypassSearchComplete
         configuration.source.text = bytes
+        configuration.source.readAtMs = begunMs
         configuration.source.hash = SHA256.digest(bytes).hexadecimal()
         return .success(configuration)
     }
@@ -177,7 +180,8 @@ package struct ConfigurationReader {
         configuration.source.namedFiles = namedFiles
         configuration.source.addressFiles = addressFiles
         completeLeadershipChecks(fields.optional("leadership")?.member("checks"), of: &configuration)
-        if guardsFiles { guardFiles(of: &configuration) }
+        if onlyListsFiles { return nil }
+        guardFiles(of: &configuration)
         configuration.setDigests()
         coverRoutedNames(frontends, of: &configuration)
         return configuration

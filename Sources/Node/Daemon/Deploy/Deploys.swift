@@ -76,11 +76,10 @@ final class Deploys: Component {
         let (list, datagrams) = (
             view.servers.list, view.configuration.frontends.filter(\.isUDP).flatMap(\.connectionBackends)
         )
-        let names = Set(servers.filter { !datagrams.contains(list.position(of: $0)?.backend ?? -1) }.map(\.description))
         var checks: [ProbeTarget] = []
         portChecks = [:]
-        for target in names.isEmpty ? [] : list.probeTargets(configuration: view.configuration)
-        where names.contains(target.id) {
+        for position in servers.compactMap(list.position) where !datagrams.contains(position.backend) {
+            let target = view.servers.site.targets[position.backend][position.number]
             guard let check = target.portCheck(id: "port of \(target.id)", interval: .seconds(1)) else { continue }
             portChecks[target.id] = check.id
             checks.append(check)

@@ -49,7 +49,7 @@ private func makeFeatures(_ start: NodeStart, _ drivers: Drivers, _ outputs: Out
         SessionTickets(now: start.now),
         Bans(dataPlane, tasks),
         // A session lease must not arrive before its server table, and the kernel's plan needs both.
-        Servers(dataPlane, scout, outputs.servers),
+        Servers(drivers, outputs.servers),
         Startup(dataPlane),
         Selections(dataPlane, outputs.selectionNumber),
         KernelForwarding(machine, outputs.kernel),

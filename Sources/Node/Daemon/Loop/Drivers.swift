@@ -123,6 +123,7 @@ protocol ScoutDriver: AnyObject {
     var failedRuns: Set<String> { get }
     var quarantine: Quarantine { get }
     func setTargets(_ servers: [ProbeTarget], machine: MachineChecks)
+    func changeTargets(_ changed: [ProbeTarget], removing ids: [String])
     func probeNow(_ id: String)
     func recheckMachine()
     func drainChanges() -> [ProbeChange]

@@ -93,7 +93,7 @@ extension Configuration {
             roster: roster, me: me, wanted: wanted, timing: timing,
             fencing: Gossip.Fencing(rawValue: fencing.rawValue) ?? .auto, hasVIP: !vips.isEmpty,
             digest: UInt64(digest, radix: 16) ?? 0,
-            sections: sectionDigests, leadership: leadershipRules, servers: serverIDs)
+            sections: sectionDigests, leadership: leadershipRules(for: usedBackends), servers: serverIDs)
     }
 
     /// The core's configuration for a node without stored state.
@@ -103,14 +103,14 @@ extension Configuration {
         return clusterConfiguration(roster, me: seat, wanted: wantedNodes)
     }
 
-    var leadershipRules: LeadershipRules {
+    func leadershipRules(for usedBackends: [UsedBackend]) -> LeadershipRules {
         LeadershipRules(
             fitnessHold: leadership.fitnessHold, preemptHold: leadership.preemptHold, priorities: nodes.map(\.priority),
             // Unused member ids must not count when the core asks whether all nodes only vote.
             votesOnly: nodes.map { $0.votesOnly || $0.id.isEmpty }, usedBackends: usedBackends)
     }
 
-    private var usedBackends: [UsedBackend] {
+    var usedBackends: [UsedBackend] {
         backendsInUse.filter(backends.indices.contains).map { UsedBackend(backends[$0].name, backends[$0].probe) }
     }
 }
@@ -125,6 +125,9 @@ extension UsedBackend {
         // How often the core repeats its request.
         let pace = Duration.milliseconds(300)
         let requested = max(max(attempt, pace) * check.fall, attempt + pace * check.rise) + pace
-        self.init(name: name, checkSkew: regular, recheckSkew: min(regular, requested))
+        // A server that loses everybody's packets for a moment fails some nodes' checks by chance. A site that is checked
+        // rarely has time for more rounds.
+        let patient = max(requested, min(check.interval / 2, requested * 3))
+        self.init(name: name, checkSkew: regular, recheckSkew: min(regular, patient))
     }
 }

@@ -59,9 +59,8 @@ extension NodeView {
 
     /// Why no server of one of the file's backends serves clients. Servers that fail every request show in the metrics a second later.
     var unserved: String? {
-        let used = configuration.backendsInUse.filter { !configuration.backends[$0].isDiscovered }
         let held = telemetry.failingOpen.union(servers.held.byBackend.keys)
-        return servers.list.outage(used: used, held: held) { configuration.backends[$0].serverWaitMs }
+        return servers.list.outage(used: servers.site.routed, held: held) { configuration.backends[$0].serverWaitMs }
             ?? telemetry.unserved
     }
 }

@@ -41,7 +41,7 @@ final class Outputs {
     let events = Output(JournalState(journal: Journal(.events)))
     let failedRequests = Output(JournalState(journal: Journal(.requests)))
 
-    init(servers: ServerList) { self.servers = Output(ServerState(list: servers)) }
+    init(servers: SiteServers) { self.servers = Output(ServerState(site: servers)) }
 }
 
 struct NodeView {

@@ -30,12 +30,16 @@ final class ConfigurationLoader: Sendable {
     }
 
     private let used: Configuration
-    private let workers: Int
+    fileprivate let workers: Int
     /// What `limits.connections` can grow to.
     private let connectionsMax: Int
+    fileprivate let site: SiteServers
+    fileprivate let inputs: ServerInputs
+    fileprivate let revision: UInt64
 
-    init(_ used: Configuration, _ dataPlane: any DataPlaneDriver) {
-        (self.used, workers, connectionsMax) = (used, dataPlane.workers, dataPlane.connectionSlots)
+    init(_ view: NodeView, _ dataPlane: any DataPlaneDriver, checks: Prober.Views) {
+        (used, workers, connectionsMax) = (view.configuration, dataPlane.workers, dataPlane.connectionSlots)
+        (site, inputs, revision) = (view.servers.site, view.serverInputs(checks: checks), view.servers.revision)
     }
 
     func readFile(
@@ -63,7 +67,8 @@ final class ConfigurationLoader: Sendable {
                     label: "reload", scope: .overridden)
             }
             let prepared = PreparedConfiguration(
-                after, workers: workers, changes: before.changes(to: after), preview: preview)
+                after, by: self, changes: before.changes(to: after), preview: preview,
+                holding: HeldServers.Plan(from: used, to: after))
             return .file(fresh, prepared, awaitsRestart: keys)
         }
     }
@@ -74,7 +79,7 @@ final class ConfigurationLoader: Sendable {
             var after = used.after(fresh, connectionsMax: connectionsMax, cause: .revision(held))
             // Sticky cookies are signed with the keys, and must stay valid on the other nodes.
             after.gossip.keys = used.gossip.keys
-            return Candidate(after, agreed: used, workers: workers)
+            return Candidate(after, agreed: used, workers: workers, inputs)
         }
         return .candidate(session: session, result.mapError { ChangeError(description: "\($0)") })
     }
@@ -124,13 +129,13 @@ final class ConfigurationLoader: Sendable {
         var (after, proposed) = (used, candidate?.configuration)
         after.discover(from: containers)
         proposed?.discover(from: containers)
-        let candidate = proposed.map { Candidate($0, agreed: after, workers: workers) }
-        return .containers(PreparedConfiguration(after, workers: workers, candidate: candidate))
+        let candidate = proposed.map { Candidate($0, agreed: after, workers: workers, inputs) }
+        return .containers(PreparedConfiguration(after, by: self, candidate: candidate))
     }
 
     private func certificates(of after: Configuration, areAgreed: Bool) -> Outcome {
         let changes = String(after.certificateChanges(after: used).cut(toBytes: EventLog.textBytesMax))
-        return .certificates(PreparedConfiguration(after, workers: workers, changes: changes), areAgreed: areAgreed)
+        return .certificates(PreparedConfiguration(after, by: self, changes: changes), areAgreed: areAgreed)
     }
 
     private static func text(_ problems: ConfigurationProblems) -> String {
@@ -138,7 +143,7 @@ final class ConfigurationLoader: Sendable {
     }
 }
 
-/// A configuration with its TLS contexts built, of which a site may have thousands. The control thread only swaps it in.
+/// A configuration with its TLS contexts and servers, of which a site may have thousands. The control thread only swaps it in.
 final class PreparedConfiguration: Sendable {
     let configuration: Configuration
     let proxy: ProxySettings
@@ -150,14 +155,22 @@ final class PreparedConfiguration: Sendable {
     let candidate: Candidate?
     /// The checks that a manual edit must pass first.
     let preview: ServerPreview?
+    /// nil unless the file has changed.
+    let holding: HeldServers.Plan?
+    let servers: SiteServers
+    /// The `ServerState.revision` that `servers` reflect.
+    let revision: UInt64
 
-    init(
-        _ configuration: Configuration, workers: Int, changes: String = "", candidate: Candidate? = nil,
-        preview: ServerPreview? = nil
+    fileprivate init(
+        _ configuration: Configuration, by loader: ConfigurationLoader, changes: String = "",
+        candidate: Candidate? = nil, preview: ServerPreview? = nil, holding: HeldServers.Plan? = nil
     ) {
-        self.preview = preview
+        (self.preview, self.holding, revision) = (preview, holding, loader.revision)
         (self.configuration, self.changes, self.candidate) = (configuration, changes, candidate)
-        (proxy, statusTLS) = (configuration.ownProxySettings(workers: workers), configuration.statusTLS)
+        (proxy, statusTLS) = (configuration.ownProxySettings(workers: loader.workers), configuration.statusTLS)
+        var servers = SiteServers(configuration, loader.inputs)
+        servers.shareTargets(with: loader.site)
+        self.servers = servers
     }
 }
 

@@ -27,6 +27,10 @@ struct ReloadState {
     var refusedText: String?
     /// Whether the last successful reload changed a setting in use.
     var hasChanges = false
+    /// The file is being read or checked.
+    var isUnderWay = false
+    /// The file as the last successful reload has read it.
+    var lastRead: Configuration?
 }
 
 final class Reload: Component {
@@ -135,7 +139,7 @@ final class Reload: Component {
         let possible = view.servers.candidate == nil ? Job.allCases : [.file, .containers]
         guard let job = possible.first(where: waiting.contains) else { return }
         waiting.remove(job)
-        let loader = ConfigurationLoader(view.configuration, dataPlane)
+        let loader = ConfigurationLoader(view, dataPlane, checks: scout.views)
         let noThread = "no thread can be started"
         switch job {
         case .file:
@@ -150,6 +154,7 @@ final class Reload: Component {
             let isStarted = task.start { [keyring, file = view.file] in
                 loader.readFile(after: file, keyring, servers, cause: cause)
             }
+            state.isUnderWay = isStarted
             if isStarted { return }
             finish(problem: "the file can't be read now: \(noThread)")
         case .candidate:
@@ -252,6 +257,7 @@ final class Reload: Component {
             certificateFiles.watch(file.source.files)
             if view.configuration.hasPrivateKeys { System.forbidCoreDumps() }
             awaitsRestart = keys
+            announce(.discard(exchange(&state.lastRead, with: file)))
             state.hasChanges = prepared.changes != Configuration.noChanges
             var text = prepared.changes
             for state in prepared.preview?.endedStates.prefix(5) ?? [] { text += "; \(state)" }
@@ -278,6 +284,7 @@ final class Reload: Component {
 
     private func finish(problem: String?, changes: String = "") {
         state.problem = problem
+        state.isUnderWay = false
         if problem == nil { state.refusedText = nil }
         let text = problem.map { "nothing changed, \($0)" } ?? changes
         record(.reload, text, level: problem == nil ? .info : .error)

@@ -46,7 +46,9 @@ final class Restartability: Component {
                 watcher.watch(inspection.files)
                 if fact.failureReason != nil { inspectAt = inspectAt ?? view.now.advanced(by: Self.retry) }
             }
-            if let inspectAt, view.now >= inspectAt, inspect(view) { self.inspectAt = nil }
+            // A reload saves the inspection from reading the file.
+            guard let inspectAt, view.now >= inspectAt, !view.reload.isUnderWay else { return }
+            if inspect(view) { self.inspectAt = nil }
         default: break
         }
     }
@@ -68,9 +70,12 @@ final class Restartability: Component {
     }
 
     private func inspect(_ view: NodeView) -> Bool {
-        task.start { [installation, last, used = view.configuration, node = view.node.id] in
+        task.start {
+            [installation, last, used = view.configuration, node = view.node.id, read = view.reload.lastRead] in
             let (file, known) = (NodeFile(used), last.files.map { FileState($0.path) })
-            let named = NamedFile.all(in: (try? file.read().text) ?? [], file: file.usual)
+            let text = (try? file.read().text) ?? []
+            let read = read?.source.text == text ? read : nil
+            let named = read?.source.namedFiles ?? NamedFile.all(in: text, file: file.usual)
             // Each state must predate the first read of its file.
             let files = installation.files(named, of: used).map { state in
                 known.first { $0.path == state.path } ?? state
@@ -78,7 +83,9 @@ final class Restartability: Component {
             let isSameBinary = files.first == last.files.first && (try? last.version.get()) != nil
             let version =
                 isSameBinary ? last.version : Result { () throws(PeerRequestError) in try installation.binaryVersion() }
-            return Inspection(fact: installation.restartFact(used, node: node), version: version, files: files)
+            let isCurrent = read?.source.areFilesUnchanged == true && (try? file.read().text) == text
+            let fact = installation.restartFact(used, node: node, file: isCurrent ? read : nil)
+            return Inspection(fact: fact, version: version, files: files)
         }
     }
 }
@@ -94,8 +101,10 @@ extension Configuration {
 
 extension Installation {
     /// Follows `NodeFile.start`, but writes nothing.
-    func restartFact(_ used: Configuration, node: String) -> RestartFact {
-        var (fact, loaded) = (RestartFact(), NodeFile(used).load(isStarting: true))
+    /// - Parameter file: what loading the file would give, if that is known.
+    func restartFact(_ used: Configuration, node: String, file: Configuration? = nil) -> RestartFact {
+        var fact = RestartFact()
+        var loaded = file.map { .success($0) } ?? NodeFile(used).load(isStarting: true)
         if case .failure(let problems) = loaded {
             let error = problems.all.first?.description
             loaded = Configuration.read(used.source.text, of: NodeFile(used).usual)

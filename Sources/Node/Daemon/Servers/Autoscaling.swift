@@ -2,6 +2,7 @@
 // leader the load history, but only the leader proposes changes.
 
 import Gossip
+import NodeConfiguration
 import NodeStatus
 
 final class Autoscaling: Component {
@@ -10,7 +11,7 @@ final class Autoscaling: Component {
     override func step(_ event: NodeEvent, _ view: NodeView) {
         guard case .loadsMeasured(let loads) = event else { return }
         let before = exchange(&decisions, with: [:])
-        for (index, backend) in view.configuration.backends.enumerated() {
+        for (index, backend) in scaledBackends(view) {
             guard let rules = backend.autoscale else { continue }
             var decision = before[backend.name] ?? ScalingDecision()
             defer { decisions[backend.name] = decision }
@@ -35,13 +36,13 @@ final class Autoscaling: Component {
     override func addFacts(to situation: inout Situation, _ view: NodeView) {
         // Without a quorum, scaling problems would only be noise.
         guard view.hasQuorum else { return }
-        for (index, backend) in view.configuration.backends.enumerated() where backend.autoscale != nil {
+        for (index, backend) in scaledBackends(view) {
             situation.scaling[backend.name] = pauseReason(index, view)
         }
     }
 
     override func addStatus(to report: inout StatusReport, _ view: NodeView) {
-        for (index, backend) in zip(report.backends.indices, view.configuration.backends) {
+        for (index, backend) in scaledBackends(view) where index < report.backends.count {
             guard let rules = backend.autoscale else { continue }
             let agreed = view.core.table.scaling(of: backend.name)
             report.backends[index].autoscale = StatusReport.Autoscale(
@@ -50,6 +51,12 @@ final class Autoscaling: Component {
                 sinceSeconds: agreed.map { Double(max(0, view.wallMs - $0.atMs)) / 1000 },
                 load: decisions[backend.name]?.load, problem: pauseReason(index, view))
         }
+    }
+
+    /// Looks by index, because a backend is expensive to copy.
+    private func scaledBackends(_ view: NodeView) -> [(Int, Configuration.Backend)] {
+        let all = view.configuration.backends
+        return all.indices.filter { all[$0].autoscale != nil }.map { ($0, all[$0]) }
     }
 
     private func pauseReason(_ backend: Int, _ view: NodeView) -> String? {

@@ -18,26 +18,56 @@ struct HeldServers: Sendable, Equatable {
     /// `ServerList.awaitingServers`.
     private var awaiting: Set<String> = []
 
-    /// Records each backend's previous servers: its own, or those of the backend that its frontends used before.
-    /// - Parameter table: the table that the workers used until now.
-    mutating func begin(from before: Configuration, to after: Configuration, table: ServerTable) {
-        let tables = Dictionary(table.backends.map { ($0.name, $0.servers) }, uniquingKeysWith: { first, _ in first })
-        let places = after.formerBackends(in: before)
-        (byBackend, names) = ([:], [:])
-        // A container's former port may belong to another container.
-        for (index, backend) in after.backends.enumerated() where !backend.isDiscovered {
-            self.names[backend.name] = backend.servers.compactMap(\.hostName) + [backend.discovery].compactMap(\.self)
-            // Servers that a backend's rules guard must get no request that has passed other rules.
-            let others = (places[index] ?? []).map { before.backends[$0] }.filter {
-                !$0.hasGuards || $0.requestRules == backend.requestRules
+    /// The part of the work that depends only on the two configurations, and so can be done in the background.
+    struct Plan: Sendable {
+        /// By backend index: its own name, and then those of the backends that its frontends used before.
+        fileprivate var sources: [[String]] = []
+        fileprivate var hostNames: [[HostName]] = []
+
+        init(from before: Configuration, to after: Configuration) {
+            let places = after.formerBackends(in: before)
+            for (index, backend) in after.backends.enumerated() {
+                // Servers that a backend's rules guard must get no request that has passed other rules.
+                let others = (places[index] ?? []).map { before.backends[$0] }.filter {
+                    !$0.hasGuards || $0.requestRules == backend.requestRules
+                }
+                // A container's former port may belong to another container.
+                sources.append(backend.isDiscovered ? [] : [backend.name] + others.map(\.name))
+                hostNames.append(backend.hostNames)
             }
-            let names = [backend.name] + others.map(\.name)
+        }
+
+        /// The indices of the backends that may need previous servers.
+        func undecidedBackends(in list: ServerList, _ answers: [HostName: NameAnswer]) -> [Int] {
+            list.names.indices.filter { index in
+                list.awaitingServers.contains(list.names[index])
+                    || HeldServers.isUndecided(list.backends[index], hostNames[index], answers)
+            }
+        }
+    }
+
+    /// Records the previous servers of these backends.
+    /// - Parameter table: the table that the workers used until now.
+    mutating func begin(_ plan: Plan, table: ServerTable, for backends: [Int]) {
+        (byBackend, names) = ([:], [:])
+        if backends.isEmpty { return }
+        let tables = Dictionary(table.backends.map { ($0.name, $0.servers) }, uniquingKeysWith: { first, _ in first })
+        for index in backends {
+            guard let name = plan.sources[index].first else { continue }
+            names[name] = plan.hostNames[index]
             // A copy of a selected server wouldn't follow a switch.
-            let former = names.lazy.map {
+            let former = plan.sources[index].lazy.map {
                 tables[$0, default: []].filter { $0.usable && $0.weight > 0 && $0.selection == .unrestricted }
             }
-            byBackend[backend.name] = former.first { !$0.isEmpty }
+            byBackend[name] = former.first { !$0.isEmpty }
         }
+    }
+
+    private static func isUndecided(_ own: [ActiveServer], _ names: [HostName], _ answers: [HostName: NameAnswer])
+        -> Bool
+    {
+        own.indices.contains { own[$0].health == .unknown && own[$0].admin == .ready && own[$0].weight > 0 }
+            || names.contains { answers[$0] == nil }
     }
 
     /// `table` with the former servers where they are still needed; forgets them where they aren't.
@@ -53,15 +83,13 @@ struct HeldServers: Sendable, Equatable {
         return completed
     }
 
-    /// The same for one backend, whose entries begin with those of its `own` servers.
-    mutating func complete(_ entries: BackendServers, _ own: [ActiveServer], _ answers: [HostName: NameAnswer])
+    private mutating func complete(_ entries: BackendServers, _ own: [ActiveServer], _ answers: [HostName: NameAnswer])
         -> BackendServers
     {
         guard let former = byBackend[entries.name] else { return entries }
-        var backend = BackendServers(name: entries.name, servers: Array(entries.servers.prefix(own.count)))
+        var backend = entries
         let isUndecided =
-            own.contains { $0.health == .unknown && $0.admin == .ready && $0.weight > 0 }
-            || awaiting.contains(backend.name) || names[backend.name, default: []].contains { answers[$0] == nil }
+            awaiting.contains(backend.name) || Self.isUndecided(own, names[backend.name, default: []], answers)
         if isUndecided, !backend.servers.contains(where: { $0.usable && $0.weight > 0 }) {
             let ids = Set(own.map(\.name))
             backend.servers += former.filter { !ids.contains($0.id) }

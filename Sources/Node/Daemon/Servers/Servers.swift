@@ -1,7 +1,6 @@
 // Servers: gives the data plane its settings and its table of servers, which must change together.
 //
-// The table is published once per tick. A change to one server updates only its entry: rebuilding a table of a thousand
-// servers costs a millisecond, and there may be hundreds of changes a second.
+// `SiteServers` follows each change at once, and the table is published once per tick.
 //
 // On a canary node only the data plane gets the proposed configuration (the candidate). The node itself keeps the agreed
 // one, and can return the data plane to it within one step, before it takes the VIP.
@@ -11,11 +10,13 @@ import NodeConfiguration
 import NodeRollout
 import NodeScout
 import NodeStatus
+import NodeSupport
 import Proxy
 
 struct ServerState {
-    /// The servers of `NodeView.configuration`, with their agreed state.
-    var list: ServerList
+    var site: SiteServers
+    /// Counts the changes of `site`, so that a copy from the background can catch up.
+    var revision: UInt64 = 0
     /// The table of the agreed configuration, also while the workers use a candidate's.
     var table = ServerTable(version: 0, backends: [])
     /// Previous servers that stay in use after a reload.
@@ -27,56 +28,65 @@ struct ServerState {
     var candidate: Candidate?
     var canary: (session: CanarySession?, loading: CanaryProgress.Loading) = (nil, .off)
 
-    fileprivate mutating func adopt(_ ownCheck: Observation) { forced?.adopt(ownCheck, in: list) }
-}
+    /// The servers of `NodeView.configuration`, with their agreed state.
+    var list: ServerList { site.list }
 
-final class Candidate: Sendable {
-    let configuration: Configuration
-    let proxy: ProxySettings
-    let agreedProxy: ProxySettings
-
-    init(_ configuration: Configuration, agreed: Configuration, workers: Int) {
-        self.configuration = configuration
-        proxy = configuration.ownProxySettings(workers: workers)
-        agreedProxy = agreed.ownProxySettings(workers: workers)
-    }
+    fileprivate mutating func adopt(_ ownCheck: Observation) { forced?.adopt(ownCheck, in: site.list) }
 }
 
 final class Servers: Component {
+    /// What the next tick has to publish.
+    private enum Change: Comparable {
+        case none, entries
+        /// Servers may have been added or removed.
+        case list
+    }
+
     private let dataPlane: any DataPlaneDriver
     private let scout: any ScoutDriver
+    private let canaryTask: BackgroundTask<Candidate.Servers>
     @Output private var state: ServerState
-    /// The entries to publish; nil: the whole table.
-    private var stale: Set<ServerList.Position>? { didSet { state.isPublished = stale?.isEmpty == true } }
+    private var unpublished = Change.list
+    /// The candidate's servers must be computed again.
+    private var isCandidateStale = false
+    /// The `revision` at which each backend last changed, and at which all did.
+    private var changedAt: [String: UInt64] = [:]
+    private var rebuiltAt: UInt64 = 0
+    /// What the scout has been told, by backend.
+    private var checked: [String: [ProbeTarget]] = [:]
     private var version: UInt64 = 0
     /// The backends whose panic mode was logged.
     private var panicking: Set<String> = []
     private var restoreError: String?
 
-    init(_ dataPlane: any DataPlaneDriver, _ scout: any ScoutDriver, _ output: Output<ServerState>) {
-        (self.dataPlane, self.scout, _state) = (dataPlane, scout, output)
+    init(_ drivers: Drivers, _ output: Output<ServerState>) {
+        (dataPlane, scout, _state) = (drivers.dataPlane, drivers.scout, output)
+        canaryTask = BackgroundTask("canary", on: drivers.tasks)
     }
 
     override func step(_ event: NodeEvent, _ view: NodeView) {
         switch event {
         case .tick:
             if view.core.isForced != (state.forced != nil) { rebuild(view) }
-            if !state.isPublished { publish(view) }
-        case .core(.tableChanged): rebuild(view)
-        case .core(.serverChanged(let id)):
-            if state.forced == nil { update(id, view.core.table[id]) } else { rebuild(view) }
+            if unpublished != .none { publish(view) }
+            if let candidate = state.candidate { publishServers(of: candidate, view) }
+        case .core(.tableChanged(let backends)):
+            if let backends { refresh(backends, view) } else { rebuild(view) }
+        case .core(.serverChanged(let id)): if state.forced == nil { update(id, view) } else { rebuild(view) }
         case .healthChanged(let changes):
-            if state.candidate != nil { stale = nil }
-            stale?.formUnion(changes.compactMap { ServerID($0.id).flatMap(state.list.position) })
-            guard state.forced != nil else { return }
-            for result in changes.compactMap({ ServerID($0.id).flatMap(ownCheck) }) {
-                state.adopt(result)
-                update(result.server, state.forced?.table[result.server])
+            // The changes include the candidate's own checks.
+            if state.candidate != nil { noteChange(.entries) }
+            for id in changes.compactMap({ ServerID($0.id) }) {
+                if state.forced != nil, let result = ownCheck(of: id) { state.adopt(result) }
+                update(id, view)
             }
-        case .namesResolved, .configurationChanged(.members), .fileAdopted:
-            rebuild(view)
+        case .namesResolved:
+            refresh([], view)
             reconfigureCore(view)
-        case .configurationChanged(.certificates), .configurationChanged(.containers): reconfigureCore(view)
+        case .configurationChanged(.members), .fileAdopted, .configurationChanged(.certificates),
+            .configurationChanged(.containers):
+            if state.forced != nil || state.site.nodes != view.configuration.nodes { rebuild(view) }
+            reconfigureCore(view)
         case .install(let prepared, let source):
             do { try install(prepared, from: source, view) } catch { announce(.installFailed("\(error)")) }
         case .canary(let demand, _) where demand.session != state.canary.session:
@@ -94,77 +104,96 @@ final class Servers: Component {
         if let restoreError { situation.facts.append(FileFact(problem: restoreError)) }
     }
 
-    // MARK: The table
+    // MARK: The list
 
-    private func list(of configuration: Configuration, _ view: NodeView) -> ServerList {
-        ServerList(configuration: configuration.located(by: view.names), table: state.forced?.table ?? view.core.table)
+    private func inputs(_ view: NodeView) -> ServerInputs { view.serverInputs(checks: scout.views) }
+
+    private func noteChange(_ change: Change, of backends: [String] = []) {
+        unpublished = max(unpublished, change)
+        state.isPublished = false
+        state.revision += 1
+        for backend in backends { changedAt[backend] = state.revision }
     }
 
+    private func update(_ id: ServerID, _ view: NodeView) {
+        let inputs = inputs(view)
+        let isPanicNew = state.site.update(id, inputs)
+        noteChange(isPanicNew ? .list : .entries, of: [id.backend])
+    }
+
+    private func refresh(_ backends: [String], _ view: NodeView) {
+        guard state.forced == nil else { return rebuild(view) }
+        let (former, inputs) = (state.list.serversOutOfService, inputs(view))
+        state.site.refresh(backends, of: view.configuration, inputs)
+        recordEndedStates(of: state.list.endedStates(among: former))
+        noteChange(.list, of: backends)
+    }
+
+    /// Covers the whole site. That is needed only for a snapshot, for other members, and on a forced node.
     private func rebuild(_ view: NodeView) {
         state.forced =
             view.core.isForced
             ? ForcedTable(view.core, view.configuration.located(by: view.names), ownCheck: ownCheck) : nil
-        replaceList(with: list(of: view.configuration, view))
-        stale = nil
+        replaceSite(with: SiteServers(view.configuration, inputs(view)))
     }
 
-    /// Every server leaves here, whether by a command, a deploy or the file, and whichever version the leader has.
-    private func replaceList(with list: ServerList) {
-        recordEndedStates(of: list.endedStates(since: state.list))
-        state.list = list
-    }
-
-    private func update(_ id: ServerID, _ record: ServerRecord?) {
-        guard let (position, isPanicNew) = state.list.update(id, record) else { return }
-        if isPanicNew { stale = nil } else { stale?.insert(position) }
+    private func replaceSite(with site: SiteServers) {
+        recordEndedStates(of: site.list.endedStates(since: state.list))
+        announce(.discard(exchange(&state.site, with: site)))
+        noteChange(.list)
+        rebuiltAt = state.revision
+        changedAt = [:]
     }
 
     private func ownCheck(of id: ServerID) -> Observation? {
         scout.views[id.description].map { Observation(server: id, health: $0.verdict.health, reason: $0.reason) }
     }
 
-    private func table(of list: ServerList, _ held: inout HeldServers, _ view: NodeView) -> ServerTable {
+    // MARK: The table
+
+    private func numbered(_ backends: [BackendServers]) -> ServerTable {
         version += 1
-        let table = held.complete(list.table(version: version, ownHealth: ownHealth), of: list, answers: view.names)
-        return list.restrict(table, to: view.core.table.selections)
+        return ServerTable(version: version, backends: backends)
     }
 
-    private func ownHealth(_ name: String) -> CheckVerdict { scout.views[name]?.verdict ?? .unknown }
+    private func table(of site: SiteServers, _ held: inout HeldServers, _ view: NodeView) -> ServerTable {
+        let table = held.complete(numbered(site.entries), of: site.list, answers: view.names)
+        return site.list.restrict(table, to: view.core.table.selections)
+    }
 
     private func publish(_ view: NodeView) {
-        let list = state.list
-        if let stale, state.candidate == nil,
-            !stale.contains(where: { list.isRestricted($0.backend, by: view.core.table.selections) })
-        {
-            version += 1
-            state.table.version = version
-            for position in stale {
-                state.table.backends[position.backend].servers[position.number] = list.entry(
-                    at: position, ownHealth: ownHealth)
-            }
-            for index in Set(stale.map(\.backend)) {
-                let backend = state.table.backends[index]
-                state.table.backends[index] = state.held.complete(backend, list.backends[index], view.names)
-            }
+        let site = state.site
+        let isRebuilt = exchange(&unpublished, with: .none) == .list
+        state.table = table(of: site, &state.held, view)
+        isCandidateStale = state.candidate != nil
+        if state.candidate == nil {
             dataPlane.publish(state.table)
-        } else {
-            state.table = table(of: list, &state.held, view)
-            let preview = state.candidate.map { self.preview(of: $0, view) }
-            dataPlane.publish(preview.map { table(of: $0, view) } ?? state.table)
-            let targets = list.probeTargets(configuration: view.configuration) + (preview?.candidates ?? [])
-            announce(.check(targets, MachineChecks(), for: .servers))
-            if state.canary.loading == .checking, preview?.isChecked == true,
-                state.candidate?.configuration.names.allSatisfy({ view.names[$0] != nil }) == true
-            {
-                state.canary.loading = .ready
-            }
+            state.isPublished = true
         }
-        announce(.serversPublished(isRebuilt: stale == nil))
-        stale = []
-        recordPanics(list)
+        if isRebuilt {
+            updateChecks(of: site)
+            recordPanics(site.list)
+        }
+        announce(.serversPublished(isRebuilt: isRebuilt))
+    }
+
+    private func updateChecks(of site: SiteServers) {
+        var changed: [ProbeTarget] = []
+        var removed: [String] = []
+        var former = exchange(&checked, with: Dictionary(zip(site.list.names, site.targets)) { first, _ in first })
+        for (name, targets) in zip(site.list.names, site.targets) {
+            let before = former.removeValue(forKey: name) ?? []
+            if before == targets { continue }
+            let kept = Set(targets.map(\.id))
+            changed += targets
+            removed += before.map(\.id).filter { !kept.contains($0) }
+        }
+        removed += former.values.joined().map(\.id)
+        if !changed.isEmpty || !removed.isEmpty { scout.changeTargets(changed, removing: removed) }
     }
 
     private func recordPanics(_ list: ServerList) {
+        guard !panicking.isEmpty || list.panics.contains(where: { $0 != nil }) else { return }
         for (name, panic) in zip(list.names, list.panics) {
             if let panic, panicking.insert(name).inserted {
                 record(.panic, BackendFact.text(of: panic, backend: name), about: .backend(name), level: .warning)
@@ -183,37 +212,41 @@ final class Servers: Component {
     private func install(_ prepared: PreparedConfiguration, from source: SettingsSource, _ view: NodeView)
         throws(ProxyError)
     {
-        if !source.isFile, prepared.configuration.docker == nil {
-            try dataPlane.apply(prepared.proxy, nil)
-        } else {
-            var held = state.held
-            if source.isFile {
-                leaveCanary("it reloads its file", view)
-                held.begin(from: view.configuration, to: prepared.configuration, table: state.table)
-            }
-            let list = list(of: prepared.configuration, view)
-            let table = table(of: list, &held, view)
-            if state.candidate != nil, let candidate = prepared.candidate {
-                try dataPlane.apply(candidate.proxy, self.table(of: preview(of: candidate, view), view))
-                announce(.discard(exchange(&state.candidate, with: candidate)))
-            } else {
-                try dataPlane.apply(prepared.proxy, table)
-            }
-            replaceList(with: list)
-            state.table = table
-            state.held = held
+        if source.isFile { leaveCanary("it reloads its file", view) }
+        let site = currentSite(of: prepared, view)
+        var held = state.held
+        if let plan = prepared.holding {
+            held.begin(plan, table: state.table, for: plan.undecidedBackends(in: site.list, view.names))
         }
-        stale = nil
+        let table = table(of: site, &held, view)
+        if state.candidate != nil, let candidate = prepared.candidate {
+            try dataPlane.apply(candidate.proxy, numbered(candidate.firstServers.entries))
+            announce(.discard(exchange(&state.candidate, with: candidate)))
+            canaryTask.discard()
+        } else {
+            try dataPlane.apply(prepared.proxy, table)
+        }
+        replaceSite(with: site)
+        state.table = table
+        state.held = held
         emit(.reconfigure(.settings(prepared.configuration, from: source)))
+    }
+
+    /// The prepared servers, with all that has changed since their preparation began.
+    private func currentSite(of prepared: PreparedConfiguration, _ view: NodeView) -> SiteServers {
+        guard prepared.revision >= rebuiltAt else { return SiteServers(prepared.configuration, inputs(view)) }
+        var site = prepared.servers
+        site.refresh(changedAt.filter { $0.value > prepared.revision }.keys, of: prepared.configuration, inputs(view))
+        return site
     }
 
     /// Tells the core what it has to know of the file, and through it the other nodes.
     private func reconfigureCore(_ view: NodeView) {
         feed(
             .reconfigured(
-                servers: view.configuration.located(by: view.names).serverIDs,
-                digest: UInt64(view.configuration.digest, radix: 16) ?? 0, sections: view.configuration.sectionDigests,
-                leadership: view.configuration.leadershipRules))
+                servers: state.site.ids, digest: UInt64(view.configuration.digest, radix: 16) ?? 0,
+                sections: view.configuration.sectionDigests,
+                leadership: view.configuration.leadershipRules(for: state.site.usedBackends)))
     }
 
     // MARK: The candidate
@@ -222,18 +255,35 @@ final class Servers: Component {
         guard !view.leads, !view.core.isForced else { return state.canary.loading = .left("it became the leader") }
         do {
             let candidate = try result.get()
-            try dataPlane.apply(candidate.proxy, table(of: preview(of: candidate, view), view))
-            (state.candidate, state.canary.loading, stale) = (candidate, .checking, nil)
+            try dataPlane.apply(candidate.proxy, numbered(candidate.firstServers.entries))
+            (state.candidate, state.canary.loading) = (candidate, .checking)
+            canaryTask.discard()
+            noteChange(.entries)
             record(.reload, "canary: this node uses a proposed configuration for some clients")
             announce(.resolve(candidate.configuration.names, for: .servers))
         } catch { state.canary.loading = .refused("\(error)") }
     }
 
+    private func publishServers(of candidate: Candidate, _ view: NodeView) {
+        if let servers = canaryTask.take() {
+            dataPlane.publish(numbered(servers.entries))
+            state.isPublished = !isCandidateStale
+            announce(.check(servers.checks, MachineChecks(), for: .servers))
+            if state.canary.loading == .checking, servers.areKnown { state.canary.loading = .ready }
+        }
+        guard isCandidateStale else { return }
+        isCandidateStale = !canaryTask.start { [agreed = view.configuration, inputs = inputs(view)] in
+            Candidate.Servers(candidate.configuration, agreed: agreed, inputs)
+        }
+    }
+
     private func leaveCanary(_ reason: String, _ view: NodeView) {
         if state.canary.loading == .loading { state.canary.loading = .left(reason) }
         guard let candidate = state.candidate.take() else { return }
-        (state.canary.loading, stale) = (.left(reason), nil)
-        state.table = table(of: state.list, &state.held, view)
+        state.canary.loading = .left(reason)
+        noteChange(.entries)
+        let site = state.site
+        state.table = table(of: site, &state.held, view)
         do {
             try dataPlane.apply(candidate.agreedProxy, state.table)
             record(.reload, "canary: this node uses the agreed configuration again, because \(reason)")
@@ -245,25 +295,19 @@ final class Servers: Component {
             announce(.restart)
         }
         announce(.discard(candidate))
+        announce(.check([], MachineChecks(), for: .servers))
         announce(.resolve([], for: .servers))
     }
+}
 
-    /// The cluster's health doesn't apply to the candidate's new or changed servers, so this node checks them itself.
-    private func preview(of candidate: Candidate, _ view: NodeView) -> ServerPreview {
-        var preview = ServerPreview(
-            from: view.configuration.located(by: view.names), to: candidate.configuration.located(by: view.names),
-            view.core.table, label: "canary")
-        preview.record(scout.views)
-        return preview
-    }
-
-    private func table(of preview: ServerPreview, _ view: NodeView) -> ServerTable {
-        version += 1
-        return preview.table(version: version, selections: view.core.table.selections, ownHealth: ownHealth)
+extension NodeView {
+    func serverInputs(checks: Prober.Views) -> ServerInputs {
+        ServerInputs(table: servers.forced?.table ?? core.table, names: names, checks: checks)
     }
 }
 
 extension Component {
+    /// Every server leaves here, whether by a command, a deploy or the file, and whichever version the leader has.
     func recordEndedStates(of servers: [ActiveServer]) {
         for server in servers {
             record(

@@ -2,8 +2,10 @@
 
 @testable import Gossip
 @testable import NodeAdminAPI
+@testable import NodeConfiguration
 @testable import NodeDaemon
 @testable import NodeFence
+@testable import NodeScout
 @testable import NodeStatus
 @testable import Proxy
 
@@ -26,6 +28,8 @@ final class DaemonSimulation {
     /// By node, the servers of `db` with a session. Clients connect as early, and stay as long, as the proxy lets them.
     private var sessions: [[SocketAddress]] = [[], [], []]
     private var unservedSince: Instant?
+    /// By node, the `ServerState.revision` that was last compared.
+    private var comparedRevisions: [UInt64] = [0, 0, 0]
     /// The VIP's successive owners, each with whether a fault may have caused its turn.
     private var owners: [(id: String, isAfterFault: Bool)] = []
 
@@ -175,6 +179,7 @@ final class DaemonSimulation {
         for (index, node) in cluster.nodes.enumerated() {
             let usable = node.usable("db")
             sessions[index] = node.isRunning ? node.proxyWriters.filter((usable + sessions[index]).contains) : []
+            if node.isRunning { compareServers(of: node, index) }
         }
         let writers = sessions.flatMap { $0 } + (owner?.kernelWriters ?? [])
         if writers.contains(where: { $0 != writers[0] }) { world.fail("one writer: \(writers)") }
@@ -186,6 +191,16 @@ final class DaemonSimulation {
             world.fail("no gap: no node served clients for \(gap)")
         }
         unservedSince = isServing ? nil : unservedSince ?? world.now
+    }
+
+    private func compareServers(of node: SimulatedNode, _ index: Int) {
+        let view = node.view
+        guard view.servers.revision != comparedRevisions[index] else { return }
+        comparedRevisions[index] = view.servers.revision
+        let (site, fresh) = (view.servers.site, SiteServers(view.configuration, view.serverInputs(checks: [:])))
+        if site.list.backends != fresh.list.backends || site.targets != fresh.targets || site.ids != fresh.ids {
+            world.fail("current servers: \(node.id) has \(site.list.backends), not \(fresh.list.backends)")
+        }
     }
 
     private func difference() -> String? {

@@ -13,9 +13,9 @@ enum PathTargets {
     static func servers(_ view: NodeView) -> [SocketAddress] {
         let nodes = view.members.compactMap(view.host)
         var hosts: Set<SocketAddress> = []
-        for (backend, servers) in zip(view.configuration.backends, view.servers.list.backends)
-        where backend.probe.kind != .disabled {
-            hosts.formUnion(servers.lazy.filter { !$0.isSpare }.map { $0.address.at(0) })
+        let backends = view.configuration.backends
+        for (index, servers) in zip(backends.indices, view.servers.list.backends) where backends[index].isChecked {
+            for number in servers.indices where !servers[number].isSpare { hosts.insert(servers[number].address.at(0)) }
         }
         return spread(hosts.subtracting(nodes).filter { !$0.isLoopback })
     }

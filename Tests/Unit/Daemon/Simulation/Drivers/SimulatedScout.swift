@@ -26,7 +26,9 @@ final class SimulatedScout: ScoutDriver {
     var documentChanges: [DocumentChange] = []
     var news: [CertificateOrders.Outcome] = []
     var ends: [String] = []
-    private(set) var targets: [ProbeTarget] = []
+    var targets: [ProbeTarget] { siteTargets + requested }
+    private var siteTargets: [ProbeTarget] = []
+    private var requested: [ProbeTarget] = []
     private(set) var machine = MachineChecks()
     private(set) var wanted: Set<HostName> = []
     private(set) var duty: CertificateOrders.Duty?
@@ -40,10 +42,15 @@ final class SimulatedScout: ScoutDriver {
     }
 
     func setTargets(_ servers: [ProbeTarget], machine: MachineChecks) {
-        (targets, self.machine) = (servers, machine)
-        views = views.filter { id, view in
-            machine.ids.contains(id) || servers.contains { $0.id == id && $0.address == view.address }
-        }
+        (requested, self.machine) = (servers, machine)
+        changeTargets([], removing: [])
+    }
+
+    func changeTargets(_ changed: [ProbeTarget], removing ids: [String]) {
+        let gone = Set(ids + changed.map { $0.id })
+        siteTargets = siteTargets.filter { !gone.contains($0.id) } + changed
+        let addresses = Dictionary(targets.map { ($0.id, $0.address) }) { first, _ in first }
+        views = views.filter { id, view in machine.ids.contains(id) || addresses[id] == view.address }
         recheckMachine()
     }
 

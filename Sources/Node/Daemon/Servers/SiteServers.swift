@@ -1,0 +1,97 @@
+// SiteServers: all that a node derives for each server: its place in the list, its entry for the workers and its health
+// check. Pure.
+//
+// Building it takes longer than a lease on a large site, so a new configuration gets its own in the background. The
+// control thread only updates the servers and backends that have changed.
+
+import Gossip
+import NodeConfiguration
+import NodeScout
+import NodeSupport
+import Proxy
+
+/// What the servers depend on, apart from the configuration.
+struct ServerInputs: Sendable {
+    var table: BackendTable
+    var names: [HostName: NameAnswer] = [:]
+    var checks: Prober.Views = [:]
+
+    func ownHealth(_ name: String) -> CheckVerdict { checks[name]?.verdict ?? .unknown }
+}
+
+struct SiteServers: Sendable {
+    private(set) var list: ServerList
+    /// By backend, without held servers and selections.
+    private(set) var entries: [BackendServers]
+    /// By backend.
+    private(set) var targets: [[ProbeTarget]]
+    /// The configured and discovered servers, sorted.
+    private(set) var ids: [ServerID]
+    /// The nodes whose machines the list knows.
+    let nodes: [Configuration.NodeEntry]
+    /// The backends that clients are routed to.
+    let usedBackends: [UsedBackend]
+    /// The indices of those that come from the file.
+    let routed: Set<Int>
+    private let indices: [String: Int]
+    /// The indices of the backends that have each host name.
+    private var named: [HostName: [Int]] = [:]
+    private var answers: [HostName: NameAnswer]
+
+    init(_ configuration: Configuration, _ inputs: ServerInputs) {
+        let located = configuration.located(by: inputs.names)
+        let list = ServerList(configuration: located, table: inputs.table)
+        self.list = list
+        entries = list.table(version: 0, ownHealth: inputs.ownHealth).backends
+        targets = zip(configuration.backends, list.backends).map { $0.probeTargets(for: $1) }
+        ids = located.serverIDs.sorted()
+        nodes = configuration.nodes
+        usedBackends = configuration.usedBackends.sorted { $0.name < $1.name }
+        routed = configuration.backendsInUse.filter {
+            configuration.backends.indices.contains($0) && !configuration.backends[$0].isDiscovered
+        }
+        indices = Dictionary(zip(list.names, list.names.indices)) { first, _ in first }
+        answers = inputs.names
+        for (index, backend) in configuration.backends.enumerated() {
+            for name in backend.hostNames { named[name, default: []].append(index) }
+        }
+    }
+
+    /// Shares the storage of unchanged checks, which makes comparing them free.
+    mutating func shareTargets(with former: SiteServers) {
+        for (index, name) in list.names.enumerated() {
+            guard let old = former.indices[name], former.targets[old] == targets[index] else { continue }
+            targets[index] = former.targets[old]
+        }
+    }
+
+    /// Follows a change of one server's record or of this node's check of it.
+    /// - Returns: whether that has changed the entries of the whole backend.
+    @discardableResult
+    mutating func update(_ id: ServerID, _ inputs: ServerInputs) -> Bool {
+        guard let (position, isPanicNew) = list.update(id, inputs.table[id]) else { return false }
+        if isPanicNew {
+            entries[position.backend] = list.entries(of: position.backend, ownHealth: inputs.ownHealth)
+        } else {
+            entries[position.backend].servers[position.number] = list.entry(at: position, ownHealth: inputs.ownHealth)
+        }
+        return isPanicNew
+    }
+
+    /// Rebuilds these backends, and those whose host names or evacuations have changed.
+    mutating func refresh(_ backends: some Sequence<String>, of configuration: Configuration, _ inputs: ServerInputs) {
+        let relocated = named.filter { answers[$0.key] != inputs.names[$0.key] }.flatMap(\.value)
+        answers = inputs.names
+        let changed = Set(backends.compactMap { indices[$0] } + relocated)
+        let rebuilt = list.refresh(changed, inputs.table, nodes: nodes) {
+            configuration.backends[$0].located(by: inputs.names)
+        }
+        for index in rebuilt {
+            entries[index] = list.entries(of: index, ownHealth: inputs.ownHealth)
+            targets[index] = configuration.backends[index].probeTargets(for: list.backends[index])
+        }
+        if relocated.contains(where: { configuration.backends[$0].discovery != nil }) {
+            ids = configuration.located(by: inputs.names).serverIDs.sorted()
+        }
+    }
+}
