@@ -31,13 +31,16 @@ from machine import Failure
 
 CASES = [load.name for load in loads.LOADS]
 ONCE = ["syscalls", "idle", "idlenodes", "servers", "sites", "backendrules", "realistic", "containers", "pairs", "kernel"]
+ROUNDS_MAX = 40
+NOISE_MAX = 0.05
 
 
 def arguments():
     parser = argparse.ArgumentParser(
         prog="cluster/bench", description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("--own-records", action="store_true", help=argparse.SUPPRESS)  # released; has no effect
-    parser.add_argument("--rounds", type=int, default=5, help="alternations per load (default 5)")
+    parser.add_argument("--rounds", type=int,
+                        help=f"alternations per load (default 5; for `small` up to {ROUNDS_MAX}, until the noise is below 5%%)")
     parser.add_argument("--seconds", type=int, default=2, help="length of one measurement (default 2)")
     parser.add_argument(
         "--only", metavar="NAMES", help=f"of: {', '.join(CASES + ONCE)} (default: all; comma-separated)")
@@ -52,6 +55,8 @@ def arguments():
     given = parser.parse_args()
     if given.quick:
         given.rounds, given.seconds, given.only = 3, 1, given.only or "small"
+    given.may_extend = given.rounds is None
+    given.rounds = 5 if given.may_extend else given.rounds
     given.only = given.only.split(",") if given.only else CASES + ONCE
     for name in given.only:
         if name not in CASES + ONCE:
@@ -121,8 +126,11 @@ class Bench:
         for _, process in order:
             loads.measured(process, load, 1, self.load_cores, self.work)
         results = {label: [] for label, _ in order}
-        for turn in range(self.given.rounds):
-            machine.progress(f"{load.name}: round {turn + 1} of {self.given.rounds}")
+        rounds = ROUNDS_MAX if self.given.may_extend and load.name == "small" else self.given.rounds
+        for turn in range(rounds):
+            if turn >= self.given.rounds and report.noise(results) < NOISE_MAX:
+                break
+            machine.progress(f"{load.name}: round {turn + 1} of {rounds}")
             for index in range(len(order)):
                 label, process = order[(index + turn) % len(order)]
                 results[label].append(
@@ -231,7 +239,7 @@ def main():
         versions.insert(0, machine.first_line([given.binary, "version"]))
     about = f"{machine.description()}; {', '.join(versions)}"
     print(about)
-    print(f"medians of {given.rounds} rounds of {given.seconds} s; proxy on core {bench.proxy_core}, load and servers on "
+    print(f"medians of {given.rounds}{' or more' if given.may_extend else ''} rounds of {given.seconds} s; proxy on core {bench.proxy_core}, load and servers on "
           f"{','.join(map(str, bench.load_cores))}\n")
     found = report.rows(results, chosen)
     if found:

@@ -5,6 +5,7 @@ round. `best haproxy` is, case by case, the one of haproxy's two configurations 
 """
 
 import json
+import math
 import statistics
 
 HAPROXY = ("haproxy", "haproxy-tuned")
@@ -18,6 +19,21 @@ def ratio(rounds, base, key):
     """Median, lowest and highest of the rounds' ratios to the same rounds of `base`."""
     ratios = sorted(mine[key] / other[key] for mine, other in zip(rounds, base) if other[key])
     return statistics.median(ratios), ratios[0], ratios[-1]
+
+
+def noise(by_proxy):
+    """How far from 1 the median ratio of two equal processes may lie, with 90% confidence, judging by the control."""
+    control = next(name for name in by_proxy if name.endswith("-control"))
+    pairs = zip(by_proxy[control], by_proxy[control.removesuffix("-control")])
+    ratios = sorted(again["cpu"] / first["cpu"] for again, first in pairs if first["cpu"])
+    # The ranks that bound the median, by the sign test.
+    outside = max(0, math.floor((len(ratios) - 1.645 * math.sqrt(len(ratios))) / 2) - 1)
+    return max(abs(ratios[outside] - 1), abs(ratios[-1 - outside] - 1))
+
+
+def marked(row):
+    """A ratio, with a question mark if the noise could explain its distance from 1."""
+    return f'{row["ratio"]:.2f}' + ("" if row["isResolved"] else "?")
 
 
 def best_haproxy(by_proxy):
@@ -39,6 +55,7 @@ def rows(results, loads):
             found.append({
                 "load": load.name, "title": load.title, "proxy": name, "base": base_name, "cpu": median(rounds, "cpu"),
                 "ratio": cpu, "low": low, "high": high, "rate": median(rounds, "rate"),
+                "rounds": len(rounds), "isResolved": rounds is base or name.endswith("-control") or abs(cpu - 1) > noise(by_proxy),
                 "rateRatio": ratio(rounds, base, "rate")[0], "p50": median(rounds, "p50"), "p99": median(rounds, "p99"),
                 "p99Ratio": ratio(rounds, base, "p99")[0], "p999": median(rounds, "p999"),
                 "errors": sum(figures["errors"] for figures in rounds), "body": rounds[-1].get("body")})
@@ -51,10 +68,11 @@ def table(found):
     for row in found:
         lines.append((
             row["load"], row["proxy"] + ("*" if row["proxy"] == row["base"] else ""), f'{row["cpu"]:.2f}',
-            f'{row["ratio"]:.2f}', f'{row["low"]:.2f}–{row["high"]:.2f}', f'{row["rate"]:.0f}',
+            marked(row), f'{row["low"]:.2f}–{row["high"]:.2f}', f'{row["rate"]:.0f}',
             f'{row["rateRatio"]:.2f}', f'{row["p50"] / 1000:.2f}', f'{row["p99"] / 1000:.2f}',
             f'{row["p99Ratio"]:.2f}', f'{row["p999"] / 1000:.2f}', str(row["errors"])))
     text = columns(lines) + "\n* haproxy's better configuration for this load, or nginx where haproxy lacks the feature: what the ratios are to\n"
+    text += "? the control's noise could explain the difference from 1: take more --rounds\n"
     bodies = [(row["load"], row["proxy"], row["body"]) for row in found if row["body"]]
     return text + ("\n" + columns([("load", "proxy", "body"), *bodies]) if bodies else "")
 
@@ -81,7 +99,7 @@ def markdown(found):
         cells.append(f'{triad["cpu"]:.1f} µs' if triad else "")
         cells.append(f'{base["cpu"]:.1f} µs' + {"haproxy-tuned": " (tuned)", "nginx": " (nginx)"}.get(base["proxy"], ""))
         cells.append(f'{nginx["cpu"]:.1f} µs' if nginx else "")
-        cells.append(f'**{triad["ratio"]:.2f}** ({triad["low"]:.2f}–{triad["high"]:.2f})' if triad else "")
+        cells.append(f'**{marked(triad)}** ({triad["low"]:.2f}–{triad["high"]:.2f})' if triad else "")
         cells.append(f'{control["ratio"]:.2f} ({control["low"]:.2f}–{control["high"]:.2f})' if control else "")
         cells.append(f'{triad["p99Ratio"]:.2f}' if triad else "")
         text += "| " + " | ".join(cells) + " |\n"
