@@ -58,7 +58,6 @@ struct BodyBuffers: ~Copyable {
     }
 
     var inUse: Int { lists.pointee.takenCount }
-    var mappedBytes: Int { lists.pointee.mappedBytes }
 
     @inline(__always) func contains(_ buffer: Int32) -> Bool { numbers.contains(buffer) }
 

@@ -76,7 +76,9 @@ extension Worker {
         while true {
             let framer = exchanges[slot].requestFramer
             let announced = exchanges[slot].bodyBytes + framer.plainBytes
-            if framer.isBroken || announced > backends[backend].bodyBytesMax {
+            // The sum may become the size of one chunk, and servers read no more than 63 bits.
+            let isTooLarge = announced > min(backends[backend].bodyBytesMax, UInt64(Int64.max))
+            if framer.isBroken || isTooLarge {
                 setBodyMemory(slot, .none)
                 return refuseRequestBody(slot, framer.isBroken ? framer.refusal : .bodySize)
             }
