@@ -15,7 +15,7 @@ from http.client import HTTPException, HTTPResponse
 from ipaddress import IPv4Network
 from time import monotonic
 
-from chaos.configuration import OFFICE, PORTS
+from chaos.configuration import OFFICE, PORTS, UPLOADS
 from chaos.history import Exchange, History
 from chaos.model import FAILED, HTTP, NODES, Request
 from chaos.servers import background
@@ -33,7 +33,7 @@ INTERVAL, PAUSE = 0.05, 1.0
 CROWD, CROWD_INTERVAL = "10.81.4.0/22", 0.015
 
 PAGES = [
-    *(Request("", "", "shop.test", target) for target in ("/", "/admin/users", "/app/cart", "/?debug=1")),
+    *(Request("", "", "shop.test", target) for target in ("/", "/admin/users", "/app/cart", "/?debug=1", *UPLOADS)),
     Request("", "", "blog.test", "/"),
     Request("", "", "release.test", "/"),
     Request("", "", "box.test", "/"),
@@ -75,7 +75,11 @@ def fetch(connection: socket.socket, exchange: Exchange) -> tuple[str, str, bool
     request = exchange.request
     headers = {"Host": request.host, "X-Number": exchange.number, "Accept-Encoding": "gzip", "Remote-Groups": request.forged}
     headers["Cookie"] = request.group and f"group={request.group}"
-    lines = [f"GET {request.target} HTTP/1.1", *(f"{name}: {value}" for name, value in headers.items() if value), "\r\n"]
+    method, chunks = "GET", ""
+    if size := UPLOADS.get(request.path):
+        method, chunks = "PUT", f"3e8\r\n{'x' * 1000}\r\n" * (size // 1000) + "0\r\n\r\n"
+        headers["Transfer-Encoding"] = "chunked"
+    lines = [f"{method} {request.target} HTTP/1.1", *(f"{name}: {value}" for name, value in headers.items() if value), "", chunks]
     connection.sendall("\r\n".join(lines).encode())
     with HTTPResponse(connection) as response:
         response.begin()
@@ -85,6 +89,8 @@ def fetch(connection: socket.socket, exchange: Exchange) -> tuple[str, str, bool
         words = (gzip.decompress(body) if is_compressed else body).decode().split()
         words[2] = replace(request, target=words[2]).path
         words += ["renewed"] * ("Set-Cookie" in response.headers) + ["gzip"] * is_compressed
+        words += ["repaired"] * (response.getheader("Location") == "/next")
+        words += ["edited"] * (response.getheader("X-Edited") == "yes")
     words += ["marked"] * ("X-Marked" in response.headers)
     return " ".join(words), response.getheader("X-Peer", ""), not response.will_close
 
@@ -103,7 +109,8 @@ def converse(connection: socket.socket, exchange: Exchange) -> tuple[str, str, b
         if not (response := stream.readline()).endswith(b"\n"):
             raise ConnectionError("closed")
     name, peer = response.decode().split()
-    return name, peer, True
+    is_kept = exchange.request.service == "kernel" and not exchange.request.server and peer == connection.getsockname()[0] != VIP
+    return name + " kept" * is_kept, peer, True
 
 
 class Clients:
@@ -166,7 +173,7 @@ class Clients:
                 # An HTTP server may close a connection between requests.
                 if is_http and select.select([connection], [], [], 0)[0]:
                     break
-                exchange = self.history.begin(request if is_http else replace(request, server=outcome), exchange)
+                exchange = self.history.begin(request if is_http else replace(request, server=outcome.split()[0]), exchange)
         except (OSError, HTTPException) as error:
             self.history.end(exchange, FAILED, f"({error})")
         finally:

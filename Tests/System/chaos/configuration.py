@@ -18,10 +18,12 @@ RELEASES = {"blue": 8086, "green": 8087}
 # The containers of box.test have the names of the servers, but run on a host of their own.
 DOCKER_HOST, CONTAINER_PORTS = "10.80.0.23", {"a": 8086, "b": 8087}
 LEADERSHIP_PORT = 7200
+# Version 0.2.1039 doesn't know these settings.
+NEW_SETTINGS = {"backend-rules", "docker", "adaptive", "applications", "keep-source"}
 # `apply` and `reload` turn these on and off.
-SETTINGS = ["compress", "guard", "header", "new-port", "backend-rules", "timeout", "docker", "adaptive"]
-# Version 0.2.1039 doesn't know these.
-NEW_SETTINGS = {"backend-rules", "docker", "adaptive"}
+SETTINGS = ["compress", "guard", "header", "new-port", "timeout", *sorted(NEW_SETTINGS)]
+# The sizes of chunked uploads, by path. Both exceed one buffer, and the second exceeds the limit of "applications".
+UPLOADS, UPLOAD_MAX = {"/app/upload": 20_000, "/app/video": 30_000}, 24 << 10
 
 # The kernel answers a `tcp` check, so a server that stalls stays up.
 CHECK = {"type": "tcp", "interval": "1s", "timeout": "3s", "rise": 1, "fall": 3}
@@ -48,9 +50,16 @@ def sections(facts: Container[str], certificate: Config, blocklist: str) -> Conf
     ]
     routes = [{"host": f"{site}.test", "backend": site} for site in ("wiki", "blog", "release")]
     web: Config = {"backend": "shop", "routes": routes, "rules": rules} | ({"compress": True} if "compress" in facts else {})
-    kernel = {"mode": "tcp", "forward": "kernel"}
-    streams = {"tcp": {"mode": "tcp"}, "kernel": kernel, "db": {"mode": "tcp"}, "kerneldb": kernel, "udp": {"mode": "udp"}}
+    kernel: Config = {"mode": "tcp", "forward": "kernel"}
+    keeping = kernel | ({"keepSource": True} if "keep-source" in facts else {})
+    streams = {"tcp": {"mode": "tcp"}, "kernel": keeping, "db": {"mode": "tcp"}, "kerneldb": kernel, "udp": {"mode": "udp"}}
     reject = [{"fromFile": blocklist, "reject": True}]
+    application: Config = {
+        "bufferBody": f"{UPLOAD_MAX}B",
+        "limits": {"requestBody": f"{UPLOAD_MAX}B"},
+        "waitForServer": "1s",
+        "rules": [{"rewriteLocation": True, "replaceResponseHeaders": {"X-Edited": {"^no$": "yes"}}}],
+    }
     return {
         "adaptive": True if "adaptive" in facts else None,
         "certificates": [certificate],
@@ -65,7 +74,7 @@ def sections(facts: Container[str], certificate: Config, blocklist: str) -> Conf
         ],
         "backends": [
             pool("shop", SITES["shop2" if "new-port" in facts else "shop"]),
-            pool("app", SITES["app"]),
+            pool("app", SITES["app"]) | (application if "applications" in facts else {}),
             pool("wiki", SITES["wiki"]) | ({"rules": login} if "backend-rules" in facts else {}),
             pool("login", SITES["login"]),
             {"name": "release", "check": CHECK, "servers": [{"id": "blue", "address": f"{ROUTER}:{RELEASES['blue']}"}]},

@@ -9,7 +9,7 @@ from collections.abc import Callable, Container
 from dataclasses import dataclass
 from urllib.parse import parse_qs, unquote
 
-from chaos.configuration import SERVERS
+from chaos.configuration import SERVERS, UPLOAD_MAX, UPLOADS
 
 # No response: the connection was refused, reset or closed, or timed out.
 FAILED = "failed"
@@ -94,7 +94,12 @@ def web(request: Request, facts: Facts) -> set[str]:
         site, path = "app", path.removeprefix("/app")
     if site == "shop" and "new-port" in facts:
         site = "shop2"
-    extras = f" group={request.group} renewed" * (site == "wiki") + " gzip" * ("compress" in facts)
+    upload, is_assisted = UPLOADS.get(request.path, 0), site == "app" and "applications" in facts
+    if is_assisted and upload > UPLOAD_MAX:
+        return {"413"}
+    extras = f" {'collected' if is_assisted else 'chunked'}={upload}" * bool(upload)
+    extras += f" group={request.group} renewed" * (site == "wiki") + " gzip" * ("compress" in facts)
+    extras += " repaired edited" * is_assisted
     return {f"{server} {site} {path}{extras}" for server in servers} or {"503"}
 
 
@@ -118,7 +123,10 @@ def outcomes(request: Request, facts: Facts) -> set[str]:
         return {response + " marked" * ("header" in facts) for response in responses}
     if request.server:
         return session(request, facts)
-    return {FAILED} if f"listed {request.client}" in facts else usable(facts)
+    if f"listed {request.client}" in facts:
+        return {FAILED}
+    is_kept = request.service == "kernel" and request.client not in NODES and "keep-source" in facts
+    return {server + " kept" * is_kept for server in usable(facts)}
 
 
 def candidates(request: Request, facts: Facts) -> set[str]:

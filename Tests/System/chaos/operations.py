@@ -9,7 +9,8 @@ import math
 import random
 import signal
 import time
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Iterator, Sequence
+from contextlib import contextmanager
 from dataclasses import dataclass
 from pathlib import Path
 
@@ -91,8 +92,17 @@ def is_lost_in_failover(start: float) -> Callable[[Exchange], bool]:
 # Changes of the configuration.
 
 
+@contextmanager
+def toggling(world: World, settings: set[str]) -> Iterator[None]:
+    """The block changes these settings. Turning `keepSource` off ends the flows that have their client's address."""
+    ends_flows = "keep-source" in settings & world.facts
+    excusing = world.history.excusing(lambda one: ends_flows and one.request.service == "kernel", limit=math.inf)
+    with excusing, world.history.toggling(*settings):
+        yield
+
+
 def agree(world: World, changed: set[str], *command: str) -> None:
-    with world.history.toggling(*changed):
+    with toggling(world, changed):
         world.cluster.config |= world.sections()
         words = command or ("apply", str(world.cluster.save()), "--yes", "--no-canary")
         result = json.loads(world.command(*words, "--overwrite", "--json"))
@@ -114,7 +124,7 @@ def canary(world: World, setting: str) -> None:
     """Applies a change under enough traffic for a canary, which takes a minute."""
     unless(is_unknown(world, {setting}))
     # A busy machine can double a response time of a millisecond, and the canary would rightly fail.
-    with world.servers.responding_after(0.3), world.clients.crowd(), world.history.toggling(setting):
+    with world.servers.responding_after(0.3), world.clients.crowd(), toggling(world, {setting}):
         # The owner judges by its recent traffic whether a canary is possible.
         time.sleep(20)
         world.cluster.config |= world.sections()
@@ -129,7 +139,7 @@ def canary(world: World, setting: str) -> None:
 def reload(world: World, setting: str) -> None:
     """Edits the file on every node."""
     unless(is_unknown(world, {setting}) or world.has("away"))
-    with world.history.toggling(setting):
+    with toggling(world, {setting}):
         world.cluster.config |= world.sections()
         for node in world.nodes:
             node.configure()

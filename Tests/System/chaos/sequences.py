@@ -2,8 +2,8 @@
 
 SEQUENCES = {
     "changes": """
-        apply header, blocklist far, handover standby, canary timeout, mistake login-path, rollback, damage-list, heal,
-        ban near tool, reload new-port, stall owner, circle
+        apply header, reload keep-source, blocklist far, handover standby, canary timeout, mistake login-path, rollback,
+        damage-list, heal, ban near tool, reload new-port, stall owner, circle
     """,
     "servers": """
         name b, container b, crash-agent, drain b, drain b, evacuate-server b, fail-server a reject, deploy handover, heal,

@@ -8,6 +8,7 @@ from contextlib import contextmanager, suppress
 from functools import partial
 from typing import BinaryIO
 
+from chaos.configuration import SERVERS, SITES
 from chaos.history import History
 from harness import Host
 
@@ -19,6 +20,19 @@ def background(work: Callable[[], object]) -> threading.Thread:
     thread = threading.Thread(target=work, daemon=True)
     thread.start()
     return thread
+
+
+def read_body(headers: dict[str, str], stream: BinaryIO) -> str:
+    """Says how the body came, and how large it was."""
+    if length := headers.get("content-length"):
+        return f" collected={len(stream.read(int(length)))}"
+    if "transfer-encoding" not in headers:
+        return ""
+    total = 0
+    while size := int(stream.readline().strip() or "0", 16):
+        total += len(stream.read(size + 2)) - 2
+    stream.readline()
+    return f" chunked={total}"
 
 
 class Servers:
@@ -83,7 +97,9 @@ class Servers:
         elif "x-number" in headers:
             self.history.arrive(int(headers["x-number"]), name)
             group = f" group={headers.get('remote-groups')}" * (site == "wiki")
-            extra, body = f"X-Peer: {peer}\r\n", f"{name} {site} {target}{group}".ljust(3000)
+            extra, body = f"X-Peer: {peer}\r\n", f"{name} {site} {target}{read_body(headers, stream)}{group}".ljust(3000)
+            if site == "app":
+                extra += f"Location: http://{SERVERS[name]}:{SITES[site]}/next\r\nX-Edited: no\r\n"
         if site.startswith("shop"):
             while (sickness := self.sickness.get(name)) == "hangs":
                 time.sleep(0.05)

@@ -29,6 +29,7 @@ from chaos.servers import Servers
 from chaos.watch import StatusWatch
 from harness import VIP, Cluster, Config, Host, Node, Ownership, program
 from harness.docker import StandIn, labels
+from harness.kernel import route_replies
 from harness.network import TIMEOUT, NoResponseError, Word, run
 
 Value = TypeVar("Value")
@@ -51,7 +52,7 @@ class World:
     def __init__(self, cluster: Cluster, previous: Path | None, seed: int) -> None:
         self.cluster, self.binary, self.previous = cluster, cluster.binary, previous
         self.is_current = is_current(self.binary)
-        self.history = History(FIRST_FACTS | ({"docker", "adaptive"} if self.is_current else set()))
+        self.history = History(FIRST_FACTS | ({"docker", "adaptive", "applications"} if self.is_current else set()))
         self.facts, self.judge, self.servers = self.history.facts, Judge(self.history), Servers(self.history)
         self.nodes = cluster.add_nodes()
         self.hosts: dict[str, Host] = {node.name: node for node in self.nodes}
@@ -80,6 +81,9 @@ class World:
         far.ip("link set eth0 up", *(f"address add {ADDRESSES[name]}/24 dev eth0" for name in ("far", "abroad")))
         far.ip("route add default via 10.81.0.1", f"route add local {CROWD} dev lo")
         self.router.ip(f"route add {CROWD} via {ADDRESSES['far']}")
+        for name in SERVERS:
+            self.hosts[name].ip(f"route add default via {ROUTER}")
+            route_replies(self.hosts[name], PORTS["kernel"], {VIP: [node.address for node in self.nodes]})
         cluster.client.ip(f"address add {ADDRESSES['near']}/24 dev eth0")
         cluster.client.run("sysctl", *(f"net.ipv4.conf.{name}.accept_redirects=0" for name in ("all", "eth0"))).expect()
         for node in self.nodes:

@@ -34,6 +34,16 @@ def send(pids: list[int], number: int) -> None:
             os.kill(pid, number)
 
 
+def route_replies(server: Host, port: int, nodes: dict[str, list[str]]) -> None:
+    """Does what kernel.md tells a server of `keepSource` to do. `nodes` has each VIP with the nodes' addresses of its family."""
+    marking = f"meta l4proto {{ tcp, udp }} th sport {port} meta mark set 1"
+    server.run("nft", f"table inet replies {{ chain out {{ type route hook output priority -150; {marking}; }}; }}").expect()
+    for vip, addresses in nodes.items():
+        routes = [f"default via {vip}", *(f"throw {address}" for address in addresses)]
+        for command in ["rule add fwmark 1 lookup 100", *(f"route add {route} table 100" for route in routes)]:
+            server.run("ip", "-6" if ":" in vip else "-4", *command.split()).expect()
+
+
 class Forwarding:
     def __init__(self, cluster: Cluster) -> None:
         self.cluster = cluster
@@ -60,18 +70,11 @@ class Forwarding:
 
     def route_back(self, *names: str, has_ipv6: bool = False) -> None:
         """Gives these servers the routes that `keepSource` needs."""
-        families = [("-4", VIP, [node.address for node in self.cluster.nodes])]
+        nodes = {VIP: [node.address for node in self.cluster.nodes]}
         if has_ipv6:
-            families.append(("-6", VIP6, [f"fd80::{number}" for number in (4, 5, 6)]))
-        marking = f"meta l4proto {{ tcp, udp }} th sport {PORT} meta mark set 1"
-        for host in (self.hosts[name] for name in names):
-            host.run(
-                "nft", f"table inet replies {{ chain out {{ type route hook output priority -150; {marking}; }}; }}"
-            ).expect()
-            for flag, vip, nodes in families:
-                routes = [f"default via {vip}", *(f"throw {node}" for node in nodes)]
-                for command in ["rule add fwmark 1 lookup 100", *(f"route add {route} table 100" for route in routes)]:
-                    host.run("ip", flag, *command.split()).expect()
+            nodes[VIP6] = [f"fd80::{number}" for number in (4, 5, 6)]
+        for name in names:
+            route_replies(self.hosts[name], PORT, nodes)
 
     @staticmethod
     def frontend(mode: str, **keys: object) -> Config:
