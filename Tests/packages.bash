@@ -14,7 +14,9 @@ forSystemTests=(haproxy nginx wrk jq nghttp=nghttp2-client hey pebble ab=apache2
     /usr/share/doc/python3-venv=python3-venv shellcheck)
 forSlowTests=(lintian rpmbuild=rpm rpmlint logrotate setfacl=acl prometheus prometheus-haproxy-exporter slapd
     postfix dovecot=dovecot-imapd ansible-playbook=ansible-core
-    pg_ctlcluster=postgresql etcd=etcd-server mariadbd=mariadb-server rsync lsof socat sshd=openssh-server ssh=openssh-client)
+    pg_ctlcluster=postgresql etcd=etcd-server mariadbd=mariadb-server rsync lsof socat sshd=openssh-server ssh=openssh-client
+    /usr/lib/nginx/modules/ngx_stream_module.so=libnginx-mod-stream /usr/bin/django-admin=python3-django
+    /usr/bin/gunicorn=gunicorn /usr/share/doc/libapache2-mod-php=libapache2-mod-php rsyslogd=rsyslog)
 # PROGRAM=VERSION. Each is installed into .build/PROGRAM.
 fromConda=(oauth2-proxy=7.15.1 traefik=3.7.1 docker-compose=5.5.1)
 
