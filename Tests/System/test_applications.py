@@ -1,6 +1,8 @@
 """The keys that applications rely on: upload limits, collected bodies, waits for a server, and repaired responses."""
 
 import http.client
+import re
+import resource
 import socket
 import threading
 from concurrent.futures import ThreadPoolExecutor
@@ -11,7 +13,7 @@ from zlib import crc32
 
 import pytest
 
-from harness import wait
+from harness import program, wait
 from harness.network import TIMEOUT
 
 APP = 8080
@@ -37,6 +39,12 @@ class Application(BaseHTTPRequestHandler):
         self.end_headers()
         self.wfile.write(text)
 
+    def do_GET(self):
+        """Accepts an upgrade, and echoes one line."""
+        self.wfile.write(b"HTTP/1.1 101 Switching Protocols\r\nConnection: Upgrade\r\nUpgrade: websocket\r\n\r\n")
+        self.wfile.write(self.rfile.readline())
+        self.close_connection = True
+
     def log_message(self, *_):
         pass
 
@@ -58,13 +66,13 @@ class Stage:
             self.server.server_close()
         self.server = None
 
-    def start(self, frontend=None, sections=None, **keys):
+    def start(self, frontend=None, sections=None, others=(), **keys):
         self.start_application()
         self.cluster.start(
             vip=None,
             workers=1,
             frontends=[{"name": "http", "port": 80, "backend": "app"} | (frontend or {})],
-            backends=[{"name": "app", "servers": [f"127.0.0.1:{APP}"]} | keys],
+            backends=[{"name": "app", "servers": [f"127.0.0.1:{APP}"]} | keys, *others],
             **(sections or {}),
         )
 
@@ -122,13 +130,44 @@ def test_a_collected_body_gets_its_length_and_a_larger_one_streams(stage):
             assert stage.node.run("sh", "-c", command).expect() == expected
 
 
+def test_grpc_and_upgrades_are_never_held(stage):
+    stage.node.spawn("grpc", *program("grpc_server"), "127.0.0.1:50051")
+    grpc = {"name": "grpc", "servers": ["127.0.0.1:50051"], "http2": True, "bufferBody": "1MiB"}
+    stage.start({"http2": True, "routes": [{"path": "/shop.Shop", "backend": "grpc"}]}, others=[grpc], bufferBody="1MiB")
+    stage.node.run(*program("grpc_dialog"), "127.0.0.1:80").expect()
+    with stage.connect() as client, client.makefile("rb") as stream:
+        client.sendall(b"GET / HTTP/1.1\r\nHost: a\r\nConnection: Upgrade\r\nUpgrade: websocket\r\n\r\n")
+        assert b" 101 " in stream.readline()
+        client.sendall(b"ping\n")
+        assert b"ping\n" in stream
+
+
+def test_a_collection_keeps_its_framing_through_a_reload(stage):
+    """The next request on the connection shows that the proxy and the server agree on the end of the body."""
+    stage.start(bufferBody="1MiB")
+    body, head = content(100_000), b"POST / HTTP/1.1\r\nHost: a\r\nTransfer-Encoding: chunked\r\n\r\n"
+    message = head + b"".join(b"%x;a=b\r\n%b\r\n" % (len(chunk), chunk) for chunk in [*chunks(body), b""])
+    frontend, backend = stage.cluster.config["frontends"][0], stage.cluster.config["backends"][0]
+    for keys, length in [({"bufferBody": "2MiB"}, len(body)), ({"bufferBody": "0B"}, None), ({"name": "renamed"}, len(body))]:
+        stage.node.reload().expect()
+        with stage.connect() as client, client.makefile("rb") as stream:
+            client.sendall(message[:50_000])
+            wait("the first half", lambda: stage.node.get(f"{stage.node.url}/metrics").count("\ntriad_requests_in_flight 1\n"))
+            changed = backend | keys
+            stage.node.reload(frontends=[frontend | {"backend": changed["name"]}], backends=[changed]).expect()
+            client.sendall(message[50_000:] + b"POST / HTTP/1.1\r\nHost: a\r\nContent-Length: 1\r\nConnection: close\r\n\r\n!")
+            bodies = re.findall(r"\r\n\r\n(\w+ \d+)", stream.read().decode())
+            assert bodies == [f"{length} {crc32(body)}", f"1 {crc32(b'!')}"], keys
+
+
 def test_slow_uploads_stay_within_the_bound_while_a_visitor_is_served(stage):
     def resident():
         return max(int(Path(f"/proc/{pid}/statm").read_text().split()[1]) * 4_096 for pid in stage.node.pids())
 
+    resource.setrlimit(resource.RLIMIT_NOFILE, (resource.getrlimit(resource.RLIMIT_NOFILE)[1],) * 2)
     stage.start(bufferBody="1MiB")
     before, body = resident(), content(500_000)
-    uploads = [stage.connect() for _ in range(900)]
+    uploads = [stage.connect() for _ in range(1_000)]
     for upload in uploads:
         upload.setblocking(False)
         upload.send(b"POST / HTTP/1.1\r\nHost: a\r\nContent-Length: 1000000\r\n\r\n" + body)
