@@ -243,7 +243,10 @@ class Triad(Proxy):
         backend = {"name": "app", "servers": list(self.case.pool)} | extra
         others = [{"name": name, "servers": [B]} for name in ("a", "api", "sso") if f'"{name}"' in self.row.triad]
         sections = {"frontends": [frontend], "backends": [backend, *others]}
-        if self.row.place != "Commands":
+        if self.row.place == "Commands":
+            # A request is held for as long as `triad apply` takes.
+            backend["timeouts"] = {"server": "5m"}
+        else:
             keys = parse(self.row.triad.replace("/var/log/triad/access.log", str(self.log)))
             {"On a frontend": frontend, "At the top level": sections}.get(self.row.place, backend).update(keys)
         if "redirect" in frontend:
