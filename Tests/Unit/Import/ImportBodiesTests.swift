@@ -18,6 +18,20 @@ import Testing
         #expect(limited.limits.requestBodyBytesMax == 1_000 && limited.requestRules.isEmpty)
     }
 
+    @Test(arguments: [
+        ("http-request wait-for-body time 1s if METH_POST", "bufferBody"),
+        ("http-response replace-value Cache-Control ^public$ private", "replaceResponseHeaders"),
+        (
+            #"http-response replace-header Location ^http://10.0.0.21/(.*)$ https://%[hdr(host)]/\1"#,
+            "rewriteLocation: true"
+        ),
+    ])
+    func anUnconvertedLineNamesItsKey(line: String, key: String) throws {
+        let result = try convert(backend("\(line)\n  server a 10.0.0.21:80"))
+        let note = try outcome(result, String(line.prefix(20)))
+        #expect("\(note)".contains(key))
+    }
+
     @Test func aReplacementCoversTheWholeValue() throws {
         let rules = try settings(#"http-response replace-header Set-Cookie (id=.*) \1;Secure"#).requestRules
         let replacement = try #require(rules.first?.replacements.first)

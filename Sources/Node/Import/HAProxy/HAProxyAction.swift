@@ -114,6 +114,8 @@ struct HAProxyAction {
             spares = words.read() != nil
         case "http-response" where verb == "replace-header", "http-after-response" where verb == "replace-header":
             self.init(replacing: &words)
+        case "http-response" where verb == "replace-value", "http-after-response" where verb == "replace-value":
+            self.init(unreplaced: words, why: "rules edit a header's whole line, not each value of a list")
         case "http-response", "http-after-response":
             self.init(change: &words, "Response", context)
             isAfterResponse = words.keyword == "http-after-response"
@@ -169,6 +171,8 @@ struct HAProxyAction {
         case "set-nice", "wait-for-handshake":
             self.init(
                 skipping: &words, needless: "Triad has no request priorities, and always waits for the TLS handshake")
+        case "wait-for-body":
+            self.init(lost: "a backend collects the bodies of all its requests or of none; set its bufferBody")
         case "disable-l7-retry":
             self.init(lost: "Triad retries requests that are safe to repeat; retries: { max: 0 } disables this")
         case "set-src" where Self.trustsForwardedFor(words.line.words):
@@ -315,9 +319,16 @@ struct HAProxyAction {
         fields = [ImportDraft.Rule.Field(key: "\(kind)\(message)Headers", name: name, value: value)]
     }
 
+    /// An edit of a response header that can't be converted.
+    private init(unreplaced words: ImportWords, why: String) {
+        let isRedirect = ["location", "refresh"].contains(words.rest.dropFirst().first?.lowercased() ?? "")
+        let repair = "a rule with rewriteLocation: true repairs redirects to a server's own address; otherwise "
+        self.init(lost: "\(why); \(isRedirect ? repair : "")see replaceResponseHeaders")
+    }
+
     /// `replace-header NAME PATTERN FORMAT` for a response. haproxy replaces the whole value, wherever the pattern matches.
     private init(replacing words: inout ImportWords) {
-        self.init(lost: "the pattern or the value can't be converted; see replaceResponseHeaders")
+        self.init(unreplaced: words, why: "the pattern or the value can't be converted")
         let arguments = Array(words.rest.dropFirst())
         guard arguments.count == 3, token(arguments[0][...]) != nil,
             !Configuration.RequestRule.ownFields.contains(arguments[0].lowercased()),
