@@ -1,6 +1,9 @@
 // Rewrite+Location: repairs a server's redirect. `origin` removes a scheme and host that the client can't use, and
 // `location` puts back the path prefix that a rule stripped or replaced. Pure except for buffers. RFC 9110, 10.2.2.
 
+/// A response header with a URL that the client goes to.
+enum RedirectHeader { case location, refresh }
+
 /// What a server may call itself in a redirect, and how its client has come.
 struct RedirectOrigin {
     /// The client's Host and the server's, as `KeptTexts.host` and `sentHost`.
@@ -16,10 +19,11 @@ extension Rewrite {
     /// false, and writes nothing, unless the Location names the server, or leads an HTTPS client to its site without TLS.
     /// - Parameter head: a complete head that the proxy wrote, so each line ends with CR LF.
     static func origin(
-        _ head: BufferRange, _ origin: RedirectOrigin, _ pool: borrowing BufferPool, into writer: inout HeadWriter
+        _ head: BufferRange, in header: RedirectHeader = .location, _ origin: RedirectOrigin,
+        _ pool: borrowing BufferPool, into writer: inout HeadWriter
     ) -> Bool {
         pool.bytes(head) { bytes in
-            guard let value = locationValue(bytes), let authority = authority(bytes, value),
+            guard let value = url(of: header, in: bytes), let authority = authority(bytes, value),
                 isWrong(bytes, value, authority, origin, pool)
             else { return false }
             let path = authority.upperBound
@@ -58,10 +62,11 @@ extension Rewrite {
     /// has no Location that points into the application.
     /// - Parameter head: as for `origin`, which comes first.
     static func location(
-        _ head: BufferRange, _ kept: KeptTexts, _ pool: borrowing BufferPool, into writer: inout HeadWriter
+        _ head: BufferRange, in header: RedirectHeader = .location, _ kept: KeptTexts, _ pool: borrowing BufferPool,
+        into writer: inout HeadWriter
     ) -> Bool {
         pool.bytes(head) { bytes in
-            guard let value = locationValue(bytes) else { return false }
+            guard let value = url(of: header, in: bytes) else { return false }
             var pathStart = value.lowerBound
             if let authority = authority(bytes, value) {
                 guard isSite(kept.text(in: KeptTexts.host, pool), bytes, authority, pool) else { return false }
@@ -127,7 +132,30 @@ extension Rewrite {
 
     private static func isStandard(_ port: Int?) -> Bool { port == nil || port == 80 || port == 443 }
 
-    private static func locationValue(_ bytes: Span<UInt8>) -> Range<Int>? { value(after: "location:", in: bytes) }
+    static func url(of header: RedirectHeader, in bytes: Span<UInt8>) -> Range<Int>? {
+        if header == .location { return value(after: "location:", in: bytes) }
+        guard let refresh = value(after: "refresh:", in: bytes) else { return nil }
+        return url(inRefresh: refresh, bytes)
+    }
+
+    /// The URL in `5; url=URL`. Browsers also accept a comma, quotes around the URL, and a URL without `url=`.
+    private static func url(inRefresh value: Range<Int>, _ bytes: Span<UInt8>) -> Range<Int>? {
+        let end = value.upperBound
+        var at = value.lowerBound
+        while at < end, bytes[at] != UInt8(ascii: ";"), bytes[at] != UInt8(ascii: ",") { at += 1 }
+        guard at < end else { return nil }
+        var url = Bytes.trimmed(bytes, at + 1..<end)
+        if let sign = Bytes.find(UInt8(ascii: "="), bytes, url),
+            Bytes.equal(bytes, Bytes.trimmed(bytes, url.lowerBound..<sign), "url")
+        {
+            url = Bytes.trimmed(bytes, sign + 1..<end)
+        }
+        if url.isEmpty { return nil }
+        let first = bytes[url.lowerBound]
+        guard first == UInt8(ascii: "'") || first == UInt8(ascii: "\"") else { return url }
+        let quoted = url.lowerBound + 1..<end
+        return quoted.lowerBound..<(Bytes.find(first, bytes, quoted) ?? end)
+    }
 
     /// The value of a header in a head that the proxy wrote.
     /// - Parameter name: in lower case, with its colon.

@@ -68,9 +68,8 @@ extension Worker {
     /// `head` overflows. Returns false if the response has been replaced with an error.
     @inline(__always) mutating func changeResponse(_ slot: ExchangeSlot, _ head: inout HeadWriter) -> Bool {
         guard exchanges[slot].rules.isActive else { return true }
-        if !exchanges[slot].rules.hosts.isEmpty, !head.overflowed { changeOrigin(slot, &head) }
-        changeLocation(slot, &head, of: .backend)
-        changeLocation(slot, &head, of: .frontend)
+        repairRedirect(slot, &head, in: .location)
+        repairRedirect(slot, &head, in: .refresh)
         guard exchanges[slot].rules.replacements.isEmpty || head.overflowed || replaceValues(slot, &head) else {
             return false
         }
@@ -123,9 +122,16 @@ extension Worker {
         if !cookies.isEmpty { Rewrite.renew(cookies: cookies, in: &head, buffers) }
     }
 
+    @inline(__always)
+    private mutating func repairRedirect(_ slot: ExchangeSlot, _ head: inout HeadWriter, in header: RedirectHeader) {
+        if !exchanges[slot].rules.hosts.isEmpty, !head.overflowed { changeOrigin(slot, &head, in: header) }
+        changeLocation(slot, &head, in: header, of: .backend)
+        changeLocation(slot, &head, in: header, of: .frontend)
+    }
+
     /// Repairs the scheme and host of a redirect.
-    private mutating func changeOrigin(_ slot: ExchangeSlot, _ head: inout HeadWriter) {
-        guard buffers.bytes(head.written(), { Rewrite.value(after: "location:", in: $0) }) != nil else { return }
+    private mutating func changeOrigin(_ slot: ExchangeSlot, _ head: inout HeadWriter, in header: RedirectHeader) {
+        guard buffers.bytes(head.written(), { Rewrite.url(of: header, in: $0) }) != nil else { return }
         let server = Int(links[exchanges[slot].link].server)
         var changed = HeadWriter(buffers, buffers.acquire())
         if let name = serverNames[server].host { for byte in name.utf8 { changed.append(buffers, byte: byte) } }
@@ -133,17 +139,20 @@ extension Worker {
             hosts: exchanges[slot].rules.hosts, isClientSecure: exchanges[slot].rules.isClientSecure,
             server: servers[server].address, serverName: changed.written())
         let start = changed.at
-        let isChanged = Rewrite.origin(head.written(), origin, buffers, into: &changed)
+        let isChanged = Rewrite.origin(head.written(), in: header, origin, buffers, into: &changed)
         if isChanged { replace(&head, with: changed, from: start) }
         buffers.release(changed.buffer)
     }
 
     /// Maps a redirect back under the prefix that the client used, if a rule has `locationPrefix`.
-    private mutating func changeLocation(_ slot: ExchangeSlot, _ head: inout HeadWriter, of stage: RuleStage) {
+    private mutating func changeLocation(
+        _ slot: ExchangeSlot, _ head: inout HeadWriter, in header: RedirectHeader, of stage: RuleStage
+    ) {
         let kept = exchanges[slot].rules.locations[Int(stage.rawValue)]
         guard !kept.isEmpty, !head.overflowed else { return }
         var changed = HeadWriter(buffers, buffers.acquire())
-        if Rewrite.location(head.written(), kept, buffers, into: &changed) { replace(&head, with: changed) }
+        let isChanged = Rewrite.location(head.written(), in: header, kept, buffers, into: &changed)
+        if isChanged { replace(&head, with: changed) }
         buffers.release(changed.buffer)
     }
 

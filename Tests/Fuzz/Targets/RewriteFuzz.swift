@@ -8,6 +8,7 @@ enum RewriteFuzz {
         let line = String(decoding: input.prefix { Bytes.isText($0) && $0 < 128 }.prefix(1_000), as: UTF8.self)
         try captures(line)
         try location(line)
+        try refresh(line)
         try identity(input)
     }
 
@@ -71,6 +72,15 @@ enum RewriteFuzz {
         let value = String(decoding: lines[1].dropFirst("Location:".count).drop(while: Bytes.isSpace), as: UTF8.self)
         let origin = /(?i)(https?:)?\/\/a\.example\.?(:[0-9]*)?\/app/
         try require(value.hasPrefix("/app") || value.prefixMatch(of: origin) != nil, "\(line) becomes \(value)")
+    }
+
+    /// The input is a Refresh header. Its URL stays within the line, because the repairs replace only that range.
+    private static func refresh(_ line: String) throws {
+        let head = ContiguousArray("HTTP/1.1 200 OK\r\nRefresh: \(line)\r\n\r\n".utf8)
+        guard let url = Rewrite.url(of: .refresh, in: head.span) else { return }
+        let lineEnd = head.count - 4
+        try require(
+            url.lowerBound > lineEnd - line.utf8.count && url.upperBound <= lineEnd, "\(line) has a URL at \(url)")
     }
 
     /// The input is the header lines of a login service's response.
