@@ -141,6 +141,11 @@ package struct ForwardingPlan: Sendable, Equatable {
         services.filter { $0.keepsSource && !$0.port.isUDP }.flatMap(servers)
     }
 
+    /// A server's reply to a node, or to itself, wouldn't pass the owner. So those clients get a VIP, even with `keepsSource`.
+    func needsVIPAsSource(_ flow: KernelFlow) -> Bool {
+        members.contains(flow.clientAddress.at(0)) || flow.clientAddress.hasSameHost(as: flow.path.back.address)
+    }
+
     /// One of its backends has a selected server, so a server that the plan doesn't list may have no flows either.
     func isExclusive(_ service: Service) -> Bool { service.backends.contains { pools[$0]?.isExclusive == true } }
 

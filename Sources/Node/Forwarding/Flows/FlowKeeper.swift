@@ -386,10 +386,21 @@ struct FlowKeeper: ~Copyable {
         // The new plan starts a pass.
         if isPlanChanging { return }
         if bans.contains(client) { return end(flow, .banned) }
-        let hasValidSource = ledger.isVIP(flow.sourceAddress) || mayKeepSource(flow)
-        if ledger.route(of: flow.path)?.allows(client, isReused: isReused) != true || !hasValidSource {
+        let isSourceValid = hasValidSource(flow, isReused: isReused)
+        if ledger.route(of: flow.path)?.allows(client, isReused: isReused) != true || !isSourceValid {
             end(flow, .evicted)
         }
+    }
+
+    /// An open TCP flow outlives a change of `keepsSource`. A UDP flow may never end by itself, so it must begin again.
+    private mutating func hasValidSource(_ flow: KernelFlow, isReused: Bool) -> Bool {
+        guard ledger.isVIP(flow.sourceAddress) else {
+            let isOpenTCP = !flow.path.isUDP && young.record(of: flow) == nil
+            return mayKeepSource(flow) || flow.keepsSource && isOpenTCP
+        }
+        guard flow.path.isUDP, !flow.keepsSource, let route = ledger.route(of: flow.path) else { return true }
+        let awaitsFirstReply = route.isDNS && !isReused
+        return !route.keepsSource || awaitsFirstReply || ledger.plan.needsVIPAsSource(flow)
     }
 
     /// Removes a flow, and tells its client and its server. A client that is still connecting gets a new flow with its next SYN.

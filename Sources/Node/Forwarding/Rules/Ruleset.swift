@@ -325,8 +325,8 @@ struct Ruleset: Equatable {
         return (service.keepsSource ? [Self.keepingRule(of: service, plan)] : []) + others.sorted() + [rule("", own)]
     }
 
-    /// Binds a flow to its client's address, so that no other program masquerades it. A server's reply to a node, or to itself,
-    /// wouldn't pass the owner, so those clients still get a VIP.
+    /// Binds a flow to its client's address, so that no other program masquerades it. The exceptions are those of
+    /// `ForwardingPlan.needsVIPAsSource`.
     private static func keepingRule(of service: ForwardingPlan.Service, _ plan: ForwardingPlan) -> String {
         let ip = Family(of: service).ip
         let nodes = plan.members.filter { $0.isIPv6 == service.port.address.isIPv6 }.map(\.host)
