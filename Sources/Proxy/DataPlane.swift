@@ -503,9 +503,12 @@ public final class DataPlane: Sendable {
         guard !taken.isEmpty else { return [] }
         return shared.withLock { shared in
             let (frontends, backends) = shared.slots.names
+            let current = Set(shared.slots.backendSlots.map(\.slot))
             return taken.map { notice in
-                ProxyNotice(
-                    kind: notice.cause.kind, reason: notice.cause.text, request: notice.requestText,
+                let isRemoved = notice.backend >= 0 && !current.contains(notice.backend)
+                let reason = isRemoved ? notice.cause.textForRemovedBackend : notice.cause.text
+                return ProxyNotice(
+                    kind: notice.cause.kind, reason: reason, request: notice.requestText,
                     client: notice.client, frontend: frontends[notice.frontend],
                     backend: notice.backend < 0 ? "" : backends[notice.backend],
                     server: notice.server < 0 ? "" : shared.servers.ids[notice.server])

@@ -80,7 +80,7 @@ struct ServerRegistry: Sendable {
             isDown: entry.isDown, names: entry.names, selection: entry.selection, cohort: entry.cohort,
             newPercent: entry.newPercent, failsCheck: entry.failsCheck, mayBeBusy: entry.mayBeBusy,
             lastResortSinceMs: entry.lastResortSinceMs,
-            isCanary: entry.isCanary)
+            isCanary: entry.isCanary, mayBeRestarting: entry.mayBeRestarting)
     }
 
     private var isFull: Bool { ids.count == ProxyLimits.serversMax }

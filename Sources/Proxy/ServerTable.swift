@@ -73,6 +73,8 @@ public struct ServerEntry: Sendable, Equatable {
     public var lastResortSinceMs: Int64?
     /// A canary is testing this new or changed server, so adaptive balancing doesn't hide its failures.
     public var isCanary = false
+    /// Requests wait for this server to pass its check again. They may try it if its backend is removed meanwhile.
+    public var mayBeRestarting = false
 
     public init(
         id: String, address: SocketAddress, weight: Int = 1, usable: Bool = true, isBackup: Bool = false,

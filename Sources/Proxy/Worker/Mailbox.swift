@@ -22,6 +22,7 @@ struct ServerSlot: Sendable, Equatable {
     var mayBeBusy = false
     var lastResortSinceMs: Int64?
     var isCanary = false
+    var mayBeRestarting = false
 }
 
 /// The servers of a backend, by its slot.

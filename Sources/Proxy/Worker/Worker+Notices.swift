@@ -108,6 +108,13 @@ extension NoticeCause {
         }
     }
 
+    /// The status has nothing about the servers of a removed backend, so the usual remedy wouldn't help.
+    var textForRemovedBackend: String {
+        guard case .error(.noServer) = self else { return text }
+        return "the backend was renamed or removed while none of its servers was available "
+            + "(\(ErrorCause.noServer.name)): new requests use the new configuration"
+    }
+
     var text: String {
         switch self {
         case .request(let refusal), .response(let refusal): refusal.text

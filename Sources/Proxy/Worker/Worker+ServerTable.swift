@@ -4,6 +4,10 @@ extension Worker {
     /// Installs a complete table.
     /// Backends that are not in the table were removed. Their remaining requests may still try their former servers.
     mutating func install(_ table: [BackendSlots]) {
+        let remaining = Set(table.map(\.slot))
+        for backend in serverTable where backend.slot < backends.count && !remaining.contains(backend.slot) {
+            stopAwaitingChecks(of: backend)
+        }
         serverTable = table
         for index in servers.indices { servers[index].isUsable = false }
         var hasNewLimit = false
@@ -18,6 +22,23 @@ extension Worker {
         for backend in table where backend.slot < backends.count { balance(backend) }
         excludeUnlisted(listed)
         if hasNewLimit { countPresent() }
+    }
+
+    /// The servers of a removed backend get no more health checks, so its requests would wait in vain for one to come up.
+    /// They try the servers that may be restarting instead. If there are none, they stop waiting.
+    private mutating func stopAwaitingChecks(of removed: BackendSlots) {
+        let isAwaiting =
+            backends[removed.slot].rules.serverWaitMs > 0 && backends[removed.slot].balancer.candidates.isEmpty
+        guard isAwaiting, !backends[removed.slot].isSingle else { return }
+        var last = removed
+        for (number, entry) in removed.servers.enumerated() where entry.mayBeRestarting {
+            last.servers[number].usable = true
+            servers[entry.slot].failsCheck = false
+            servers[entry.slot].mayBeBusy = false
+            servers[entry.slot].isDown = false
+        }
+        balance(last)
+        if backends[removed.slot].balancer.candidates.isEmpty { backends[removed.slot].stopAwaitingServers() }
     }
 
     /// Installs updates to single servers. With many servers, this is cheaper than installing a table. A backend's

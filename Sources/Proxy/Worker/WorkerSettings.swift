@@ -181,6 +181,9 @@ struct BackendState {
         retryYield = RetryYield()
     }
 
+    /// Requests no longer wait for a server to come up, until the next `adopt`.
+    mutating func stopAwaitingServers() { rules.serverWaitMs = 0 }
+
     /// Creates a balancer with a random seed. With equal seeds, all workers would choose the same servers.
     private static func balancer(_ settings: BackendSettings) -> Balancer {
         var generator = SystemRandomNumberGenerator()

@@ -54,6 +54,20 @@ import Testing
         #expect(try !failsOpen(load(backend: backend)))
     }
 
+    @Test(arguments: [
+        ("", AdminState.ready, true), ("", .maint, false), ("", .drain, false),
+        (#"check: { type: "http", path: "/primary" }"#, .ready, false),
+    ])
+    func onlyAFailedServerMayBeRestarting(keys: String, admin: AdminState, expected: Bool) throws {
+        var table = BackendTable()
+        _ = table.apply(Entry(index: 1, term: 1, request: nil, command: .setAdmin(Self.server, admin)))
+        _ = table.apply(
+            Entry(index: 2, term: 1, request: nil, command: .verdict(Self.server, .down, reason: "", atMs: 1)))
+        let list = ServerList(configuration: try load(backend: #"waitForServer: "20s", "# + keys), table: table)
+        let entry = list.table(version: 1) { _ in .down }.backends[0].servers[0]
+        #expect(entry.mayBeRestarting == expected)
+    }
+
     @Test func drainsHold() throws {
         let configuration = try load()
         #expect(failsOpen(configuration, health: .up))

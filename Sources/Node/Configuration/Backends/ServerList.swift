@@ -96,6 +96,7 @@ package struct ServerList: Sendable, Equatable {
     let thresholds: [Int?]
     /// By backend: its last servers still get requests when they fail their checks.
     private let failsOpen: [Bool]
+    private let awaitsRestarts: [Bool]
     private var positions: [ServerID: Position] = [:]
     package private(set) var machines = MachineMap([])
     /// The evacuated machine of each address. Both tables have addresses with port 0.
@@ -110,6 +111,7 @@ package struct ServerList: Sendable, Equatable {
         discovers = configuration.backends.map { $0.discovery != nil }
         thresholds = configuration.backends.map(\.panicThreshold)
         failsOpen = configuration.backends.map { configuration.isAdaptive($0) && $0.mayFailOpen }
+        awaitsRestarts = configuration.backends.map(\.awaitsRestarts)
         baselines = table.baselinesByKey
         backends = names.map { _ in [] }
         details = names.map { _ in BackendList.Details() }
@@ -285,7 +287,9 @@ package struct ServerList: Sendable, Equatable {
         (entry.cohort, entry.newPercent) = (server.deploy.cohort, server.deploy.newPercent)
         entry.failsCheck = !isPanicking && (server.health == .down || ownHealth == .down)
         entry.mayBeBusy = entry.failsCheck && (server.health != .down || ProbeView.isUnanswered(server.reason))
-        if failsOpen[backend], entry.failsCheck, server.servesInPanic, ownHealth != .drain {
+        let onlyFailsCheck = entry.failsCheck && server.servesInPanic && ownHealth != .drain
+        entry.mayBeRestarting = awaitsRestarts[backend] && onlyFailsCheck
+        if failsOpen[backend], onlyFailsCheck {
             // A failure that the cluster hasn't agreed on yet is the latest.
             entry.lastResortSinceMs = server.health == .down ? server.sinceMs : .max
         }
