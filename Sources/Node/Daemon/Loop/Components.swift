@@ -77,7 +77,7 @@ private func makeObservers(_ start: NodeStart, _ drivers: Drivers, _ outputs: Ou
         LastHour(start, drivers.reporter),
         MoveRecorder(),
         PresenceRecorder(start, drivers),
-        TimelineRecorder(start),
+        TimelineRecorder(start, drivers),
         FailedRequests(drivers),
         // After the four that feed them.
         JournalKeeper(drivers, outputs.events),

@@ -66,6 +66,8 @@ final class JournalKeeper: Component {
     private var unmerged: [Journal.Record]?
     /// Counts the merges that added such records. The peers fetch them when it changes.
     private var version: UInt64 = 0
+    /// A merge takes time for each record of the journal, so a large journal is merged less often.
+    private var nextMergeAt = Instant(nanoseconds: 0)
     private var refusing: Set<String> = []
     private var pushesLeft = JournalKeeper.pushesPerSecond
 
@@ -96,6 +98,8 @@ final class JournalKeeper: Component {
         default: break
         }
     }
+
+    override func deadline(now: Instant) -> Instant? { now < nextMergeAt && !inbox.isEmpty ? nextMergeAt : nil }
 
     override func addMetrics(to row: inout NodeRow, _ view: NodeView) {
         row[kind.field] = JournalPolicy(kind, view).isOn ? JournalPeers.off + 1 + version : JournalPeers.off
@@ -128,11 +132,12 @@ final class JournalKeeper: Component {
         let merged = merging.take()
         if let merged {
             announce(.discard(exchange(&state, with: merged)))
+            nextMergeAt = view.now.advanced(by: .microseconds(merged.journal.size / 8))
             if unmerged.take() != nil { version += 1 }
         }
         guard isDue || merged != nil || !inbox.isEmpty || writer.isDue(now: view.now) else { return }
         let policy = JournalPolicy(kind, view)
-        merge(policy)
+        if view.now >= nextMergeAt { merge(policy) }
         writer.advance(state, policy, now: view.now)
         if !policy.isOn { peers = JournalPeers(kind) }
         if isDue, policy.isOn { for query in peers.queries(view) { announce(.query(query)) } }

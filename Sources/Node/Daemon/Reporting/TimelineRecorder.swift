@@ -9,11 +9,21 @@ import NodeStorage
 import NodeSupport
 
 final class TimelineRecorder: Component {
-    private var outages: OutageWatch
+    /// How long a follower may take to apply the entries that it has missed.
+    private static let catchUpTime = Duration.seconds(2)
+
+    /// A step takes time for each backend that has failures.
+    private let watching: BackgroundTask<(OutageWatch, [Journal.Record])>
+    /// nil during a step.
+    private var outages: OutageWatch?
+    /// When this node last had no leader to get entries from, or had yet to be synced.
+    private var outOfSyncAt: Instant
     private var fileHash: String
     private var lastRevision = 0
 
-    init(_ start: NodeStart) {
+    init(_ start: NodeStart, _ drivers: Drivers) {
+        watching = BackgroundTask("outages", on: drivers.tasks)
+        outOfSyncAt = start.now
         outages = OutageWatch(node: start.configuration.nodes[start.me.index].id)
         fileHash = start.configuration.source.hash
     }
@@ -24,19 +34,36 @@ final class TimelineRecorder: Component {
         case .recorded(let event) where event.kind == EventKind.containers.rawValue && view.hasCaughtUp:
             keep(view.event(.containers, "containers: \(event.text)"))
         case .recorded(let event) where event.kind == EventKind.stopped.rawValue:
-            for event in outages.finish() { keep(event, isUrgent: true) }
-        case .problemsFound(let findings):
-            // A node that has just started has yet to check its servers.
-            let hasClients = view.servesClients && view.hasQuorum && view.uptime > PeerFact.settlingTime
-            for event in outages.step(findings, hasClients: hasClients, nowMs: view.wallMs) { keep(event) }
+            for event in outages?.finish() ?? [] { keep(event, isUrgent: true) }
+        case .problemsFound(let findings): watchOutages(findings, view)
+        case .tick:
+            if view.leader == nil || view.core.isRecovering { outOfSyncAt = view.now }
+            guard let (watch, records) = watching.take() else { return }
+            outages = watch
+            if !records.isEmpty { announce(.keep(.events, records, isUrgent: false)) }
         case .reloadFinished(problem: nil): recordReload(view)
         case .secondElapsed: recordRevisions(view)
         default: break
         }
     }
 
+    private func watchOutages(_ findings: Findings, _ view: NodeView) {
+        guard let before = outages else { return }
+        // A node that has just started has yet to check its servers.
+        let hasClients = view.servesClients && view.hasQuorum && view.uptime > PeerFact.settlingTime
+        let isStarted = watching.start { [nowMs = view.wallMs] in
+            var watch = before
+            let events = watch.step(findings, hasClients: hasClients, nowMs: nowMs)
+            return (watch, events.map { $0.record(key: nil) })
+        }
+        if isStarted { outages = nil }
+    }
+
     /// All nodes apply an entry of the cluster's log, some much later. The key lets the earliest record win.
     private func recordAgreed(_ note: LogEvent, _ view: NodeView) {
+        // Most entries have no time, and those that a new node catches up on may be months old.
+        let isCatchingUp = !view.leads && outOfSyncAt.duration(to: view.now) < Self.catchUpTime
+        guard note.atMs > 0 || !isCatchingUp else { return }
         let kind = EventKind(note.kind)
         var event = view.event(kind, note.text, atMs: note.atMs > 0 ? note.atMs : nil)
         event.backend = note.subject?.backendName ?? ""

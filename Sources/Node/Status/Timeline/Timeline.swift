@@ -51,18 +51,23 @@ package struct Timeline: Sendable, Equatable {
     }
 
     /// Oldest first.
-    private var rows: [Row] = []
+    private let rows: [Row]
+    /// The control thread reads it for each status, so it must not search.
+    private let latestMove: Row?
     /// Set for anonymous readers. Only the rows that are read get redacted, because there may be thousands.
     var isRedacted = false
     /// Older rows are hidden.
     package var expiryMs: Int64 = 0
 
-    package init(rows: [Row] = []) { self.rows = rows }
+    package init(rows: [Row] = []) {
+        self.rows = rows
+        latestMove = rows.last { $0.from != nil }
+    }
 
     /// - Parameter events: those of all nodes, oldest first.
     package init(_ events: [KeptEvent]) {
         let all = Self.presence(events) + Self.changes(events) + Self.outages(events) + Self.moves(events)
-        rows = all.sorted { $0.atMs < $1.atMs }
+        self.init(rows: all.sorted { $0.atMs < $1.atMs })
     }
 
     /// The latest rows that ended at this time or later, oldest first.
@@ -70,7 +75,7 @@ package struct Timeline: Sendable, Equatable {
         rows.filter { $0.endMs >= max(sinceMs, expiryMs) }.suffix(limit).map(shown)
     }
 
-    package var lastMove: Row? { rows.last { $0.from != nil && $0.endMs >= expiryMs }.map(shown) }
+    package var lastMove: Row? { latestMove.flatMap { $0.endMs >= expiryMs ? shown($0) : nil } }
 
     private func shown(_ row: Row) -> Row {
         var shown = row

@@ -83,6 +83,25 @@ extension SimulatedCluster {
         try cluster.expectOnAll([.nodeDown, .change, .nodeUp])
     }
 
+    @Test func aNodeThatCatchesUpGivesNoOldEntryTheCurrentTime() throws {
+        let cluster = try SimulatedCluster.settled()
+        let late = cluster.followers[0]
+        cluster.world.isolate(late.id)
+        try cluster.run(for: .seconds(4))
+        try cluster.request(.setWeight(ServerID(backend: "api", server: "a"), 5), on: cluster.followers[1].id)
+        try cluster.run(for: .seconds(2))
+        // The others have no record of the entry, as if an earlier version had applied it.
+        for node in cluster.nodes where node.id != late.id {
+            node.kill(withFence: true)
+            node.journals.files = [:]
+        }
+        try cluster.run(for: .seconds(2))
+        cluster.heal()
+        try cluster.run(for: .seconds(8))
+        #expect(late.view.core.table[ServerID(backend: "api", server: "a")]?.weight == 5)
+        #expect(!late.timeline.contains { $0.details.contains("has weight") })
+    }
+
     @Test func aDeployAndAnEffectiveReloadAreOneRowEach() throws {
         let cluster = try SimulatedCluster.settled(nodes: 1)
         for keys in ["slowStart: '7s'", "slowStart: '7s'", "invalid: 1"] {
