@@ -17,6 +17,12 @@ import Testing
         return fact
     }
 
+    /// The page lists a backend that no problem names as healthy.
+    @Test(arguments: [SchemeFact.Mistake.serverExpectsTLS, .redirectLoop])
+    func aSchemeMistakeNamesItsBackend(mistake: SchemeFact.Mistake) {
+        #expect(SchemeFact(backend: "shop", mistake).problems.map(\.backends) == [["shop"]])
+    }
+
     private func server(_ id: String, _ requests: UInt64, failed: UInt64 = 0, ms: UInt64? = nil) -> BackendFact.Server {
         var server = BackendFact.Server(id: id)
         (server.minute.requests, server.minute.responses5) = (requests, failed)

@@ -25,6 +25,6 @@ package struct SchemeFact: Fact, Hashable {
                 "backend \(backend) redirects in a loop: it sends HTTPS clients to the URL that they requested; turn off "
                     + "the application's redirect to HTTPS, or make it trust X-Forwarded-Proto from all nodes"
             }
-        return [Problem(.warning, text).ofBackend]
+        return [Problem(.warning, text).about([backend]).ofBackend]
     }
 }
