@@ -69,7 +69,8 @@ struct FileGuard {
     func isData(_ target: String) -> Bool {
         guard let inside = Disk.relative(target, to: data) else { return false }
         let isShared = Disk.relative(folder, to: data) != nil && Disk.relative(target, to: folder) != nil
-        return !isShared
+        let isJournal = ["events", "failed-requests", "last-run"].contains { inside == $0 || inside == "\($0).new" }
+        return !isShared || isJournal
             || ["log", "lock", "members", "history"].contains(inside.prefix { $0 != "/" && $0 != "." })
                 && !inside.hasSuffix(".log")
     }
