@@ -194,8 +194,8 @@ def received(node):
 @pytest.mark.alone
 @pytest.mark.needs("wrk")
 def test_a_flood_of_failures_stays_within_its_bounds(cluster, pytestconfig):
-    """`--scale 5` fills the journal, and makes the nodes rewrite their files."""
-    seconds = 60 * pytestconfig.option.scale
+    """The journal is full after 100 seconds. With `--scale 3`, the nodes also rewrite their files."""
+    seconds = 120 * pytestconfig.option.scale
     cluster.start_api()
     start_shop(cluster, log={"keep": "7d"})
     owner, standby = cluster.owner(), cluster.standbys()[0]
@@ -220,6 +220,7 @@ def test_a_flood_of_failures_stays_within_its_bounds(cluster, pytestconfig):
         flood.output,
         f"file {largest / MIB:.1f} MiB, memory +{growth / MIB:.1f} MiB, traffic {traffic / seconds / 1024:.0f} KiB/s",
     )
+    assert (standby.folder / "data/failed-requests").stat().st_size > MIB, "the flood has hardly reached the standby"
     assert largest <= 8 * MIB and growth <= 32 * MIB and traffic <= 2 * (MIB + seconds * (32 << 10))
     assert cluster.owners() == [owner] and moves(standby) == []
     owner.kill()
