@@ -202,7 +202,7 @@ package struct ServerPreview: Sendable {
         if reasons.isEmpty { reasons = change.flatMap(stoppedReplacement).map { [$0] } ?? [] }
         if !reasons.isEmpty {
             let isEvacuated = servers.contains { $0.evacuatedWith != nil }
-            let step = isEvacuated && isOutage ? "Run `triad restore` first" : "Start these servers first"
+            let step = isEvacuated && isOutage ? "Run `triad restore` first" : "Start or fix these servers first"
             return Harm(isOutage: isOutage, reasons: reasons, remedy: "\(step), or correct the file\(keeping)")
         }
         guard let returning = relisted[name], !returning.isEmpty else { return nil }

@@ -21,7 +21,8 @@ import Testing
 
     @Test func stoppedServersAreStartedFirst() throws {
         cluster.world.failingServers = .init(Self.green)
-        try expectRefusal(apply(Self.greenSite, ["yes": true]), "Start these servers first", "list \(Self.blue.listed)")
+        try expectRefusal(
+            apply(Self.greenSite, ["yes": true]), "Start or fix these servers first", "list \(Self.blue.listed)")
         cluster.world.failingServers = []
         try expect(apply(Self.greenSite), leaves: Self.green)
     }
@@ -80,7 +81,7 @@ import Testing
         cluster.world.failingServers = .init(Self.blue)
         try expect(apply(Self.greenSite), leaves: Self.green)
         try expectRefusal(.change(.rollback), "`triad rollback 1 --overwrite`")
-        try expectRefusal(.change(.rollback, ["overwrite": true]), "Start these servers first", "`triad show 1`")
+        try expectRefusal(.change(.rollback, ["overwrite": true]), "Start or fix these servers first", "`triad show 1`")
         cluster.world.failingServers = []
         try expect(.change(.rollback, ["overwrite": true]), leaves: Self.blue)
     }
