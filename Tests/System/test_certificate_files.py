@@ -97,15 +97,34 @@ def test_a_wrong_chain_replaces_no_working_certificate(cluster, issuer):
     renewed = issuer.site("new", "second")
     node.write("next.pem", renewed + first)
     node.apply("--yes", certificates=[{"file": "next.pem"}]).expect("lacks the certificate's issuer", code=1)
+    (cluster.folder / "desk").mkdir(exist_ok=True)
+    (cluster.folder / "desk/shop.pem").write_text(renewed + first)
+    node.apply("--with-files", "--yes").expect("lacks the certificate's issuer", code=1)
     node.write("shop.pem", renewed + first)
     wait("the status", lambda: node.reports("shop.pem: the chain lacks the certificate's issuer (CN=second)"))
     node.triad("reload").expect("previous ones stay in use")
-    node.triad("restart").expect("would lose its working certificate", code=1)
     assert "API #1" in get(cluster, issuer, node)
+
+    stored = node.folder / "data/last-good-certificates"
+    wait("the stored copy", stored.exists)
+    assert stored.stat().st_mode & 0o777 == 0o600
+    node.kill()
+    node.start()
+    wait("the status after a start", lambda: node.reports("shop.pem: the chain lacks the certificate's issuer"))
+    cluster.wait_until_healthy()
+    assert "API #1" in get(cluster, issuer, node)
+    # The copy can't be written.
+    stored.unlink()
+    stored.mkdir()
+    node.triad("restart").expect("would lose its working certificate", code=1)
+    stored.rmdir()
+    node.triad("reload").expect("previous ones stay in use")
+    wait("a new copy", stored.exists)
 
     node.write("shop.pem", renewed.rstrip() + second)
     wait("the renewal", lambda: not node.reports("shop.pem"))
     assert get(cluster, issuer, node, "-o", "/dev/null", "-w", "%{certs}").startswith("Subject:CN = new")
+    wait("the copy's removal", lambda: not stored.exists())
 
 
 def test_a_wildcard_takes_over_from_an_expired_certificate_without_an_alarm(cluster, issuer):

@@ -335,7 +335,7 @@ def test_every_node_reports_a_standbys_problems(cluster, tmp_path):
     (tmp_path / f"fail-{edited}").touch()
     for verb in ("drain", "ready"):
         edited.triad(verb, "api/api_1").expect()
-    reported(others[broken], "a damaged certificate", f"node {broken} couldn't restart as it is now", "shop.pem")
+    reported(others[broken], "a damaged certificate", f"node {broken}, certificates have changed", "shop.pem")
     reported(others[edited], "an invalid file", f"node {edited}'s configuration file is invalid", "workers")
     reported(others[edited], "a failed notify command", f"node {edited}'s notify command failed")
     anonymous = cluster.client.get(f"http://{broken.address}:8084/status")

@@ -217,6 +217,7 @@ typedef struct stack_st_GENERAL_NAME GENERAL_NAMES;
     /* Revocation lists. */ \
     F(crypto, X509_CRL *, d2i_X509_CRL, (X509_CRL **into, const unsigned char **bytes, long length), \
       (into, bytes, length)) \
+    F(crypto, int, i2d_X509_CRL, (const X509_CRL *list, unsigned char **into), (list, into)) \
     F(crypto, void, X509_CRL_free, (X509_CRL *list), (list)) \
     F(crypto, X509_NAME *, X509_CRL_get_issuer, (const X509_CRL *list), (list)) \
     F(crypto, const ASN1_TIME *, X509_CRL_get0_nextUpdate, (const X509_CRL *list), (list)) \

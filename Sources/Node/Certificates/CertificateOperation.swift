@@ -2,7 +2,7 @@
 
 import Gossip
 package import NodeConfiguration
-import Proxy
+package import Proxy
 
 package enum CertificateOperation: Sendable, Equatable {
     /// The PEM text holds the certificate, its chain and its private key.
@@ -22,13 +22,15 @@ package enum CertificateOperation: Sendable, Equatable {
     /// - Parameters:
     ///   - sites: the ACME certificates in the configuration.
     ///   - directory: the CA's directory URL.
-    package func edit(_ state: AgreedState, _ vault: Vault, sites: [OrderedSite], directory: String, wallMs: Int64)
-        -> Edit
-    {
+    ///   - files: the certificates in use that come from files.
+    package func edit(
+        _ state: AgreedState, _ vault: Vault, sites: [OrderedSite], directory: String, files: [TLSCertificate],
+        wallMs: Int64
+    ) -> Edit {
         var plans: [SitePlan] { sites.map { SitePlan($0, directory: directory, state) } }
         do throws(DocumentError) {
             switch self {
-            case .add(let pem): return try Self.add(pem, state, vault, wallMs: wallMs)
+            case .add(let pem): return try Self.add(pem, state, vault, files: files, wallMs: wallMs)
             case .remove(let name):
                 return try Self.forgetRecords(at: name, state, vault) ?? Self.remove(name, state, plans)
             case .renew(let name): return try Self.renew(name, vault, plans)
@@ -36,17 +38,31 @@ package enum CertificateOperation: Sendable, Equatable {
         } catch { return Edit(status: 503, text: error.description) }
     }
 
-    private static func add(_ pem: String, _ state: AgreedState, _ vault: Vault, wallMs: Int64) throws(DocumentError)
-        -> Edit
-    {
+    /// Why `certificate` must not take over from the one that serves its names; nil if it may.
+    /// - Parameter served: in the order in which clients get them.
+    private static func flaw(of certificate: TLSCertificate, replacing served: [TLSCertificate], now: Int) -> String? {
+        let former =
+            served.first { $0.names.contains(where: certificate.names.contains) }
+            ?? served.first { former in certificate.names.contains { KeptCertificates.has($0, Set(former.names)) } }
+        guard let former else { return nil }
+        if let flaw = certificate.regression(from: former, now: now) { return flaw }
+        // The command is the consent to a self-signed certificate, for which the operator has no other remedy.
+        guard let doubt = certificate.doubt(replacing: former, now: now), case .unknownIssuer = doubt else {
+            return nil
+        }
+        return doubt.description
+    }
+
+    private static func add(
+        _ pem: String, _ state: AgreedState, _ vault: Vault, files: [TLSCertificate], wallMs: Int64
+    ) throws(DocumentError) -> Edit {
         let certificate: TLSCertificate
         do throws(TLSError) {
             certificate = try TLSCertificate("the file", pem: Array(pem.utf8))
         } catch { return Edit(status: 409, text: error.description) }
         let now = Int(wallMs / 1_000)
         if let objection = certificate.objection(now: now) { return Edit(status: 409, text: objection) }
-        let former = state.certificates.first { $0.certificate.names.contains(where: certificate.names.contains) }
-        if let former, let flaw = certificate.regression(from: former.certificate, now: now) {
+        if let flaw = flaw(of: certificate, replacing: state.certificates.map(\.certificate) + files, now: now) {
             return Edit(status: 409, text: "\(certificate.file): \(flaw)")
         }
         // The ID includes the key type, so that RSA and ECDSA certificates for the same names can coexist.

@@ -36,6 +36,9 @@ public struct CABundle: Sendable, Equatable {
     /// The CAs in the PEM form that `init(_:pem:)` reads, for passing them to another process.
     public var pem: String { certificates.map { PEMText.write($0.bytes, "CERTIFICATE") }.joined() }
 
+    /// The revocation lists in PEM, which may follow `pem`.
+    public var revocationPEM: String { revocationLists.map { PEMText.write($0.bytes, "X509 CRL") }.joined() }
+
     public var revocationFingerprints: [String] { revocationLists.map(\.fingerprint) }
 
     /// Why clients that were revoked may be admitted, each reason with the file and the remedy.

@@ -125,7 +125,7 @@ struct PEMFile {
         PKCS12_free(archive)
         throw TLSError(
             "\(path): it is a PKCS #12 archive (.pfx, .p12); convert it to PEM, with -legacy if OpenSSL reports an "
-                + "unsupported algorithm: openssl pkcs12 -in \(path) -nodes -out FILE")
+                + "unsupported algorithm: openssl pkcs12 -in \(path) -nodes -out \(path).pem")
     }
 
     // MARK: keys
@@ -143,7 +143,7 @@ struct PEMFile {
         if block.isEncrypted || label.hasPrefix("ENCRYPTED") {
             throw TLSError(
                 "\(path): the key has a passphrase, and a node can't prompt for it at startup; remove the passphrase: "
-                    + "openssl pkey -in \(path) -out FILE")
+                    + "openssl pkey -in \(path) -out \(path).unencrypted")
         }
         // The label tells OpenSSL the key's format.
         let key: OpaquePointer? = Array(PEMText.write(block.bytes, label).utf8).withUnsafeBytes { text in

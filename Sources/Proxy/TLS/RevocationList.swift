@@ -25,6 +25,9 @@ final class RevocationList: @unchecked Sendable {
 
     deinit { X509_CRL_free(pointer) }
 
+    /// The list in DER.
+    var bytes: [UInt8] { DER.encoded { i2d_X509_CRL(pointer, $0) } }
+
     /// Whether the list has the issuer and serial number of one of OpenSSL's certificates.
     func revokes(_ certificate: OpaquePointer) -> Bool { X509_CRL_get0_by_cert(pointer, nil, certificate) == 1 }
 }

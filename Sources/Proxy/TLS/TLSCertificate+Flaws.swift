@@ -2,10 +2,31 @@
 //
 // Triad doesn't know which roots its peers trust. So a chain counts as broken only with evidence that the certificate's
 // own issuer is an intermediate CA, and a replacement is rejected only for a flaw that the certificate in use lacks.
+// A replacement that works only if peers trust another root is a `Doubt`, which the operator decides.
 
 extension TLSCertificate {
+    public enum Doubt: Sendable, CustomStringConvertible {
+        /// Its issuer, with this name, is either a missing intermediate CA or a private root.
+        case unknownIssuer(String)
+        case selfSigned
+
+        /// The doubt and the remedy if it is justified.
+        public var description: String {
+            switch self {
+            case .unknownIssuer(let name):
+                "the file lacks the certificate's issuer (\(name)), unlike the one in use; add the issuer's certificate"
+            case .selfSigned: "the certificate is self-signed, unlike the one in use; install one from your CA"
+            }
+        }
+    }
+
+    /// P-256, P-384 and P-521 as they appear in a public key (RFC 5480, 2.1.1).
+    private static let commonCurves = ["1.2.840.10045.3.1.7", "1.3.132.0.34", "1.3.132.0.35"].map {
+        ["1.2.840.10045.2.1", $0].flatMap(DER.identifier)
+    }
+
     private enum Flaw {
-        case expired, notYetValid, refused, nameless, wrongPurpose, expiredIssuer, brokenChain, cannotSign
+        case expired, notYetValid, refused, nameless, wrongPurpose, expiredIssuer, brokenChain, cannotSign, rareCurve
 
         /// No peer accepts the certificate. The other flaws depend on what the peer verifies.
         var isFatal: Bool { self == .expired || self == .notYetValid || self == .refused }
@@ -27,7 +48,17 @@ extension TLSCertificate {
         var found = flaws(now: now, isServer: isServer).filter { $0 != .brokenChain }
         if breaksChain(of: former) { found.append(.brokenChain) }
         if former.own.maySign, !own.maySign { found.append(.cannotSign) }
+        if hasRareCurve, !former.hasRareCurve { found.append(.rareCurve) }
         return found.first { !known.contains($0) }.map { describe($0, isServer: isServer) }
+    }
+
+    /// Why peers that accept `former`, which is in use, may not trust this certificate; nil if nothing suggests that.
+    public func doubt(replacing former: TLSCertificate, now: Int, isServer: Bool = true) -> Doubt? {
+        if !former.flaws(now: now, isServer: isServer).isEmpty { return nil }
+        if own.isSelfSigned { return former.own.isSelfSigned ? nil : .selfSigned }
+        let hadIntermediate = former.path.contains { !$0.isSelfSigned }
+        return lacksIssuer && hadIntermediate && own.issuerName != former.rootName
+            ? .unknownIssuer(own.issuerName) : nil
     }
 
     /// A warning if the file has a chain that doesn't belong to the certificate. That is harmless only if peers trust
@@ -37,6 +68,16 @@ extension TLSCertificate {
     }
 
     private var lacksIssuer: Bool { path.isEmpty && !own.isSelfSigned }
+
+    /// The CA at the end of the chain. Peers that accept the certificate trust it.
+    private var rootName: String { (path.last ?? own).issuerName }
+
+    /// The key's curve is one that TLS 1.3 lacks, or is given by explicit parameters.
+    private var hasRareCurve: Bool {
+        guard keyKind == .ecdsa else { return false }
+        let bytes = own.bytes
+        return Self.commonCurves.allSatisfy { bytes.firstRange(of: $0) == nil }
+    }
 
     private func flaws(now: Int, isServer: Bool) -> [Flaw] {
         var flaws: [Flaw] = []
@@ -53,9 +94,8 @@ extension TLSCertificate {
 
     private func breaksChain(of former: TLSCertificate) -> Bool {
         guard lacksIssuer else { return false }
-        // Peers that accept `former` trust the CA at the end of its chain.
         let issuer = own.issuerName
-        if issuer == (former.path.last ?? former.own).issuerName { return false }
+        if issuer == former.rootName { return false }
         return !issuers.isEmpty || own.hasAuthorityInfoAccess || former.path.first?.subject == issuer
     }
 
@@ -66,6 +106,12 @@ extension TLSCertificate {
         case .notYetValid:
             "the certificate is valid from \(Self.day(validFrom)) on; "
                 + "use the previous certificate until then, or correct this machine's clock"
+        case .refused where refusal == "ca md too weak":
+            "OpenSSL refuses its signature on this machine (ca md too weak), so no client can connect; "
+                + "order one whose whole chain is signed with SHA-256 or better"
+        case .rareCurve:
+            "the key has an unusual curve or explicit curve parameters, so \(peers) will reject it; "
+                + "order one with a key on the named curve P-256 or P-384"
         case .refused:
             "OpenSSL refuses it on this machine (\(refusal ?? "")), so no client can connect; "
                 + "order one with an ECDSA key, or an RSA key of 2048 bits"

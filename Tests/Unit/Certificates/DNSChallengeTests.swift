@@ -108,7 +108,8 @@ import Testing
     @Test(arguments: [("", 404), ("refused", 200)])
     func anOperatorCanGiveUpOnlyRecordsThatAreStuck(problem: String, status: Int) {
         let edit = CertificateOperation.remove(name: "_acme-challenge.a.example").edit(
-            state(["records.\(id)": list(problem: problem).bytes]), vault, sites: [site], directory: "", wallMs: 0)
+            state(["records.\(id)": list(problem: problem).bytes]), vault, sites: [site], directory: "", files: [],
+            wallMs: 0)
         #expect(edit.status == status && edit.changes.isEmpty == problem.isEmpty)
     }
 

@@ -27,7 +27,7 @@ import Testing
     private func choose(
         _ fresh: [TLSCertificate], _ used: [TLSCertificate], asked: [String] = [], after days: Int = 0
     ) -> (chosen: [TLSCertificate], reasons: [String]) {
-        var kept = KeptCertificates(used: used, fresh: fresh, asked: asked, now: now + days * 86_400)
+        var kept = KeptCertificates(used: used, fresh: fresh, cause: .renewal(asked: asked), now: now + days * 86_400)
         return (kept.choose(fresh, used), kept.reasons)
     }
 

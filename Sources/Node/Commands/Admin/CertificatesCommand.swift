@@ -67,7 +67,9 @@ package enum CertificatesCommand {
         do throws(TLSError) {
             certificate = try TLSCertificate(file: file, keyFile: arguments["key"])
         } catch {
-            Console.error("triad certificates: \(error)")
+            // The error's own remedy is for files that a configuration names.
+            let unreadable = error.unreadableFile.map { "can't read \($0); check its path and its permissions" }
+            Console.error("triad certificates: \(unreadable ?? error.description)")
             return 1
         }
         return AdminCommands.sendAtOnce(.certificate(.add(pem: certificate.pem)), "certificates", cluster)

@@ -1,5 +1,5 @@
-// CertificateRegression: a certificate file that a change puts in place of a working one, although peers would reject it.
-// Pure.
+// CertificateRegression: a certificate file that a change puts in place of a working one, although peers would or may
+// reject it. Pure.
 
 import NodeSupport
 import Proxy
@@ -7,8 +7,16 @@ import Proxy
 package struct CertificateRegression {
     /// The replaced file, the flaw and the remedy.
     package let text: String
-    /// The file keeps its name, so the node will hold it back (`KeptCertificates`) and no client notices.
-    package let isHeldBack: Bool
+    package let kind: Kind
+
+    package enum Kind {
+        /// Peers will get the certificate and reject it.
+        case served
+        /// The faulty file keeps its name, so the node will hold it back (`KeptCertificates`).
+        case heldBack
+        /// Only the operator knows whether peers trust the certificate (`TLSCertificate.Doubt`).
+        case doubtful
+    }
 }
 
 extension Configuration {
@@ -33,16 +41,21 @@ extension Configuration {
         let replaced = used.filter { !freshFiles.contains($0.file) }
         return fresh.filter { !usedFiles.contains($0.file) }.compactMap { certificate in
             let names = Set(certificate.names)
-            let former = replaced.first { former in
+            let related = replaced.filter { former in
                 !isServer || former.names.contains { KeptCertificates.has($0, names) }
             }
-            guard let former, let flaw = certificate.regression(from: former, now: now, isServer: isServer) else {
+            guard let former = related.first(where: { $0.names == certificate.names }) ?? related.first else {
                 return nil
+            }
+            let subject = "the replacement of \(former.file)"
+            guard let flaw = certificate.regression(from: former, now: now, isServer: isServer) else {
+                let doubt = certificate.doubt(replacing: former, now: now, isServer: isServer)
+                return doubt.map { CertificateRegression(text: "\(subject): \($0)", kind: .doubtful) }
             }
             let keepsName = source.namedFiles.contains {
                 $0.kind == .pem && Disk.relative(former.file, to: $0.path) != nil
             }
-            return CertificateRegression(text: "the replacement of \(former.file): \(flaw)", isHeldBack: keepsName)
+            return CertificateRegression(text: "\(subject): \(flaw)", kind: keepsName ? .heldBack : .served)
         }
     }
 }

@@ -97,6 +97,10 @@ extension ConfigurationReader {
         guard let name = setting.string("the path of a PEM file, such as \"ca.pem\"", &report) else { return nil }
         let path = resolve(name)
         watchedFiles.append(FileState(path))
+        // The file may have lost a revocation list.
+        if isForClients, certificatesInUse?.areStored == true, let stored = certificatesInUse?.caBundle(at: path) {
+            return stored
+        }
         let problem: String
         var unreadableFile: String?
         do throws(TLSError) {
@@ -145,6 +149,10 @@ extension ConfigurationReader {
     ) -> [TLSCertificate] {
         certificateEntries.insert([directory])
         let found = CertificateFolder.entries(directory, names) { Disk.names(in: readPath($0)) ?? [] }
+        if let stored = certificatesInUse?.preferred(for: [directory]) {
+            watchedFiles += found.flatMap(\.paths).map { FileState($0) }
+            return stored
+        }
         if found.isEmpty {
             let standIns = certificatesInUse?.certificates(at: readPath(directory), entry: [readPath(directory)])
             let problem = "the directory \(directory) has no certificates (.pem, .crt or .cer files)"
@@ -192,6 +200,10 @@ extension ConfigurationReader {
         _ files: Configuration.CertificateFile, at setting: Setting, isServer: Bool = true
     ) -> [TLSCertificate] {
         certificateEntries.insert(files.paths)
+        if let stored = certificatesInUse?.preferred(for: files.paths) {
+            watchedFiles += files.paths.map { FileState($0) }
+            return stored
+        }
         return load(files, at: setting, entry: files.paths, isServer: isServer)
     }
 

@@ -4,11 +4,22 @@
 import Proxy
 
 package struct CertificatesInUse {
-    private let entries: Set<[String]>
-    private let certificates: [TLSCertificate]
-    private let caBundles: [CABundle]
+    let entries: Set<[String]>
+    let certificates: [TLSCertificate]
+    let caBundles: [CABundle]
+    /// They come from `StoredCertificates`. The reader then prefers them to files that load, too, because only a running
+    /// node judges those.
+    let areStored: Bool
+
+    init(stored entries: Set<[String]>, _ certificates: [TLSCertificate], _ caBundles: [CABundle]) {
+        self.entries = entries
+        self.certificates = certificates
+        self.caBundles = caBundles
+        areStored = true
+    }
 
     package init(_ used: Configuration) {
+        areStored = false
         let clients = used.backends.flatMap(\.tlsClients)
         entries = used.source.certificateEntries
         certificates = used.fileCertificates + clients.compactMap(\.certificate)
@@ -27,6 +38,12 @@ package struct CertificatesInUse {
         return certificates.filter {
             ($0.file == path || $0.file.hasPrefix(directory)) && seen.insert($0.file).inserted
         }
+    }
+
+    /// The certificates to use without reading the entry's files; nil: read them.
+    func preferred(for entry: [String]) -> [TLSCertificate]? {
+        guard areStored, let path = entry.first, let found = certificates(at: path, entry: entry) else { return nil }
+        return found.isEmpty ? nil : found
     }
 
     func caBundle(at path: String) -> CABundle? { caBundles.first { $0.file == path } }

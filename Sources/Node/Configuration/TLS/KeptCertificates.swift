@@ -4,7 +4,7 @@
 import NodeSupport
 package import Proxy
 
-/// Why a node reads its certificate files. That decides whether it takes a file that has lost names or revocation lists.
+/// Why a node reads its certificate files. That decides whether it takes a file that needs consent.
 package enum CertificateReading: Sendable {
     /// An operator has asked for it, and so consents.
     case reload
@@ -19,6 +19,8 @@ package enum CertificateReading: Sendable {
 package struct FilesAwaitingConsent: Sendable {
     /// The reasons for certificates that lack requested names, by fingerprint.
     var certificates: [String: String] = [:]
+    /// The fingerprints of certificates with a `TLSCertificate.Doubt`.
+    var doubted: Set<String> = []
     /// The `clientCA` files that have lost a revocation list.
     var caFiles: Set<String> = []
 
@@ -31,25 +33,22 @@ package struct KeptCertificates {
     /// Why certificates were rejected, each with its file and a remedy.
     private(set) var reasons: [String] = []
 
-    /// See `FilesAwaitingConsent.certificates`.
-    fileprivate var awaitingConsent: [String: String] = [:]
-    fileprivate var formerlyAwaitingConsent: [String: String] = [:]
+    private(set) var awaitingConsent = FilesAwaitingConsent()
 
+    private let cause: CertificateReading
     /// The certificates in use, by file.
     private let used: [String: TLSCertificate]
     /// The names in the new certificates.
     private let names: Set<String>
-    /// The hosts that clients requested recently. Empty for an operator's reload, which may remove names.
-    private let asked: [String]
     /// False for client certificates that are presented to servers.
     private let isServer: Bool
     /// Seconds since 1970.
     private let now: Int
 
-    init(used: [TLSCertificate], fresh: [TLSCertificate], asked: [String], isServer: Bool = true, now: Int) {
+    init(used: [TLSCertificate], fresh: [TLSCertificate], cause: CertificateReading, isServer: Bool = true, now: Int) {
         self.used = Dictionary(used.map { ($0.file, $0) }) { first, _ in first }
         names = Set(fresh.flatMap(\.names))
-        (self.asked, self.isServer, self.now) = (asked, isServer, now)
+        (self.cause, self.isServer, self.now) = (cause, isServer, now)
     }
 
     /// The certificates to serve instead of `fresh`.
@@ -71,15 +70,29 @@ package struct KeptCertificates {
             add("\(fresh.file): \(regression)")
             return former
         }
-        guard let loss = formerlyAwaitingConsent[fresh.fingerprint] ?? loss(from: former),
-            former.objection(now: now) == nil
-        else { return fresh }
-        awaitingConsent[fresh.fingerprint] = loss
+        if !hasConsent(to: fresh), let doubt = fresh.doubt(replacing: former, now: now, isServer: isServer) {
+            awaitingConsent.doubted.insert(fresh.fingerprint)
+            add("\(fresh.file): \(doubt), or run `triad reload` if \(isServer ? "clients" : "servers") trust this one")
+            return former
+        }
+        guard isServer, let loss = loss(from: former, to: fresh), former.objection(now: now) == nil else {
+            return fresh
+        }
+        awaitingConsent.certificates[fresh.fingerprint] = loss
         add("\(fresh.file): \(loss)")
         return former
     }
 
-    private func loss(from former: TLSCertificate) -> String? {
+    private func hasConsent(to fresh: TLSCertificate) -> Bool {
+        switch cause {
+        case .reload: true
+        case .renewal: false
+        case .revision(let files): !files.doubted.contains(fresh.fingerprint)
+        }
+    }
+
+    private func loss(from former: TLSCertificate, to fresh: TLSCertificate) -> String? {
+        if case .revision(let files) = cause { return files.certificates[fresh.fingerprint] }
         let lost = lost(former)
         if lost.isEmpty { return nil }
         return "the certificate lacks \(list(lost)), which clients still request; install the right certificate, "
@@ -88,6 +101,7 @@ package struct KeptCertificates {
 
     /// The requested hosts that `former` covers and no new certificate does.
     private func lost(_ former: TLSCertificate) -> [String] {
+        guard case .renewal(let asked) = cause else { return [] }
         let own = Set(former.names)
         return asked.filter { Self.has($0, own) && !Self.has($0, names) }
     }
@@ -130,11 +144,9 @@ extension Configuration {
     /// Keeps the certificates in use wherever the new files have worse ones.
     /// - Parameter unreadable: the errors of files that the reader has skipped already.
     package mutating func keepCertificates(of used: Configuration, cause: CertificateReading, unreadable: String?) {
-        let asked: [String] = if case .renewal(let asked) = cause { asked } else { [] }
         var kept = KeptCertificates(
-            used: used.fileCertificates, fresh: fileCertificates, asked: asked,
+            used: used.fileCertificates, fresh: fileCertificates, cause: cause,
             now: Int(System.wallMilliseconds() / 1_000))
-        if case .revision(let files) = cause { kept.formerlyAwaitingConsent = files.certificates }
         certificates = kept.choose(certificates, used.certificates)
         for index in frontends.indices {
             let former = used.frontends.first { $0.name == frontends[index].name }
@@ -150,10 +162,9 @@ extension Configuration {
                 frontends[index].settings.tls = settings
             }
         }
-        source.awaitingConsent = FilesAwaitingConsent()
-        source.awaitingConsent.certificates = kept.awaitingConsent
+        source.awaitingConsent = kept.awaitingConsent
         var reasons = [unreadable].compactMap(\.self) + kept.reasons
-        reasons += keepOwnCertificates(of: used)
+        reasons += keepOwnCertificates(of: used, cause: cause)
         reasons += keepRevocationLists(of: used, cause: cause)
         source.certificateProblem = reasons.isEmpty ? nil : reasons.joined(separator: "; ")
     }
@@ -184,9 +195,9 @@ extension Configuration {
     }
 
     /// Keeps the client certificates for servers likewise, and returns the reasons.
-    private mutating func keepOwnCertificates(of used: Configuration) -> [String] {
+    private mutating func keepOwnCertificates(of used: Configuration, cause: CertificateReading) -> [String] {
         var kept = KeptCertificates(
-            used: used.backends.flatMap(\.ownCertificates), fresh: [], asked: [], isServer: false,
+            used: used.backends.flatMap(\.ownCertificates), fresh: [], cause: cause, isServer: false,
             now: Int(System.wallMilliseconds() / 1_000))
         func choose(_ settings: inout TLSClientSettings) {
             if let fresh = settings.certificate { settings.certificate = kept.choose([fresh], []).first }
@@ -201,6 +212,7 @@ extension Configuration {
                 backends[index].checkTLS = .own(settings)
             }
         }
+        source.awaitingConsent.doubted.formUnion(kept.awaitingConsent.doubted)
         return kept.reasons
     }
 }

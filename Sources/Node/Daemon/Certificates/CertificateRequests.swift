@@ -46,7 +46,9 @@ final class CertificateRequests: Component {
         let (state, used, wallMs) = (view.certificates, view.configuration, view.wallMs)
         let isStarted = task.start {
             let vault = Vault(gossipKeys: used.gossip.keys)
-            let edit = operation.edit(state, vault, sites: used.orderedSites, directory: used.acme.url, wallMs: wallMs)
+            let edit = operation.edit(
+                state, vault, sites: used.orderedSites, directory: used.acme.url, files: used.fileCertificates,
+                wallMs: wallMs)
             return Request(ticket: ticket, operation: operation, attempt: attempt, edit: edit)
         }
         if !isStarted { emit(.respond(ticket, .busy)) }

@@ -50,6 +50,7 @@ final class Reload: Component {
     private let task: BackgroundTask<ConfigurationLoader.Outcome>
     /// Tools like certbot don't notify Triad.
     private var certificateFiles: FileWatcher
+    private var saver: CertificateSaver
     @Output private var state: ReloadState
     private var waiting: Set<Job> = []
     private var installing: ConfigurationLoader.Outcome?
@@ -74,6 +75,8 @@ final class Reload: Component {
         scout = drivers.scout
         certificateFiles = FileWatcher(interval: .seconds(2), waitsForAll: true, on: drivers.tasks)
         certificateFiles.watch(start.configuration.source.files)
+        saver = CertificateSaver(data: start.configuration.data, on: drivers.tasks)
+        if saver.hasCopy { waiting = [.certificateFiles] }
         super.init()
         switch start.editedFile {
         case .accepted(let ending): recordEndedStates(of: ending)
@@ -118,6 +121,7 @@ final class Reload: Component {
             finishInstalling(view)
         case .installFailed(let reason): abortInstalling(reason, view)
         case .tick:
+            defer { saveCertificates(view) }
             if !certificateFiles.poll(now: view.now).isEmpty { announce(.certificateFilesChanged) }
             if checking != nil { return finishChecking(view) }
             // The next job must see this one's effects.
@@ -297,9 +301,15 @@ final class Reload: Component {
         setCertificateError(configuration.source.certificateProblem, view)
     }
 
+    private func saveCertificates(_ view: NodeView) {
+        guard let failure = saver.poll(view.configuration, holdsBack: certificateError != nil) else { return }
+        record(.reload, failure, level: .error)
+    }
+
     /// - Parameter error: why some certificate files aren't used; nil: all are.
     private func setCertificateError(_ error: String?, _ view: NodeView) {
         certificateRetryAt = view.now.advanced(by: Self.certificateRetry)
+        saver.invalidate()
         let text = error.map { String($0.cut(toBytes: EventLog.textBytesMax)) }
         guard assign(text, to: &certificateError) else { return }
         guard let text else { return record(.reload, "the certificate files are valid again") }

@@ -90,15 +90,6 @@ final class Restartability: Component {
     }
 }
 
-extension Configuration {
-    /// Why the certificates on the disk, which a start would load, are worse than those in use; nil if they aren't. Blocks.
-    var heldBackCertificates: String? {
-        guard case .success(var fresh) = NodeFile(self).load(isStarting: true) else { return nil }
-        fresh.keepCertificates(of: self, cause: .reload, unreadable: nil)
-        return fresh.source.certificateProblem
-    }
-}
-
 extension Installation {
     /// Follows `NodeFile.start`, but writes nothing.
     /// - Parameter file: what loading the file would give, if that is known.
@@ -107,12 +98,16 @@ extension Installation {
         var loaded = file.map { .success($0) } ?? NodeFile(used).load(isStarting: true)
         if case .failure(let problems) = loaded {
             let error = problems.all.first?.description
-            loaded = Configuration.read(used.source.text, of: NodeFile(used).usual)
+            let file = NodeFile(used)
+            loaded = Configuration.read(used.source.text, of: file.usual, keeping: file.storedCertificates.read())
             if case .success = loaded { fact.fileError = error } else { fact.failureReason = error }
         }
         guard case .success(let configuration) = loaded else { return fact }
         fact.failureReason = startupError(configuration, node: node)
         if used.acme.dns?.credentials.problem == nil { fact.dnsError = configuration.acme.dns?.credentials.problem }
+        var judged = configuration
+        judged.keepCertificates(of: used, cause: .reload, unreadable: nil)
+        fact.heldBackCertificates = judged.source.certificateProblem
         return fact
     }
 
@@ -120,6 +115,7 @@ extension Installation {
     fileprivate func files(_ named: [NamedFile], of used: Configuration) -> [FileState] {
         let (file, certificates) = (NodeFile(used), Set(used.source.files.map(\.path)))
         let read = named.filter { !$0.kind.isWritten && $0.kind != .command && !certificates.contains($0.path) }
-        return ([binaryPath, file.usual, file.standIn] + read.map(\.path)).map(FileState.init)
+        let own = [binaryPath, file.usual, file.standIn, file.storedCertificates.path]
+        return (own + read.map(\.path)).map(FileState.init)
     }
 }

@@ -70,10 +70,11 @@ final class Queries: Component {
         }
         inBackground(query, view) { [installation] node throws(PeerRequestError) in
             let (version, used) = (try installation.binaryVersion(), node.configuration)
-            if let error = installation.restartFact(used, node: node.id).failureReason {
+            let restart = installation.restartFact(used, node: node.id)
+            if let error = restart.failureReason {
                 throw PeerRequestError(description: "it wouldn't start again: \(error)")
             }
-            if let problem = used.heldBackCertificates {
+            if let problem = restart.heldBackCertificates {
                 throw PeerRequestError(description: "a restart would lose its working certificate: \(problem)")
             }
             let file = node.fileDigest() == node.running ? used.file : nil

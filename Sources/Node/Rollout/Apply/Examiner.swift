@@ -144,14 +144,19 @@ package struct Examiner: Sendable {
         return Candidate(file: fresh, effective: effective, files: files)
     }
 
-    /// Refuses a certificate only if clients would get it and fail.
+    /// Refuses a faulty certificate only if the change itself puts it in place of a working one.
     private mutating func judgeCertificates(of effective: Configuration) throws {
         let regressions = node.configuration.certificateRegressions(in: effective, now: Int(node.wallMs / 1_000))
-        if let harmful = regressions.first(where: { !$0.isHeldBack }), !proposal.isAtOnce, !isRollback {
-            throw ChangeError(description: harmful.text)
+        if !proposal.isAtOnce, !isRollback {
+            if let faulty = regressions.first(where: { $0.kind != .doubtful }) {
+                throw ChangeError(description: faulty.text)
+            }
+            if let doubtful = regressions.first, !proposal.hasConsent {
+                throw ChangeError(description: "\(doubtful.text), or add --yes if this one is trusted")
+            }
         }
         let kept = "the last good certificate stays in use"
-        findings.warnings += regressions.prefix(5).map { $0.isHeldBack ? "\(kept): \($0.text)" : $0.text }
+        findings.warnings += regressions.prefix(5).map { $0.kind == .heldBack ? "\(kept): \($0.text)" : $0.text }
         if let problem = effective.source.certificateProblem { findings.warnings.append("\(kept): \(problem)") }
     }
 

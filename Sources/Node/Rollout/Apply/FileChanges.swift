@@ -81,7 +81,12 @@ package struct FileChanges: Sendable, Equatable {
             let isChanged = name.isEmpty || paths.contains { $0 == name || $0.hasPrefix("\(name)/") }
             return isChanged ? "\(copy)/\(name)" : path
         }
-        do { return try body(reader.read(text)) } catch {
+        let result = reader.read(text).map { found in
+            var shown = found
+            for index in shown.warnings.indices { shown.warnings[index].text.replace(copy, with: home) }
+            return shown
+        }
+        do { return try body(result) } catch {
             throw ChangeError(description: "\(error)".replacing(copy, with: home))
         }
     }

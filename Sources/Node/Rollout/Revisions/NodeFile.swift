@@ -18,6 +18,7 @@ package struct NodeFile: Sendable {
     package let usual: String
     package let history: History
     package let standIn: String
+    package let storedCertificates: StoredCertificates
     /// The configuration of the running node; nil at a start.
     private var used: Configuration?
     private let disk = Disk()
@@ -27,6 +28,7 @@ package struct NodeFile: Sendable {
         self.usual = usual
         history = History(data: data)
         standIn = "\(data)/triad.json5"
+        storedCertificates = StoredCertificates(data: data)
     }
 
     package init(_ configuration: Configuration) {
@@ -59,10 +61,11 @@ package struct NodeFile: Sendable {
     }
 
     /// Parses and validates the effective file.
-    /// - Parameter isStarting: accept what only a starting node accepts.
+    /// - Parameter isStarting: accept what only a starting node accepts, and prefer the stored certificates.
     package func load(isStarting: Bool = false) -> Result<Configuration, ConfigurationProblems> {
         guard let text = standInText(history.record) else { return loadUsual(isStarting: isStarting) }
-        return Configuration.read(text, of: usual, readPath: standIn)
+        let stored = isStarting ? storedCertificates.read() : nil
+        return Configuration.read(text, of: usual, readPath: standIn, keeping: stored)
     }
 
     /// Loads the effective file like `load`, but a certificate file that was damaged while in use is no error.
@@ -74,7 +77,8 @@ package struct NodeFile: Sendable {
     }
 
     private func loadUsual(isStarting: Bool) -> Result<Configuration, ConfigurationProblems> {
-        Configuration.loadExplaining(usual, asNode: true, isStarting: isStarting)
+        let stored = isStarting ? storedCertificates.read() : nil
+        return Configuration.loadExplaining(usual, asNode: true, isStarting: isStarting, keeping: stored)
     }
 
     /// nil: the usual file applies. Editing the usual file always overrides the stand-in.
@@ -136,11 +140,11 @@ extension NodeFile {
         let file = NodeFile(usual, data: (try? found.get().data) ?? dataDirectory(of: usual))
         var record = file.record(of: node)
         // A crash between two files may have left a new certificate beside the old key.
-        if record.unfinished != nil, (try? file.finishWriting(&record)) != nil {
-            found = file.loadUsual(isStarting: true)
-        }
+        let hasWritten = record.unfinished != nil && (try? file.finishWriting(&record)) != nil
+        if hasWritten || file.storedCertificates.exists { found = file.loadUsual(isStarting: true) }
         if let text = file.standInText(record) {
-            let standIn = Configuration.read(text, of: usual, readPath: file.standIn)
+            let standIn = Configuration.read(
+                text, of: usual, readPath: file.standIn, keeping: file.storedCertificates.read())
             if case .success = standIn { return Start(configuration: standIn) }
         }
         guard let problem = problem(with: found, record), let former = file.lastGood(record) else {
@@ -152,7 +156,7 @@ extension NodeFile {
     /// The last good configuration; nil if there is none, or if it no longer loads.
     func lastGood(_ record: NodeRecord) -> Configuration? {
         guard let text = record.running.flatMap({ history.bytes($0, .text) }) else { return nil }
-        return try? Configuration.read(text, of: usual).get()
+        return try? Configuration.read(text, of: usual, keeping: storedCertificates.read()).get()
     }
 
     private static func problem(with file: Result<Configuration, ConfigurationProblems>, _ record: NodeRecord)

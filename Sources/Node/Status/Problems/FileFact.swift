@@ -1,6 +1,10 @@
 // FileFact: reasons why this node isn't using everything in its configuration file.
 
+import NodeSupport
+
 package struct FileFact: Fact {
+    private static let certificateBytesMax = 700
+
     /// Why the last version of the file was rejected.
     var problem: String?
     /// Why changed certificate files were rejected.
@@ -29,7 +33,11 @@ package struct FileFact: Fact {
                     "the new configuration file was rejected, and the old one stays in use: \(problem); fix it and reload",
                     hasEvent: true))
         }
-        if let certificateProblem {
+        if var certificateProblem {
+            if certificateProblem.utf8.count > Self.certificateBytesMax {
+                let words = certificateProblem.cut(toBytes: Self.certificateBytesMax).split(separator: " ").dropLast()
+                certificateProblem = words.joined(separator: " ") + " … (the node's log has the rest)"
+            }
             problems.append(
                 Problem(
                     .warning,

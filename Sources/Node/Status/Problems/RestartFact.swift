@@ -9,6 +9,8 @@ package struct RestartFact: Fact, Equatable {
     package var fileError: String?
     /// Why the file of the DNS credentials in use can't be loaded again.
     package var dnsError: String?
+    /// Why a start would load worse certificates than those in use, of which the node has no stored copy.
+    package var heldBackCertificates: String?
     /// The version of the installed binary, if it isn't the running one.
     package var installed: String?
 

@@ -5,7 +5,8 @@ import Testing
 
 @testable import Proxy
 
-/// Two roots, their intermediates, and certificates for `shop.example`. All of those have the key `shop.key`, except `rsa`.
+/// Two roots, their intermediates, and certificates for `shop.example`. All of those have the key `shop.key`, except `by-rsa`
+/// and `on-CURVE`.
 private struct Hierarchy: Sendable {
     private let contents: [String: [UInt8]]
 
@@ -38,6 +39,12 @@ private struct Hierarchy: Sendable {
         done
         issue self shop shop "" $names
         issue by-rsa rsa shop i1 $names
+        for curve in secp384r1 secp521r1 secp256k1; do openssl ecparam -name $curve -genkey -noout -out on-$curve.key; done
+        openssl ecparam -name prime256v1 -param_enc explicit -genkey -noout -out on-explicit.key
+        for key in on-secp384r1 on-secp521r1 on-secp256k1 on-explicit; do
+            issue $key $key shop i1 $names
+            cat $key.key >>$key.pem
+        done
         issue server shop shop i1 $names -addext extendedKeyUsage=serverAuth -addext keyUsage=digitalSignature
         issue client shop shop i1 $names -addext extendedKeyUsage=clientAuth
         issue both shop shop i1 $names -addext extendedKeyUsage=serverAuth,clientAuth
@@ -129,7 +136,7 @@ private struct Hierarchy: Sendable {
     }
 
     @Test(arguments: [
-        ("shop.pfx", "openssl pkcs12 -in site -nodes"), ("shop.csr shop.key", "signing request"),
+        ("shop.pfx", "openssl pkcs12 -in site -nodes -out site.pem"), ("shop.csr shop.key", "signing request"),
         ("self locked.key", "has a passphrase"),
     ])
     func refusalsNameTheCause(names: String, cause: String) throws {
@@ -154,7 +161,8 @@ private struct Hierarchy: Sendable {
     private static let working = [
         "public-i1 i1", "public-i2 i2", "public-i1 i1 root", "public-i1 i1 cross", "public-i1 i1-brief i1",
         "public-rekeyed rekeyed", "public-deep deep i1", "public-i2 i1 i2", "public-root root", "by-i1 i1", "by-i2 i2",
-        "by-root", "by-root root", "by-other", "self", "by-rsa i1", "server i1", "both i1",
+        "by-root", "by-root root", "by-other", "self", "by-rsa i1", "server i1", "both i1", "on-secp384r1 i1",
+        "on-secp521r1 i1",
     ]
 
     @Test func everyWorkingCertificateReplacesEveryOther() throws {
@@ -174,13 +182,30 @@ private struct Hierarchy: Sendable {
         ("public-rekeyed i1", "lacks the certificate's issuer"), ("by-deep i1", "lacks the certificate's issuer"),
         ("public-i2", "intermediate certificates are missing"), ("by-i1", "intermediate certificates are missing"),
         ("by-i1 i1-brief", "intermediate certificate expired"), ("client i1", "lacks serverAuth"),
-        ("unsigning i1", "lacks digitalSignature"),
+        ("unsigning i1", "lacks digitalSignature"), ("on-secp256k1 i1", "unusual curve"),
+        ("on-explicit i1", "explicit curve parameters"),
     ])
     func aFaultyOneReplacesNoWorkingOne(fresh: String, flaw: String) throws {
         #expect(try regression("public-i1 i1", fresh)?.contains(flaw) == true)
         // Peers that accept the flaw today will accept it tomorrow.
         #expect(try regression(fresh, fresh) == nil)
         #expect(try regression(fresh, "public-i1 i1") == nil)
+    }
+
+    @Test(
+        arguments: [
+            ("by-i1 i1", "by-i2", "lacks the certificate's issuer (CN=i2)"), ("by-deep deep i1", "by-i1", "(CN=i1)"),
+            ("by-i1 i1", "by-other", "(CN=other)"), ("by-i1 i1", "self", "self-signed"),
+            ("by-root", "self", "self-signed"),
+            ("by-i1 i1", "by-i2 i2", nil), ("by-i1 i1", "by-root", nil), ("by-i1 i1", "by-other other", nil),
+            ("by-root root", "by-other", nil), ("by-root", "by-other", nil), ("self", "self", nil),
+            ("self", "by-root", nil),
+            ("by-i1 i1-brief", "self", nil),
+        ] as [(String, String, String?)])
+    func anotherRootIsDoubted(former: String, fresh: String, reason: String?) throws {
+        let doubt = try files.certificate(fresh).doubt(replacing: files.certificate(former), now: now)
+        guard let reason else { return #expect(doubt == nil) }
+        #expect(doubt?.description.contains(reason) == true)
     }
 
     @Test func aRootThatPeersTrustNeedsNoChain() throws {
@@ -215,6 +240,7 @@ private struct Hierarchy: Sendable {
             }
         }
         #expect(try isRevoked("client") && !isRevoked("both"))
+        #expect(try CABundle("ca", pem: Array((bundle.pem + bundle.revocationPEM).utf8)) == bundle)
         #expect(bundle.revocationProblems(now: now) == [])
         #expect(bundle.revocationProblems(now: now + 3 * 86_400).first?.contains("list of CN=i1 expired") == true)
     }
