@@ -41,6 +41,12 @@ def start_empty(node):
     node.start()
 
 
+def apply(node, text, *options):
+    file = node.cluster.folder / "new.json5"
+    file.write_text(text)
+    node.triad("apply", file, *options).expect("is in use on n1, n2 and n3")
+
+
 def releases(node):
     return node.process.output.count("vip-released")
 
@@ -54,6 +60,8 @@ def assert_repaired(cluster):
 @pytest.mark.parametrize("addresses", ["same", pytest.param("other", marks=pytest.mark.slow)])
 def test_two_lost_machines_are_replaced_while_the_survivor_serves(cluster, addresses):
     n1, n2, n3 = start_with_a_change(cluster)
+    if addresses == "other":
+        apply(n1, "// The first revision.\n" + n1.triad("show").out)
     n2.kill()
     n3.kill()
     force(n1)
@@ -79,6 +87,11 @@ def test_two_lost_machines_are_replaced_while_the_survivor_serves(cluster, addre
         assert_repaired(cluster)
         for node in (n2, n3):
             node.process.wait_for(SYNCED)
+        if addresses == "other":
+            assert "triad show > new.json5\ntriad apply new.json5 --overwrite" in RUNBOOK
+            wait("the report of the edit", lambda: n1.reports("no longer use revision"))
+            apply(n1, n1.triad("show").out, "--overwrite")
+            wait("the end of the report", lambda: not n1.reports("no longer use revision"))
     assert releases(n1) == before
 
 
