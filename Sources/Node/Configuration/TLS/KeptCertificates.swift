@@ -169,6 +169,16 @@ extension Configuration {
         source.certificateProblem = reasons.isEmpty ? nil : reasons.joined(separator: "; ")
     }
 
+    /// This file with the certificates that a node keeps in place of its own, and with the digests of those.
+    package func keepingCertificates(of used: Configuration, cause: CertificateReading) -> Configuration {
+        var kept = self
+        kept.keepCertificates(of: used, cause: cause, unreadable: nil)
+        kept.setDigests()
+        var served = self
+        served.adoptCertificates(of: kept)
+        return served
+    }
+
     /// Keeps the revocation lists that `clientCA` files have lost, as after a failed download, and returns the reasons.
     private mutating func keepRevocationLists(of used: Configuration, cause: CertificateReading) -> [String] {
         var reasons: Set<String> = []

@@ -55,7 +55,10 @@ final class ConfigurationLoader: Sendable {
             var after = used.after(fresh, connectionsMax: connectionsMax, cause: cause)
             keyring.remember(after.gossip.keys, in: used.data)
             let keys = after.whatNeedsRestart(comparedTo: fresh)
-            after.adoptDigests(of: fresh, without: Configuration.sections(named: keys))
+            // Standby nodes take the owner's digest as consent to its certificate files, so it must describe those in use.
+            let served =
+                after.source.certificateProblem == nil ? fresh : fresh.keepingCertificates(of: used, cause: cause)
+            after.adoptDigests(of: served, without: Configuration.sections(named: keys))
             before.vips = previous.vips
             var preview: ServerPreview?
             // A revision was judged before the cluster agreed on it.
