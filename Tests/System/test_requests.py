@@ -85,7 +85,7 @@ def check_filters(node, request_id):
     assert len(listed(node, "--host", "SHOP.example", "--backend", "api", "--client", "10.80.0.0/24", "--path", "/ca")) == 4
     for option in ("--host=example", "--status=3xx", "--client=10.80.0.5", "--slow=1h", "--since=1ms", "--until=1h"):
         assert listed(node, option) == [], option
-    node.triad("requests", "--backend=blog").expect("there is no backend blog; the backends are api", code=1)
+    node.triad("requests", "--backend=blog").expect("there is no backend blog; the backends are api")
     assert [one["value"] for one in listed(node, "--top", "path", "--failed")] == ["shop.example/checkout"]
     assert [(one["value"], one["requests"]) for one in listed(node, "--top", "host", "--status=502")] == [("shop.example", 2)]
 

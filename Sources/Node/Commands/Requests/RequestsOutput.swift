@@ -61,6 +61,7 @@ struct RequestsOutput {
     }
 
     private mutating func reportNodes(_ response: JSONValue) {
+        if let warning = response["warning"].text { Console.error("warning: \(warning.printable)") }
         for entry in response["missing"].elements {
             guard let node = entry["node"].text, missing.insert(node).inserted else { continue }
             let copies = entry["hasCopies"].flag ? "; its failed ones are listed from a standby's copy" : ""

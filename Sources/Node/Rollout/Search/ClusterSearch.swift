@@ -17,6 +17,8 @@ package struct ClusterSearch: Sendable {
     private var missing: [String: String] = [:]
     /// By node without a result, the asking node's copies of its failed requests.
     private var copies: [String: SearchResult] = [:]
+    /// Why the filter can't match. That is no error, because scripts rely on an empty list.
+    private var warning: String?
 
     package init(_ search: RequestSearch, nodes: [String]) {
         self.search = search
@@ -42,7 +44,7 @@ package struct ClusterSearch: Sendable {
         let hasMatches = [results, whole.copies].joined().contains { !$0.value.requests.isEmpty || $0.value.total > 0 }
         if let backend = search.filter.backend, !backends.contains(backend), !hasMatches, search.cursors.isEmpty {
             let known = backends.isEmpty ? "" : "; the backends are \(backends.listed(atMost: 10))"
-            return .admin(404, "there is no backend \(backend.printable)\(known)")
+            whole.warning = "there is no backend \(backend.printable)\(known)"
         }
         return whole.response()
     }
@@ -56,6 +58,7 @@ package struct ClusterSearch: Sendable {
         var writer = JSONWriter()
         writer.object { writer in
             writer.field("ok", true)
+            if let warning { writer.field("warning", warning) }
             if search.top == nil { writeList(found, to: &writer) } else { writeTop(found, to: &writer) }
             writer.array("nodes") { writer in for node in results.keys.sorted() { writer.element(node) } }
             writer.array("missing") { writer in
