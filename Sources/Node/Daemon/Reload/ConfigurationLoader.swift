@@ -29,17 +29,16 @@ final class ConfigurationLoader: Sendable {
         let log: RevisionLog?
     }
 
-    private let used: Configuration
+    fileprivate let used: Configuration
     fileprivate let workers: Int
     /// What `limits.connections` can grow to.
     private let connectionsMax: Int
     fileprivate let site: SiteServers
     fileprivate let inputs: ServerInputs
-    fileprivate let revision: UInt64
 
     init(_ view: NodeView, _ dataPlane: any DataPlaneDriver, checks: Prober.Views) {
         (used, workers, connectionsMax) = (view.configuration, dataPlane.workers, dataPlane.connectionSlots)
-        (site, inputs, revision) = (view.servers.site, view.serverInputs(checks: checks), view.servers.revision)
+        (site, inputs) = (view.servers.site, view.serverInputs(checks: checks))
     }
 
     func readFile(
@@ -168,10 +167,12 @@ final class PreparedConfiguration: Sendable {
         _ configuration: Configuration, by loader: ConfigurationLoader, changes: String = "",
         candidate: Candidate? = nil, preview: ServerPreview? = nil, holding: HeldServers.Plan? = nil
     ) {
-        (self.preview, self.holding, revision) = (preview, holding, loader.revision)
+        (self.preview, self.holding, revision) = (preview, holding, loader.inputs.revision)
         (self.configuration, self.changes, self.candidate) = (configuration, changes, candidate)
         (proxy, statusTLS) = (configuration.ownProxySettings(workers: loader.workers), configuration.statusTLS)
-        var servers = SiteServers(configuration, loader.inputs)
+        var seated = configuration
+        seated.keepAgreed(of: loader.used)
+        var servers = SiteServers(seated, loader.inputs)
         servers.shareTargets(with: loader.site)
         self.servers = servers
     }

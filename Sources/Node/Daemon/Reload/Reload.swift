@@ -37,6 +37,15 @@ final class Reload: Component {
     /// In order of priority.
     private enum Job: CaseIterable { case file, candidate, certificateFiles, agreedCertificates, containers }
 
+    /// The last reading of the certificate files.
+    private struct CertificateState {
+        /// Why some of them aren't used.
+        var error: String?
+        var retryAt = Instant(nanoseconds: 0)
+        /// The configuration digest that the VIP's owner had then.
+        var ownersDigest: UInt64?
+    }
+
     /// Rejected certificates are reread, since one may have become valid, or the one in use may expire.
     private static let certificateRetry = Duration.seconds(300)
 
@@ -61,13 +70,10 @@ final class Reload: Component {
     private var canary: (session: CanarySession, text: @Sendable (String) throws -> [UInt8])?
     /// The changed settings that need a restart.
     private var awaitsRestart: [String] = []
-    private var certificateError: String?
+    private var certificates = CertificateState()
     private var awaitingConsent = FilesAwaitingConsent()
     /// `ReloadState.requested` when the file was last read.
     private var requestsSeen = 0
-    private var certificateRetryAt = Instant(nanoseconds: 0)
-    /// The configuration digest of the VIP's owner when the certificates were last read.
-    private var ownersDigest: UInt64?
 
     init(_ start: NodeStart, _ drivers: Drivers, _ output: Output<ReloadState>) {
         (machine, dataPlane, statusPort) = (drivers.machine, drivers.dataPlane, drivers.statusPort)
@@ -112,10 +118,10 @@ final class Reload: Component {
         case .healthChanged: reviewDeferredFile(view)
         case .secondElapsed:
             reviewDeferredFile(view)
-            guard certificateError != nil else { return }
+            guard certificates.error != nil else { return }
             // The owner may have accepted the files.
-            guard view.now >= certificateRetryAt || ownersDigest != view.ownersDigest else { return }
-            certificateRetryAt = view.now.advanced(by: Self.certificateRetry)
+            guard view.now >= certificates.retryAt || certificates.ownersDigest != view.ownersDigest else { return }
+            certificates.retryAt = view.now.advanced(by: Self.certificateRetry)
             waiting.insert(.certificateFiles)
         case .configurationChanged(.file), .configurationChanged(.certificates), .configurationChanged(.containers):
             finishInstalling(view)
@@ -134,7 +140,7 @@ final class Reload: Component {
 
     override func addFacts(to situation: inout Situation, _ view: NodeView) {
         situation.facts.append(
-            FileFact(problem: state.problem, certificateProblem: certificateError, awaitsRestart: awaitsRestart))
+            FileFact(problem: state.problem, certificateProblem: certificates.error, awaitsRestart: awaitsRestart))
     }
 
     private func startNext(_ view: NodeView) {
@@ -169,8 +175,8 @@ final class Reload: Component {
             if task.start({ loader.prepareCandidate(session.id, held) { try text(hash) } }) { return }
             announce(.candidatePrepared(session: session.id, .failure(ChangeError(description: noThread))))
         case .certificateFiles:
-            ownersDigest = view.ownersDigest
-            if task.start({ [ownersDigest] in loader.readCertificates(ownersDigest: ownersDigest) }) { return }
+            certificates.ownersDigest = view.ownersDigest
+            if task.start({ [owners = view.ownersDigest] in loader.readCertificates(ownersDigest: owners) }) { return }
             setCertificateError(noThread, view)
         case .containers:
             let (inventory, candidate) = (view.containers, view.servers.candidate)
@@ -302,16 +308,16 @@ final class Reload: Component {
     }
 
     private func saveCertificates(_ view: NodeView) {
-        guard let failure = saver.poll(view.configuration, holdsBack: certificateError != nil) else { return }
+        guard let failure = saver.poll(view.configuration, holdsBack: certificates.error != nil) else { return }
         record(.reload, failure, level: .error)
     }
 
     /// - Parameter error: why some certificate files aren't used; nil: all are.
     private func setCertificateError(_ error: String?, _ view: NodeView) {
-        certificateRetryAt = view.now.advanced(by: Self.certificateRetry)
+        certificates.retryAt = view.now.advanced(by: Self.certificateRetry)
         saver.invalidate()
         let text = error.map { String($0.cut(toBytes: EventLog.textBytesMax)) }
-        guard assign(text, to: &certificateError) else { return }
+        guard assign(text, to: &certificates.error) else { return }
         guard let text else { return record(.reload, "the certificate files are valid again") }
         record(.reload, "certificates have changed and can't be used; the old ones stay: \(text)", level: .error)
     }

@@ -15,6 +15,15 @@ final class Restartability: Component {
         var version = Result<String, PeerRequestError>.success(Version.text)
         /// The binary, and then the files that a start reads.
         var files: [FileState] = []
+
+        /// Whether loading the file now would give `read`: this inspection found no fault, and nothing but the
+        /// configuration's text has changed since. Blocks.
+        func vouches(for read: Configuration, _ current: [FileState], _ file: NodeFile) -> Bool {
+            let named = current.dropFirst().filter { $0.path != file.usual && $0.path != file.standIn }
+            return fact == RestartFact() && read.source.certificateProblem == nil && named.allSatisfy(files.contains)
+                && read.source.files.allSatisfy { $0 == FileState($0.path) }
+                && (try? file.read().text) == read.source.text
+        }
     }
 
     /// An error may end without a change of these files, as when the machine gets its address back.
@@ -83,7 +92,7 @@ final class Restartability: Component {
             let isSameBinary = files.first == last.files.first && (try? last.version.get()) != nil
             let version =
                 isSameBinary ? last.version : Result { () throws(PeerRequestError) in try installation.binaryVersion() }
-            let isCurrent = read?.source.areFilesUnchanged == true && (try? file.read().text) == text
+            let isCurrent = read.map { last.vouches(for: $0, files, file) } ?? false
             let fact = installation.restartFact(used, node: node, file: isCurrent ? read : nil)
             return Inspection(fact: fact, version: version, files: files)
         }

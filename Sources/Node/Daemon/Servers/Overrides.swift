@@ -58,7 +58,13 @@ final class Overrides: Component {
         reviewAt = view.now.advanced(by: Self.interval)
         let next = FileFollower(
             view.configuration.located(by: view.names), table,
-            canEndOverrides: view.core.wireVersion >= WireVersion.overrides)
+            canEndOverrides: view.core.wireVersion >= WireVersion.overrides
+        ) {
+            // The baselines may be newer than the list.
+            var site = view.servers.site
+            site.refresh([], of: view.configuration, view.serverInputs(checks: [:]))
+            return site.list
+        }
         if !next.commands.isEmpty { return Array(next.commands.prefix(Self.commandsMax)) }
         let begins = next.plans.compactMap {
             DeployChange.begin($0, after: table.deploys[$0.backend], by: view.me, atMs: view.wallMs)

@@ -47,8 +47,8 @@ final class Servers: Component {
     private let canaryTask: BackgroundTask<Candidate.Servers>
     @Output private var state: ServerState
     private var unpublished = Change.list
-    /// The candidate's servers must be computed again.
-    private var isCandidateStale = false
+    /// The latest servers of `ServerState.candidate`.
+    private var proposed: Candidate.Servers?
     /// The `revision` at which each backend last changed, and at which all did.
     private var changedAt: [String: UInt64] = [:]
     private var rebuiltAt: UInt64 = 0
@@ -68,8 +68,9 @@ final class Servers: Component {
         switch event {
         case .tick:
             if view.core.isForced != (state.forced != nil) { rebuild(view) }
+            if state.candidate != nil, let servers = canaryTask.take() { adopt(servers) }
             if unpublished != .none { publish(view) }
-            if let candidate = state.candidate { publishServers(of: candidate, view) }
+            if let candidate = state.candidate, proposed?.revision != state.revision { review(candidate, view) }
         case .core(.tableChanged(let backends)):
             if let backends { refresh(backends, view) } else { rebuild(view) }
         case .core(.serverChanged(let id)): if state.forced == nil { update(id, view) } else { rebuild(view) }
@@ -124,9 +125,9 @@ final class Servers: Component {
     private func refresh(_ backends: [String], _ view: NodeView) {
         guard state.forced == nil else { return rebuild(view) }
         let (former, inputs) = (state.list.serversOutOfService, inputs(view))
-        state.site.refresh(backends, of: view.configuration, inputs)
+        let rebuilt = state.site.refresh(backends, of: view.configuration, inputs)
         recordEndedStates(of: state.list.endedStates(among: former))
-        noteChange(.list, of: backends)
+        noteChange(.list, of: backends + rebuilt)
     }
 
     /// Covers the whole site. That is needed only for a snapshot, for other members, and on a forced node.
@@ -162,26 +163,24 @@ final class Servers: Component {
     }
 
     private func publish(_ view: NodeView) {
-        let site = state.site
         let isRebuilt = exchange(&unpublished, with: .none) == .list
-        state.table = table(of: site, &state.held, view)
-        isCandidateStale = state.candidate != nil
-        if state.candidate == nil {
-            dataPlane.publish(state.table)
-            state.isPublished = true
-        }
         if isRebuilt {
-            updateChecks(of: site)
-            recordPanics(site.list)
+            updateChecks(view)
+            recordPanics(state.list)
         }
+        let site = state.site
+        state.table = table(of: site, &state.held, view)
+        dataPlane.publish(proposed.map { table(of: $0, view) } ?? state.table)
+        state.isPublished = true
         announce(.serversPublished(isRebuilt: isRebuilt))
     }
 
-    private func updateChecks(of site: SiteServers) {
+    private func updateChecks(_ view: NodeView) {
+        let (names, wanted) = (state.list.names, state.site.targets)
         var changed: [ProbeTarget] = []
         var removed: [String] = []
-        var former = exchange(&checked, with: Dictionary(zip(site.list.names, site.targets)) { first, _ in first })
-        for (name, targets) in zip(site.list.names, site.targets) {
+        var former = exchange(&checked, with: Dictionary(zip(names, wanted)) { first, _ in first })
+        for (name, targets) in zip(names, wanted) {
             let before = former.removeValue(forKey: name) ?? []
             if before == targets { continue }
             let kept = Set(targets.map(\.id))
@@ -189,7 +188,12 @@ final class Servers: Component {
             removed += before.map(\.id).filter { !kept.contains($0) }
         }
         removed += former.values.joined().map(\.id)
-        if !changed.isEmpty || !removed.isEmpty { scout.changeTargets(changed, removing: removed) }
+        if changed.isEmpty, removed.isEmpty { return }
+        let moved = changed.filter { scout.views[$0.id]?.address ?? $0.address != $0.address }
+        scout.changeTargets(changed, removing: removed)
+        // The scout has dropped the results for their former addresses.
+        let inputs = inputs(view)
+        for id in moved.compactMap({ ServerID($0.id) }) { state.site.update(id, inputs) }
     }
 
     private func recordPanics(_ list: ServerList) {
@@ -220,9 +224,7 @@ final class Servers: Component {
         }
         let table = table(of: site, &held, view)
         if state.candidate != nil, let candidate = prepared.candidate {
-            try dataPlane.apply(candidate.proxy, numbered(candidate.firstServers.entries))
-            announce(.discard(exchange(&state.candidate, with: candidate)))
-            canaryTask.discard()
+            try use(candidate, view)
         } else {
             try dataPlane.apply(prepared.proxy, table)
         }
@@ -234,9 +236,14 @@ final class Servers: Component {
 
     /// The prepared servers, with all that has changed since their preparation began.
     private func currentSite(of prepared: PreparedConfiguration, _ view: NodeView) -> SiteServers {
-        guard prepared.revision >= rebuiltAt else { return SiteServers(prepared.configuration, inputs(view)) }
+        guard prepared.revision >= rebuiltAt else {
+            var seated = prepared.configuration
+            seated.keepAgreed(of: view.configuration)
+            return SiteServers(seated, inputs(view))
+        }
         var site = prepared.servers
-        site.refresh(changedAt.filter { $0.value > prepared.revision }.keys, of: prepared.configuration, inputs(view))
+        let changed = changedAt.filter { $0.value > prepared.revision }.map(\.key)
+        site.refresh(changed, of: prepared.configuration, inputs(view))
         return site
     }
 
@@ -255,26 +262,41 @@ final class Servers: Component {
         guard !view.leads, !view.core.isForced else { return state.canary.loading = .left("it became the leader") }
         do {
             let candidate = try result.get()
-            try dataPlane.apply(candidate.proxy, numbered(candidate.firstServers.entries))
-            (state.candidate, state.canary.loading) = (candidate, .checking)
-            canaryTask.discard()
+            try use(candidate, view)
+            state.canary.loading = .checking
             noteChange(.entries)
             record(.reload, "canary: this node uses a proposed configuration for some clients")
             announce(.resolve(candidate.configuration.names, for: .servers))
         } catch { state.canary.loading = .refused("\(error)") }
     }
 
-    private func publishServers(of candidate: Candidate, _ view: NodeView) {
-        if let servers = canaryTask.take() {
-            dataPlane.publish(numbered(servers.entries))
-            state.isPublished = !isCandidateStale
-            announce(.check(servers.checks, MachineChecks(), for: .servers))
-            if state.canary.loading == .checking, servers.areKnown { state.canary.loading = .ready }
+    private func use(_ candidate: Candidate, _ view: NodeView) throws(ProxyError) {
+        try dataPlane.apply(candidate.proxy, table(of: candidate.firstServers, view))
+        announce(.discard(exchange(&state.candidate, with: candidate)))
+        proposed = candidate.firstServers
+        canaryTask.discard()
+    }
+
+    private func table(of servers: Candidate.Servers, _ view: NodeView) -> ServerTable {
+        let entries = servers.current(beside: state.site, view.core.table) { backend in
+            max(rebuiltAt, changedAt[backend] ?? 0) > servers.revision
         }
-        guard isCandidateStale else { return }
-        isCandidateStale = !canaryTask.start { [agreed = view.configuration, inputs = inputs(view)] in
+        return numbered(entries)
+    }
+
+    /// Computes the candidate's servers again, unless that is under way.
+    private func review(_ candidate: Candidate, _ view: NodeView) {
+        if canaryTask.isPending { return }
+        canaryTask.start { [agreed = view.configuration, inputs = inputs(view)] in
             Candidate.Servers(candidate.configuration, agreed: agreed, inputs)
         }
+    }
+
+    private func adopt(_ servers: Candidate.Servers) {
+        announce(.discard(exchange(&proposed, with: servers)))
+        announce(.check(servers.checks, MachineChecks(), for: .servers))
+        unpublished = max(unpublished, .entries)
+        if state.canary.loading == .checking, servers.areKnown { state.canary.loading = .ready }
     }
 
     private func leaveCanary(_ reason: String, _ view: NodeView) {
@@ -294,7 +316,7 @@ final class Servers: Component {
             record(.reload, "\(text). The node restarts", level: .error)
             announce(.restart)
         }
-        announce(.discard(candidate))
+        announce(.discard((candidate, proposed.take())))
         announce(.check([], MachineChecks(), for: .servers))
         announce(.resolve([], for: .servers))
     }
@@ -302,7 +324,8 @@ final class Servers: Component {
 
 extension NodeView {
     func serverInputs(checks: Prober.Views) -> ServerInputs {
-        ServerInputs(table: servers.forced?.table ?? core.table, names: names, checks: checks)
+        ServerInputs(
+            table: servers.forced?.table ?? core.table, names: names, checks: checks, revision: servers.revision)
     }
 }
 

@@ -15,6 +15,8 @@ struct ServerInputs: Sendable {
     var table: BackendTable
     var names: [HostName: NameAnswer] = [:]
     var checks: Prober.Views = [:]
+    /// The `ServerState.revision` that they belong to.
+    var revision: UInt64 = 0
 
     func ownHealth(_ name: String) -> CheckVerdict { checks[name]?.verdict ?? .unknown }
 }
@@ -65,6 +67,10 @@ struct SiteServers: Sendable {
         }
     }
 
+    func isUsable(_ id: ServerID) -> Bool {
+        list.position(of: id).map { entries[$0.backend].servers[$0.number].usable } ?? false
+    }
+
     /// Follows a change of one server's record or of this node's check of it.
     /// - Returns: whether that has changed the entries of the whole backend.
     @discardableResult
@@ -79,7 +85,9 @@ struct SiteServers: Sendable {
     }
 
     /// Rebuilds these backends, and those whose host names or evacuations have changed.
-    mutating func refresh(_ backends: some Sequence<String>, of configuration: Configuration, _ inputs: ServerInputs) {
+    /// - Returns: the names of all rebuilt backends.
+    @discardableResult
+    mutating func refresh(_ backends: [String], of configuration: Configuration, _ inputs: ServerInputs) -> [String] {
         let relocated = named.filter { answers[$0.key] != inputs.names[$0.key] }.flatMap(\.value)
         answers = inputs.names
         let changed = Set(backends.compactMap { indices[$0] } + relocated)
@@ -93,5 +101,6 @@ struct SiteServers: Sendable {
         if relocated.contains(where: { configuration.backends[$0].discovery != nil }) {
             ids = configuration.located(by: inputs.names).serverIDs.sorted()
         }
+        return rebuilt.map { list.names[$0] }
     }
 }

@@ -28,7 +28,7 @@ package struct ServerPreview: Sendable {
     private static let candidatesMax = 300
 
     private let before: ServerList
-    private let after: ServerList
+    package let after: ServerList
     /// Backends whose servers aren't all known yet: their names have to be looked up.
     private var open: Set<String>
     /// By backend: new host names that don't resolve, each with the reason.
@@ -156,10 +156,9 @@ package struct ServerPreview: Sendable {
     /// All candidates have a result.
     package var isChecked: Bool { candidates.allSatisfy { views.hasVerdict($0.id) } }
 
-    /// The servers for the data plane of a canary node. New and changed ones are usable if this node's own check
-    /// passes.
-    package func table(version: UInt64, selections: SelectionTable, ownHealth: (String) -> CheckVerdict) -> ServerTable
-    {
+    /// The servers for the data plane of a canary node, without selections. New and changed ones are usable if this
+    /// node's own check passes.
+    package func table(version: UInt64, ownHealth: (String) -> CheckVerdict) -> ServerTable {
         var table = after.table(version: version, ownHealth: ownHealth)
         for (backend, servers) in after.backends.enumerated() {
             for (number, server) in servers.enumerated() {
@@ -170,7 +169,7 @@ package struct ServerPreview: Sendable {
                 table.backends[backend].servers[number].isCanary = true
             }
         }
-        return after.restrict(table, to: selections, isProposed: true)
+        return table
     }
 
     /// The `maint` and `drain` states that end.

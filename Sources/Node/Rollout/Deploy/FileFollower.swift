@@ -19,22 +19,27 @@ package struct FileFollower {
     private let table: BackendTable
     private let canEndOverrides: Bool
     private let awaitsHealth: Bool
-    private lazy var servers = ServerList(configuration: configuration, table: table)
+    private let knownServers: () -> ServerList?
+    private lazy var servers = knownServers() ?? ServerList(configuration: configuration, table: table)
 
     /// - Parameters:
     ///   - configuration: with its host names resolved.
     ///   - canEndOverrides: all nodes have `WireVersion.overrides`.
     ///   - awaitsHealth: a working server leaves only when another one works.
+    ///   - servers: returns the list for both, if that is quicker than building it.
     package init(
-        _ configuration: Configuration, _ table: BackendTable, canEndOverrides: Bool = true, awaitsHealth: Bool = true
+        _ configuration: Configuration, _ table: BackendTable, canEndOverrides: Bool = true, awaitsHealth: Bool = true,
+        servers: @escaping () -> ServerList? = { nil }
     ) {
+        knownServers = servers
         self.configuration = configuration
         self.table = table
         self.canEndOverrides = canEndOverrides
         self.awaitsHealth = awaitsHealth
         let all = BackendOverrides.all(in: configuration, table)
-        for (index, backend) in configuration.backends.enumerated() {
-            guard let overrides = all[backend.name] else { continue }
+        for index in configuration.backends.indices {
+            guard let overrides = all[configuration.backends[index].name] else { continue }
+            let backend = configuration.backends[index]
             if let deploy = table.deploys[backend.name], deploy.isRunning {
                 keepBaselines(during: deploy, backend, overrides)
             } else {

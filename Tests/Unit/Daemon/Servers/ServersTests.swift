@@ -16,6 +16,16 @@ import Testing
         #expect(cluster.nodes.map { $0.dataPlane.servers(of: "api")[0].usable } == [false, true, true])
     }
 
+    @Test func aReloadKeepsTheChecksThatItDoesNotChange() throws {
+        let cluster = try SimulatedCluster.settled(nodes: 1)
+        func storage() -> UnsafeRawPointer? {
+            cluster["n1"].view.servers.site.targets[0].withUnsafeBytes { $0.baseAddress }
+        }
+        let before = storage()
+        #expect(try cluster.reload(SimulatedCluster.site(backend: "balance: 'leastconn'")).status == 200)
+        #expect(storage() == before, "the control thread has rebuilt the servers")
+    }
+
     @Test func settingsThatTheWorkersRejectChangeNothing() throws {
         let cluster = try SimulatedCluster.settled(nodes: 1)
         let node = cluster["n1"]
