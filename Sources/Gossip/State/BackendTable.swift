@@ -133,7 +133,7 @@ public struct BackendTable: Equatable, Sendable {
     /// One backend's records, including presumed health, sorted.
     public func records(of backend: String) -> [ServerRecord] {
         let start = records.partitioningIndex { $0.id.backend < backend }
-        let own = records[start...].prefix { $0.id.backend == backend }
+        let own = records.dropFirst(start).prefix { $0.id.backend == backend }
         return presumed.isEmpty ? Array(own) : own.compactMap { self[$0.id] }
     }
 
@@ -143,7 +143,7 @@ public struct BackendTable: Equatable, Sendable {
         let removed = records.filter(\.isRemoved).map(\.id)
         let kept = removed.isEmpty ? configured : configured.filter { !removed.hasSorted($0) }
         let extra = added.map(\.id).filter { !kept.hasSorted($0) }
-        return extra.isEmpty ? kept : (kept + extra).sorted()
+        return extra.isEmpty ? kept : [kept, extra].joined().sorted()
     }
 
     /// This request, or a later one of the same origin, has been applied.

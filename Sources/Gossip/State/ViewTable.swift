@@ -88,7 +88,7 @@ struct View: Sendable {
             kept += 1
             position += 1
         }
-        entries.removeLast(entries.count - kept)
+        entries.removeLast(entries.count &- kept)
     }
 
     private mutating func set(_ entry: ViewEntry) {

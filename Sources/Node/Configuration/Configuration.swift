@@ -219,14 +219,6 @@ package struct ConfigurationSource: Sendable, Equatable {
     /// Why some certificates in these files were rejected (`KeptCertificates`); nil if all are in use.
     package var certificateProblem: String?
     package internal(set) var awaitingConsent = FilesAwaitingConsent()
-    /// When the reading began, in milliseconds since 1970.
-    var readAtMs: Int64 = 0
-
-    /// Reading `text` again would give the same result. Blocks.
-    package var areFilesUnchanged: Bool {
-        let read = namedFiles.filter { !$0.kind.isWritten }
-        return certificateProblem == nil && read.allSatisfy { FileState.isUnchanged($0.path, sinceMs: readAtMs) }
-    }
 
     package static func == (left: ConfigurationSource, right: ConfigurationSource) -> Bool { true }
 }

@@ -94,7 +94,7 @@ extension Bytes {
             let start = min(at, lastStart)
             let block = bytes.bytes.unsafeLoadUnaligned(fromUncheckedByteOffset: start, as: Block.self)
             let marked = clinux_marked_bytes(unsafeBitCast(isOdd(block), to: SIMD16<Int8>.self))
-            let odd = UInt32(marked) &>> UInt32(truncatingIfNeeded: at &- start)
+            let odd = UInt32(truncatingIfNeeded: marked) &>> UInt32(truncatingIfNeeded: at &- start)
             if odd == 0 {
                 at = start &+ 16
                 continue

@@ -93,7 +93,6 @@ package struct ConfigurationReader {
 
     /// Reads `bytes` as the content of that file.
     package mutating func read(_ bytes: [UInt8]) -> Result<Configuration, ConfigurationProblems> {
-        let begunMs = Int64(System.wallMilliseconds())
         let text: String
         do {
             text = try SavedText.decode(bytes)
@@ -121,7 +120,6 @@ package struct ConfigurationReader {
         configuration.guardFindings = report.guardFindings
         configuration.isBypassSearchComplete = report.isBypassSearchComplete
         configuration.source.text = bytes
-        configuration.source.readAtMs = begunMs
         configuration.source.hash = SHA256.digest(bytes).hexadecimal()
         return .success(configuration)
     }

@@ -12,14 +12,6 @@ package struct FileState: Sendable, Equatable {
         signs = Self.signs(of: path, depth: 2)
     }
 
-    /// Whether a file exists, and neither its content nor its metadata has changed since this time. False for a directory.
-    package static func isUnchanged(_ path: String, sinceMs: Int64) -> Bool {
-        var facts = stat()
-        guard stat(path, &facts) == 0, facts.st_mode & S_IFMT != S_IFDIR else { return false }
-        // Some file systems keep whole seconds.
-        return Int64(facts.st_ctim.tv_sec + 2) * 1_000 <= sinceMs
-    }
-
     /// The metadata of `path` and, for a directory, of its entries.
     private static func signs(of path: String, depth: Int) -> [String] {
         var facts = stat()
