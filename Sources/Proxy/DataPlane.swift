@@ -125,7 +125,7 @@ public final class DataPlane: Sendable {
             resetReassigned(&shared)
             if let table, table.version > shared.table?.version ?? 0 { shared.table = table }
             let backends = assignServers(&shared)
-            limitConcurrency(backends.lazy.flatMap(\.servers))
+            for backend in backends { limitConcurrency(backend.servers) }
             for frontend in shared.slots.frontendSlots {
                 concurrency.limits.limit(.frontend(frontend.slot), to: frontend.settings.connectionsMax ?? 0)
             }
@@ -230,19 +230,21 @@ public final class DataPlane: Sendable {
             let slots = shared.slots.slotsByName
             if let last, let changes = shared.servers.changes(from: last, to: table, slotOf: { slots[$0] }) {
                 guard !changes.isEmpty else { return }
-                limitConcurrency(changes.lazy.map(\.entry))
+                limitConcurrency(changes.map(\.entry))
                 for mailbox in mailboxes { mailbox.post { $0.add(changes) } }
                 return
             }
             let backends = assignServers(&shared)
-            limitConcurrency(backends.lazy.flatMap(\.servers))
+            for backend in backends { limitConcurrency(backend.servers) }
             log.setNames(shared.names)
             for mailbox in mailboxes { mailbox.post { $0.replace(backends) } }
         }
     }
 
-    private func limitConcurrency(_ servers: some Sequence<ServerSlot>) {
-        for server in servers { concurrency.limits.limit(.server(server.slot), to: server.connectionsMax) }
+    private func limitConcurrency(_ servers: [ServerSlot]) {
+        for number in servers.indices {
+            concurrency.limits.limit(.server(servers[number].slot), to: servers[number].connectionsMax)
+        }
     }
 
     /// Lets the workers use the selected servers of all tables published so far, until the lease ends.

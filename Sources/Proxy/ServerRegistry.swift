@@ -22,6 +22,8 @@ struct ServerRegistry: Sendable {
     private var lastNamed: [Int] = []
     /// The slot of each server's backend.
     private var backendSlots: [Int] = []
+    /// The latest table's backends by name, each with its translation.
+    private var translated: [String: (entries: [ServerEntry], slots: [ServerSlot])] = [:]
     /// The most servers that any table had.
     private var peak = 0
     /// The slots that the latest table took from former servers.
@@ -35,21 +37,29 @@ struct ServerRegistry: Sendable {
     ) -> [BackendSlots] {
         generation += 1
         reassigned = []
+        var kept = exchange(&translated, with: Dictionary(minimumCapacity: backends.count))
+        var named: [String: [ServerEntry]] = Dictionary(minimumCapacity: table.backends.count)
         // Mark all known servers first, so that no slot that this table still uses is reassigned.
-        for backend in table.backends {
-            for number in backend.servers.indices {
-                if let slot = slots[backend.servers[number].id] { lastNamed[slot] = generation }
+        for backend in table.backends where named[backend.name] == nil {
+            named[backend.name] = backend.servers
+            if let (entries, known) = kept[backend.name], entries == backend.servers, known.count == entries.count {
+                for number in known.indices { lastNamed[known[number].slot] = generation }
+                continue
             }
+            kept[backend.name] = nil
+            for server in backend.servers { if let slot = slots[server.id] { lastNamed[slot] = generation } }
         }
-        let named = Dictionary(table.backends.map { ($0.name, $0.servers) }, uniquingKeysWith: { first, _ in first })
         peak = max(peak, named.values.reduce(0) { $0 + $1.count })
         var former: FormerSlots?
         return backends.map { backend in
-            let servers = named[backend.name, default: []].compactMap { server -> ServerSlot? in
-                guard let slot = slots[server.id] ?? assign(server.id, &former, usage) else { return nil }
-                backendSlots[slot] = backend.slot
-                return slotted(server, slot)
-            }
+            guard let entries = named[backend.name] else { return BackendSlots(slot: backend.slot, servers: []) }
+            let servers =
+                kept[backend.name]?.slots
+                ?? entries.compactMap { server in
+                    (slots[server.id] ?? assign(server.id, &former, usage)).map { slotted(server, $0) }
+                }
+            for number in servers.indices { backendSlots[servers[number].slot] = backend.slot }
+            translated[backend.name] = (entries, servers)
             return BackendSlots(slot: backend.slot, servers: servers)
         }
     }

@@ -12,8 +12,8 @@ from harness.docker import StandIn, fetch, labels
 
 pytestmark = [pytest.mark.slow, pytest.mark.needs("openssl")]
 CHANGES = 20
-# One backend is left for a container, and one server for the overlap of a deploy.
-BACKENDS = 4_095
+# The rest of the limits is left for a container, and for the overlap of a deploy.
+BACKENDS = 4_092
 HOSTS = [f"10.80.0.{number}" for number in range(21, 25)]
 STEADY, DEPLOYED, FAILING = 8080, 8081, 8082
 FAILING_BACKENDS = range(1, 501)

@@ -219,6 +219,7 @@ extension Member {
         configuration.servers = servers.sorted()
         configuration.leadership = leadership
         recountServers()
+        dueVerdicts.insertAll()
     }
 
     /// As leader: appends a `verdict` entry for each server whose agreed health differs from the majority view.

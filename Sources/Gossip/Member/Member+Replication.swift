@@ -196,6 +196,7 @@ extension Member {
         var backends: [String] = []
         var hasNewSet = false
         let (revisions, withheld) = (table.documents.revisions, (table.deploys.digest, table.evacuations.digest))
+        let (capacity, wasFull) = (table.capacity, table.records.count >= table.capacity.records)
         var newestVersion = table.wireVersion
         while appliedIndex < commitIndex, let entry = log[appliedIndex + 1] {
             let before = table.digest
@@ -218,7 +219,9 @@ extension Member {
             appliedBans(entry, outcome, now: now)
             applied(entry, outcome, now: now)
         }
-        if hasNewSet { tableChanged(backends: backends) } else { for server in changed { serverChanged(server) } }
+        if hasNewSet { backendsChanged(backends) } else { for server in changed { serverChanged(server) } }
+        // Verdicts may have been waiting for room.
+        if hasNewSet, wasFull || table.capacity != capacity { dueVerdicts.insertAll() }
         if table.documents.revisions != revisions { emit(.documentsChanged) }
         // Once the table needs no newer wire version, compact the newer entries off the disk to allow a downgrade.
         if newestVersion > WireVersion.oldest, table.wireVersion < newestVersion { return takeSnapshot(trailing: 0) }
@@ -238,15 +241,27 @@ extension Member {
         return table.apply(entry)
     }
 
-    mutating func tableChanged(backends: [String]? = nil) {
+    mutating func tableChanged() {
         recountServers()
+        dueVerdicts.insertAll()
+        emit(.tableChanged(backends: nil))
+    }
+
+    /// `tableChanged` without a review of the other backends' verdicts.
+    private mutating func backendsChanged(_ backends: [String]) {
+        recountServers()
+        // A pass that is under way could miss the servers that have moved in the list.
+        if !dueVerdicts.isEmpty { dueVerdicts.insertAll() }
+        for backend in backends {
+            let later = servers.dropFirst(servers.partitioningIndex { $0.backend < backend })
+            for server in later.prefix(while: { $0.backend == backend }) { dueVerdicts.insert(server) }
+        }
         emit(.tableChanged(backends: backends))
     }
 
     mutating func recountServers() {
         servers = table.servers(configured: configuration.servers)
         for index in views.indices { views[index].keep(only: servers) }
-        dueVerdicts.insertAll()
         fitness.reachChanged()
     }
 

@@ -130,6 +130,9 @@ public struct BackendTable: Equatable, Sendable {
         return presumed.isEmpty ? added : added.compactMap { self[$0.id] }
     }
 
+    /// The backend of each record that has an override.
+    public var overriddenBackends: [String] { records.filter(\.hasOverride).map(\.id.backend) }
+
     /// One backend's records, including presumed health, sorted.
     public func records(of backend: String) -> [ServerRecord] {
         let start = records.partitioningIndex { $0.id.backend < backend }

@@ -21,11 +21,10 @@ package struct BackendOverrides {
 
     /// By backend. A backend without overrides and deploys is absent.
     package static func all(in configuration: Configuration, _ table: BackendTable) -> [String: BackendOverrides] {
-        let changed = Set(table.records.filter { $0.hasOverride }.map { $0.id.backend })
+        let changed = Set(table.overriddenBackends)
         let baselines = table.baselinesByKey
         var all: [String: BackendOverrides] = [:]
-        for index in configuration.backends.indices {
-            let name = configuration.backends[index].name
+        for (index, name) in configuration.backendNames.enumerated() {
             guard changed.contains(name) || table.deploys[name] != nil else { continue }
             all[name] = BackendOverrides(configuration.backends[index], table.records(of: name), baselines, table)
         }

@@ -41,6 +41,11 @@ package struct ActiveServer: Sendable, Equatable {
 }
 
 extension ActiveServer {
+    /// The server gets requests according to the agreed state; see `ServerList.table`.
+    package func canServe(isPanicking: Bool) -> Bool {
+        weight > 0 && (isPanicking ? servesInPanic : health == .up && admin == .ready)
+    }
+
     /// A running deploy is moving clients to the server.
     package var isBeingDeployed: Bool { deploy.cohort == .new }
 
@@ -84,6 +89,8 @@ package struct ServerList: Sendable, Equatable {
     package let names: [String]
     /// The panic state of each backend; nil if it isn't in panic mode.
     package private(set) var panics: [Panic?] = []
+    /// The indices of the backends that have servers, of which none can serve.
+    package private(set) var unserved: Set<Int> = []
     /// By backend: it has `balance: "single"`.
     let isSingle: [Bool]
     /// By backend: it has `discover`.
@@ -194,7 +201,15 @@ package struct ServerList: Sendable, Equatable {
             guard let machine = evacuatedHosts[backends[index][number].address.at(0)] else { continue }
             backends[index][number].evacuate(with: machine)
         }
-        panics[index] = Panic(backends[index], threshold: thresholds[index])
+        review(index)
+    }
+
+    private mutating func review(_ index: Int) {
+        let servers = backends[index]
+        let panic = Panic(servers, threshold: thresholds[index])
+        let isUnserved = !servers.isEmpty && !servers.contains { $0.canServe(isPanicking: panic != nil) }
+        panics[index] = panic
+        if isUnserved { unserved.insert(index) } else { unserved.remove(index) }
     }
 
     package func position(of id: ServerID) -> Position? { positions[id] }
@@ -237,6 +252,14 @@ package struct ServerList: Sendable, Equatable {
         hosts.flatMap { byHost[$0] ?? [] }.map { backends[$0.backend][$0.number] }.sorted { $0.id < $1.id }
     }
 
+    /// The first server of another backend at one of these addresses.
+    package func firstServer(at addresses: Set<SocketAddress>, outside backend: String) -> ActiveServer? {
+        let found = addresses.flatMap { byHost[$0.at(0)] ?? [] }.filter {
+            names[$0.backend] != backend && addresses.contains(backends[$0.backend][$0.number].address)
+        }
+        return found.min { ($0.backend, $0.number) < ($1.backend, $1.number) }.map { backends[$0.backend][$0.number] }
+    }
+
     /// Applies a changed record to one existing server.
     /// - Returns: the server's position, and whether its backend's panic state changed; nil if the server isn't in use.
     package mutating func update(_ id: ServerID, _ record: ServerRecord?) -> (position: Position, isPanicNew: Bool)? {
@@ -250,9 +273,9 @@ package struct ServerList: Sendable, Equatable {
         server.listedID = old.listedID
         server.evacuate(with: old.evacuatedWith)
         backends[position.backend][position.number] = server
-        let panic = Panic(backends[position.backend], threshold: thresholds[position.backend])
-        defer { panics[position.backend] = panic }
-        return (position, panic != panics[position.backend])
+        let wasPanicking = panics[position.backend] != nil
+        review(position.backend)
+        return (position, wasPanicking != (panics[position.backend] != nil))
     }
 
     /// The server table for the data plane. A server is usable if it is ready, its agreed health is up, and this node's

@@ -1,6 +1,9 @@
 // Usage: which backends get the requests of the frontends, now and before a change.
 
 extension Configuration {
+    /// Read by index, because a backend is expensive to copy.
+    package var backendNames: [String] { backends.indices.map { backends[$0].settings.name } }
+
     /// The indices of the backends that a frontend sends requests to.
     package var backendsInUse: Set<Int> {
         Set(

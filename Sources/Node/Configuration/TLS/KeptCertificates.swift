@@ -138,7 +138,7 @@ extension Configuration {
     /// The sections whose digests depend on the content of certificate files.
     package var sectionsWithCertificates: [Section] {
         (fileCertificates.isEmpty ? [] : [.frontends])
-            + (backends.indices.contains { backends[$0].hasOwnCertificate } ? [.backends] : [])
+            + (backends.allSatisfy(\.ownCertificates.isEmpty) ? [] : [.backends])
     }
 
     /// Keeps the certificates in use wherever the new files have worse ones.
@@ -230,11 +230,6 @@ extension Configuration {
 extension Configuration.Backend {
     /// The client certificates that are presented to the backend's servers.
     var ownCertificates: [TLSCertificate] { tlsClients.compactMap(\.certificate) }
-
-    var hasOwnCertificate: Bool {
-        if case .own(let own) = checkTLS, own.certificate != nil { return true }
-        return settings.tls?.certificate != nil
-    }
 }
 
 extension Configuration {

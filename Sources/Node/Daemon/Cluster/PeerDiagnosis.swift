@@ -120,7 +120,7 @@ final class PeerDiagnosis: Component {
         guard peer.isAlive else { return fact }
         if differs(peer, view), let since = differsSince[member], since.duration(to: view.now) >= Self.differenceGrace {
             fact.differs = view.configuration.sectionsDiffering(from: peer.sections).map(\.rawValue)
-            fact.sectionsWithCertificates = view.configuration.sectionsWithCertificates.map(\.rawValue)
+            fact.sectionsWithCertificates = view.servers.site.sectionsWithCertificates.map(\.rawValue)
         }
         (fact.disagrees, fact.key) = (view.disagrees(member), gossip.key(of: member) ?? 0)
         // A peer behind a router is no mistake if it is a witness, if the VIPs are routed, or if the nodes use a

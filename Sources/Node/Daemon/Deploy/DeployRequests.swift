@@ -116,7 +116,7 @@ final class DeployRequests: Component {
                 ticket, 409, "\(target) is evacuated with \(machine); leave it out, or deploy after its return")
         }
         if let (code, text) = clusterRefusal(view) { return respond(ticket, code, text) }
-        guard view.servers.list.backends.joined().count + targets.count <= Limits.serversMax else {
+        guard view.servers.list.backends.reduce(targets.count, { $0 + $1.count }) <= Limits.serversMax else {
             return respond(
                 ticket, 409, "the old and the new servers together would exceed the limit of \(Limits.serversMax)")
         }
@@ -197,8 +197,9 @@ final class DeployRequests: Component {
             writer.field("alreadyUndone", isAlreadyUndone)
             writer.array("notes") { writer in for note in endingStates(in: backend, view) { writer.element(note) } }
             writer.array("inUse") { writer in
-                for server in view.servers.list.backends.joined() where server.id.backend == backend && !server.isBackup
-                { writer.element(server.address.description) }
+                for server in view.servers.site.servers(of: backend) where !server.isBackup {
+                    writer.element(server.address.description)
+                }
             }
             writer.array("nodes") { writer in
                 for member in view.otherMembers { writer.element(view.configuration.statusURL(of: member)) }
@@ -212,13 +213,13 @@ final class DeployRequests: Component {
         guard let deploy = view.core.table.deploys[backend], deploy.isRunning, deploy.progress.phase != .returning
         else { return [] }
         let old = Set(deploy.plan.ids(.old))
-        return view.servers.list.backends.joined().filter { $0.operatorState != .ready && old.contains($0.id) }
+        return view.servers.site.servers(of: backend).filter { $0.operatorState != .ready && old.contains($0.id) }
             .map { $0.endOfState(because: "the deploy replaces it; the new servers start as ready") }
     }
 
     private func sharingWarning(_ plan: Deploy.Plan, _ view: NodeView) -> String? {
         let old = Set(plan.addresses(.old).compactMap { SocketAddress($0) })
-        return view.servers.list.backends.joined().first { old.contains($0.address) && $0.id.backend != plan.backend }
+        return view.servers.list.firstServer(at: old, outside: plan.backend)
             .map {
                 "backend \($0.id.backend) also uses \($0.address); deploy it too before you stop that server"
             }

@@ -32,7 +32,7 @@ final class AbilityReports: Component {
             own = Abilities()
             addRoutes(view)
             addResources(view)
-            let buckets = nameBuckets ?? Self.buckets(of: view.configuration.names, answers: view.names)
+            let buckets = nameBuckets ?? Self.buckets(of: view.servers.site.hostNames, answers: view.names)
             nameBuckets = buckets
             for (bucket, resolves) in buckets { own[.names(bucket: bucket)] = resolves }
             for member in view.members {

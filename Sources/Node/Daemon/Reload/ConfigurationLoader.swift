@@ -173,7 +173,7 @@ final class PreparedConfiguration: Sendable {
         var seated = configuration
         seated.keepAgreed(of: loader.used)
         var servers = SiteServers(seated, loader.inputs)
-        servers.shareTargets(with: loader.site)
+        servers.shareStorage(with: loader.site)
         self.servers = servers
     }
 }

@@ -44,13 +44,13 @@ final class Names: Component {
     }
 
     private func lookUp(_ view: NodeView) {
-        let wanted = proposed.values.reduce(view.configuration.names) { $0.union($1) }
+        let wanted = proposed.values.reduce(view.servers.site.hostNames) { $0.union($1) }
         scout.lookUp(wanted, asking: view.configuration.resolvers.servers)
         (answers, hasNames) = (answers.filter { wanted.contains($0.key) }, !wanted.isEmpty)
     }
 
     private func apply(_ fresh: [HostName: NameAnswer], _ view: NodeView) {
-        let configured = view.configuration.names
+        let configured = view.servers.site.hostNames
         var logged: Set<String> = []
         for (name, answer) in fresh.sorted(by: { $0.key.description < $1.key.description }) {
             guard configured.contains(name) else { continue }

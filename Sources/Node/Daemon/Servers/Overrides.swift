@@ -52,7 +52,7 @@ final class Overrides: Component {
 
     private func nextCommands(_ view: NodeView) -> [Command] {
         let table = view.core.table
-        guard !table.deploys.all.isEmpty || table.records.contains(where: \.hasOverride) else {
+        guard !table.deploys.all.isEmpty || !table.overriddenBackends.isEmpty else {
             return table.commands(storing: [])
         }
         reviewAt = view.now.advanced(by: Self.interval)

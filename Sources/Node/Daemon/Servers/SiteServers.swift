@@ -35,6 +35,7 @@ struct SiteServers: Sendable {
     let usedBackends: [UsedBackend]
     /// The indices of those that come from the file.
     let routed: Set<Int>
+    let sectionsWithCertificates: [Configuration.Section]
     private let indices: [String: Int]
     /// The indices of the backends that have each host name.
     private var named: [HostName: [Int]] = [:]
@@ -52,6 +53,7 @@ struct SiteServers: Sendable {
         routed = configuration.backendsInUse.filter {
             configuration.backends.indices.contains($0) && !configuration.backends[$0].isDiscovered
         }
+        sectionsWithCertificates = configuration.sectionsWithCertificates
         indices = Dictionary(zip(list.names, list.names.indices)) { first, _ in first }
         answers = inputs.names
         for (index, backend) in configuration.backends.enumerated() {
@@ -59,13 +61,18 @@ struct SiteServers: Sendable {
         }
     }
 
-    /// Shares the storage of unchanged checks, which makes comparing them free.
-    mutating func shareTargets(with former: SiteServers) {
+    /// Shares the storage of unchanged entries and checks, which makes comparing them free.
+    mutating func shareStorage(with former: SiteServers) {
         for (index, name) in list.names.enumerated() {
-            guard let old = former.indices[name], former.targets[old] == targets[index] else { continue }
-            targets[index] = former.targets[old]
+            guard let old = former.indices[name] else { continue }
+            if former.entries[old] == entries[index] { entries[index] = former.entries[old] }
+            if former.targets[old] == targets[index] { targets[index] = former.targets[old] }
         }
     }
+
+    var hostNames: Set<HostName> { Set(named.keys) }
+
+    func servers(of backend: String) -> [ActiveServer] { indices[backend].map { list.backends[$0] } ?? [] }
 
     func isUsable(_ id: ServerID) -> Bool {
         list.position(of: id).map { entries[$0.backend].servers[$0.number].usable } ?? false

@@ -37,8 +37,8 @@ package struct FileFollower {
         self.canEndOverrides = canEndOverrides
         self.awaitsHealth = awaitsHealth
         let all = BackendOverrides.all(in: configuration, table)
-        for index in configuration.backends.indices {
-            guard let overrides = all[configuration.backends[index].name] else { continue }
+        for (index, name) in configuration.backendNames.enumerated() {
+            guard let overrides = all[name] else { continue }
             let backend = configuration.backends[index]
             if let deploy = table.deploys[backend.name], deploy.isRunning {
                 keepBaselines(during: deploy, backend, overrides)

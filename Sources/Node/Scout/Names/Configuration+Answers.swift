@@ -10,6 +10,7 @@ extension Configuration {
 
     /// The configuration with host names resolved. A server whose name doesn't resolve has no address.
     package func located(by answers: [HostName: NameAnswer]) -> Configuration {
+        if answers.isEmpty { return self }
         var located = self
         for index in backends.indices where !backends[index].hostNames.isEmpty {
             located.backends[index] = backends[index].located(by: answers)

@@ -4,11 +4,6 @@ import Proxy
 package import NodeConfiguration
 
 extension ActiveServer {
-    /// The server gets requests according to the agreed state; see `ServerList.table`.
-    package func canServe(isPanicking: Bool) -> Bool {
-        weight > 0 && (isPanicking ? servesInPanic : health == .up && admin == .ready)
-    }
-
     /// The result of this node's last check if that check agrees with the cluster; otherwise the agreed reason.
     func lastReason(_ checks: Prober.Views) -> String {
         checks[name].flatMap { $0.verdict.rawValue == health.rawValue && !$0.reason.isEmpty ? $0.reason : nil }
@@ -65,21 +60,17 @@ extension ServerList {
     ///   - held: the names of the backends that are served anyway: by servers from before a reload, or by failing open.
     ///   - serverWaitMs: the `waitForServer` of the backend with this index.
     package func outage(used: Set<Int>, held: Set<String>, serverWaitMs: (Int) -> Int = { _ in 0 }) -> String? {
-        for index in names.indices where !canServe(index) && used.contains(index) && !held.contains(names[index]) {
+        for index in unserved.sorted() where used.contains(index) && !held.contains(names[index]) {
             guard let why = whyNobodyServes(index) else { continue }
             return BackendFact.outage(of: names[index], why, serverWaitMs: serverWaitMs(index))
         }
         return nil
     }
 
-    private func canServe(_ backend: Int) -> Bool {
-        backends[backend].contains { $0.canServe(isPanicking: panics[backend] != nil) }
-    }
-
     /// Why none of a backend's servers is usable, with a remedy; nil if one is.
     func whyNobodyServes(_ backend: Int, checks: Prober.Views = [:]) -> String? {
         let servers = backends[backend]
-        guard !servers.isEmpty, !canServe(backend) else { return nil }
+        guard unserved.contains(backend) else { return nil }
         var rest = servers
         func tally(_ word: String, _ isMeant: (ActiveServer) -> Bool) -> String? {
             let count = rest.count(where: isMeant)
