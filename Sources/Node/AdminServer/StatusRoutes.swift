@@ -27,8 +27,9 @@ package struct StatusView: Sendable, Equatable {
     var seesClients = false
     /// The backends that the page shows even if it folds others: `?open=web,api`.
     var opened: [String] = []
-    /// The timeline omits rows that ended earlier: `?since=`, in milliseconds since 1970.
+    /// The timeline's period: `?since=` and `?until=`, in milliseconds since 1970.
     var sinceMs: Int64 = 0
+    var untilMs = Int64.max
 
     static let (json, page) = (StatusView(kind: .json), StatusView(kind: .page))
     static let (events, live) = (StatusView(kind: .events), StatusView(kind: .live))
@@ -48,11 +49,14 @@ package struct StatusView: Sendable, Equatable {
     fileprivate func shown(to caller: StatusAccess.Caller, query: String) -> StatusView {
         let list = query.split(separator: "&").first { $0.hasPrefix("open=") && (kind == .page || kind == .live) }
         let names = (list ?? "").dropFirst("open=".count).replacing("%2C", with: ",").split(separator: ",")
-        let since = query.split(separator: "&").first { $0.hasPrefix("since=") && kind == .timeline }
+        func time(_ prefix: String) -> Int64? {
+            let field = query.split(separator: "&").first { $0.hasPrefix(prefix) && kind == .timeline }
+            return field.flatMap { Int64($0.dropFirst(prefix.count)) }
+        }
         return StatusView(
             kind: kind, seesClients: caller.isKnown && Self.tellingOfClients.contains(kind),
             opened: names.filter(Limits.isName).suffix(PageBackends.openedMax).map(String.init),
-            sinceMs: since.flatMap { Int64($0.dropFirst("since=".count)) } ?? 0)
+            sinceMs: time("since=") ?? 0, untilMs: time("until=") ?? .max)
     }
 }
 
@@ -143,7 +147,7 @@ extension StatusView {
         case .json: return StatusResponse(200, type: "application/json", body: report.json() + [10])
         case .bans: return StatusResponse(200, type: "application/json", body: report.denials.bans.json + [10])
         case .timeline:
-            let body = report.timeline.json(sinceMs: sinceMs, problems: report.timelineProblems)
+            let body = report.timeline.json(sinceMs: sinceMs, untilMs: untilMs, problems: report.timelineProblems)
             return StatusResponse(200, type: "application/json", body: body + [10])
         case .ready: return Self.ready(report.unready)
         case .metrics:

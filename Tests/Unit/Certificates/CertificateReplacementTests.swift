@@ -100,7 +100,7 @@ import Testing
         #expect(try presented(otherEntry) == presented(load("by-i2 i2", name: "next")))
 
         let bytes = scratch.bytes("last-good-certificates")
-        for damaged in [[], Array(bytes.dropLast()), Array(bytes.dropLast()) + [0]] {
+        for damaged in [[], Array(bytes.dropLast()), Array(bytes.dropLast()) + [0xff]] {
             scratch.write("last-good-certificates", damaged)
             #expect(store.read() == nil)
         }

@@ -29,6 +29,31 @@ import Testing
             ])
     }
 
+    @Test func aShortPeriodAndALastingAbsenceHaveRowsOfTheirOwn() {
+        let flaps = (0..<50).flatMap {
+            [event(.serverDown, "api/a", at: $0 * 20, "went down"), event(.serverUp, "api/a", at: $0 * 20 + 10)]
+        }
+        let timeline = Timeline(flaps + [event(.serverDown, "api/a", at: 1_000, "went down")])
+        #expect(timeline.rows().map(\.kind) == [.flapping, .serverDown])
+        let period = timeline.rows(sinceMs: 95_000, untilMs: 115_000)
+        #expect(period.map(\.details) == ["api/a went down", "api/a came back after 10s"])
+        #expect(timeline.rows(sinceMs: 111_000, untilMs: 119_000).isEmpty)
+    }
+
+    @Test func aLaterFailureDoesNotLengthenAnOutage() {
+        var watch = OutageWatch(node: "n1")
+        var events: [KeptEvent] = []
+        // No server is up from second 10 to 20, and one unrelated request fails in second 23.
+        for second in 0..<50 {
+            let problem = Problem(.outage, "clients of backend shop get errors: why").about(["shop"]).ofBackend
+            var findings = Findings(10..<35 ~= second ? [problem] : [], [])
+            if 10...20 ~= second { findings.acute = ["shop"] }
+            findings.failures["shop"] = 10 * UInt64(min(max(0, second - 9), 11)) + (second >= 23 ? 1 : 0)
+            events += watch.step(findings, hasClients: true, nowMs: Int64(second) * 1_000)
+        }
+        #expect(rows(events) == ["outage shop, for 10s: why; 110 requests failed"])
+    }
+
     @Test func serversThatFailTogetherAreOneRow() {
         let events = (10..<30).flatMap {
             [event(.serverDown, "api/\($0)", at: $0 % 3, "went down"), event(.serverUp, "api/\($0)", at: 60)]

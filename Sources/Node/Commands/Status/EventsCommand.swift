@@ -26,7 +26,7 @@ package enum EventsCommand {
             let cluster = try ClusterClient(arguments)
             var output = EventsOutput(window, asJSON: arguments.has("json"))
             do throws(HTTPError) {
-                let first = try fetch(cluster, sinceMs: window.sinceMs ?? 0)
+                let first = try fetch(cluster, window)
                 if arguments.has("follow") { follow(cluster, after: first, &output) } else { output.printAll(first) }
                 return 0
             } catch {
@@ -37,8 +37,9 @@ package enum EventsCommand {
 
     private static let pollMicroseconds: UInt32 = 1_000_000
 
-    private static func fetch(_ cluster: ClusterClient, sinceMs: Int64) throws(HTTPError) -> JSONValue {
-        let response = try cluster.get("/timeline?since=\(sinceMs)", timeoutMs: 10_000, token: .ifLocalOrNamed)
+    private static func fetch(_ cluster: ClusterClient, _ window: TimeWindow) throws(HTTPError) -> JSONValue {
+        let path = "/timeline?since=\(window.sinceMs ?? 0)&until=\(window.untilMs ?? .max)"
+        let response = try cluster.get(path, timeoutMs: 10_000, token: .ifLocalOrNamed)
         if response.status == 404 {
             throw HTTPError(description: ClusterClient.earlierVersion(without: "this command"))
         }
@@ -58,7 +59,7 @@ package enum EventsCommand {
         while output.printNew(response) {
             usleep(pollMicroseconds)
             do {
-                response = try fetch(cluster, sinceMs: output.window.sinceMs ?? 0)
+                response = try fetch(cluster, output.window)
                 hasWarned = false
             } catch {
                 if !hasWarned { Console.error("triad events: \(error); trying again") }
@@ -104,9 +105,8 @@ struct EventsOutput {
     }
 
     func lines(_ response: JSONValue) -> [String] {
-        response["events"].elements.compactMap { row in
+        response["events"].elements.map { row in
             let atMs = WallTime.ms(row["at"].text ?? "") ?? 0
-            guard atMs <= window.untilMs ?? .max else { return nil }
             if asJSON { return JSONWriter.line(row) }
             return Self.line(String(StatusText.date(atMs).dropFirst(5)), row["kind"].text ?? "", row["text"].text ?? "")
         }

@@ -125,7 +125,8 @@ final class PresenceRecorder: Component {
                 notePresence(of: view.name(peer.member), view)
             } else if peer.lastAlive != nil || view.uptime > PeerFact.settlingTime {
                 var event = view.event(.nodeDown, of: peer.member, .unreachable)
-                event.atMs -= Int64(peer.lastAlive?.wholeMilliseconds ?? 0)
+                event.gapMs = Int64(peer.lastAlive?.wholeMilliseconds ?? 0)
+                event.atMs -= event.gapMs
                 note(absence: event)
             }
         }

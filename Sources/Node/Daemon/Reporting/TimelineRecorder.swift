@@ -37,7 +37,7 @@ final class TimelineRecorder: Component {
             for event in outages?.finish() ?? [] { keep(event, isUrgent: true) }
         case .problemsFound(let findings): watchOutages(findings, view)
         case .tick:
-            if view.leader == nil || view.core.isRecovering { outOfSyncAt = view.now }
+            if view.leader == nil || !view.hasQuorum || view.core.isRecovering { outOfSyncAt = view.now }
             guard let (watch, records) = watching.take() else { return }
             outages = watch
             if !records.isEmpty { announce(.keep(.events, records, isUrgent: false)) }

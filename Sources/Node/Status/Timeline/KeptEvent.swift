@@ -19,6 +19,7 @@ package struct KeptEvent: Sendable, Equatable {
     package var backend = ""
     package var reason: Reason?
     /// For `vipAcquired`: the term, the former owner as far as this node saw it, and the time since it was last heard.
+    /// A `nodeDown` has that time too, if this node has heard the other one.
     package var term: UInt64 = 0
     package var former = ""
     package var gapMs: Int64 = 0

@@ -12,6 +12,8 @@ package struct OutageWatch: Sendable {
     private static let lastingMs: Int64 = 1_500
     /// Failures with a longer pause between them are unrelated.
     private static let pauseMs: Int64 = 3_500
+    /// Failures are counted once a second.
+    private static let countingLagMs: Int64 = 1_500
     /// Failures that began even earlier than the problem are the backend's usual errors.
     private static let leadMs: Int64 = 20_000
 
@@ -29,6 +31,9 @@ package struct OutageWatch: Sendable {
         let seenAtMs: Int64
         let failuresBefore: UInt64
         var lastHarmMs: Int64?
+        /// When the backend last had no server. Later failures have other causes.
+        var lastAcuteMs: Int64?
+        var failures: UInt64 = 0
         var isRecorded = false
     }
 
@@ -51,17 +56,30 @@ package struct OutageWatch: Sendable {
             var episode = episodes[subject] ?? begin(problem, backend: backend, nowMs: nowMs)
             let isAcute = backend.map(findings.acute.contains) ?? true
             if isAcute, let backend { episode.start.text = findings.downReasons[backend] ?? problem.why }
-            if isAcute { episode.lastHarmMs = nowMs }
-            if let lastMs = streaks[subject]?.lastMs, lastMs >= episode.start.atMs {
-                episode.lastHarmMs = max(lastMs, episode.lastHarmMs ?? lastMs)
-            }
-            if !episode.isRecorded, episode.lastHarmMs != nil, nowMs - episode.seenAtMs >= Self.lastingMs {
-                episode.isRecorded = true
-                events.append(episode.start)
+            if isAcute {
+                episode.lastHarmMs = nowMs
+                episode.lastAcuteMs = nowMs
             }
             episodes[subject] = episode
+            noteFailures(of: subject, nowMs: nowMs)
+            let isDue = episodes[subject]?.lastHarmMs != nil && nowMs - episode.seenAtMs >= Self.lastingMs
+            if isDue, !episode.isRecorded {
+                episodes[subject]?.isRecorded = true
+                events.append(episode.start)
+            }
         }
+        // The last failures are counted after the problem has ended.
+        for subject in episodes.keys where !current.contains(subject) { noteFailures(of: subject, nowMs: nowMs) }
         return events + end { !current.contains($0) }
+    }
+
+    private mutating func noteFailures(of subject: String, nowMs: Int64) {
+        guard var episode = episodes[subject], let streak = streaks[subject], streak.lastMs >= episode.start.atMs,
+            nowMs - (episode.lastAcuteMs ?? nowMs) <= Self.countingLagMs
+        else { return }
+        episode.lastHarmMs = max(streak.lastMs, episode.lastHarmMs ?? streak.lastMs)
+        episode.failures = streak.count -| episode.failuresBefore
+        episodes[subject] = episode
     }
 
     /// Ends the outages of a node that exits.
@@ -95,7 +113,7 @@ package struct OutageWatch: Sendable {
             var event = episode.start
             event.kind = .problemOver
             event.atMs = max(episode.lastHarmMs ?? 0, event.atMs + 1_000)
-            event.failures = (streaks[subject]?.count ?? 0) -| episode.failuresBefore
+            event.failures = episode.failures
             return event
         }
     }

@@ -9,6 +9,8 @@ import Proxy
 
 extension Timeline {
     private static let outagePauseMs: Int64 = 5_000
+    /// Outages matter more than other rows, so only this many become one.
+    private static let outageSeriesMin = 10
 
     private struct Part {
         var event: KeptEvent
@@ -23,7 +25,9 @@ extension Timeline {
         let bySubject = Dictionary(
             grouping: events.filter { $0.kind == .problem || $0.kind == .problemOver }, by: \.subject)
         return bySubject.sorted { $0.key < $1.key }.flatMap { _, events in
-            series(merged(parts(events, downs: downs))) { continues($0.endMs, at: $1.event.atMs) }.compactMap(outage)
+            series(merged(parts(events, downs: downs)), countMin: outageSeriesMin) {
+                continues($0.endMs, at: $1.event.atMs)
+            }.compactMap(outage)
         }
     }
 
@@ -71,6 +75,7 @@ extension Timeline {
         if last.endMs != nil { row.durationMs = series.reduce(0) { $0 + ($1.endMs ?? 0) - $1.event.atMs } }
         var extent = row.durationMs.map { "for \(StatusText.age($0))" } ?? "not over yet"
         if series.count > 1 {
+            row.occurrences = series.compactMap { outage([$0]) }
             extent = "\(series.count) times, last at \(StatusText.date(last.event.atMs)) UTC, in all \(extent)"
         }
         row.text = "\(row.backend.isEmpty ? "" : "\(row.backend), ")\(extent): \(last.event.text)"

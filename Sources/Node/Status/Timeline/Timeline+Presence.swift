@@ -28,8 +28,10 @@ extension Timeline {
         let kinds: Set<EventKind> = [.nodeDown, .nodeUp, .serverDown, .serverUp]
         let bySubject = Dictionary(grouping: events.filter { kinds.contains($0.kind) }, by: \.subject)
         let drafts = bySubject.sorted { $0.key < $1.key }.flatMap { _, events in
-            series(absences(events)) { earlier, later in
+            // An absence that lasts has a row of its own.
+            series(absences(events), countMin: flapping.countMin) { earlier, later in
                 earlier.down.reason == later.down.reason && continues(earlier.upAtMs, at: later.down.atMs)
+                    && later.upAtMs != nil
             }.flatMap(drafts(of:))
         }
         return joined(drafts)
@@ -64,7 +66,7 @@ extension Timeline {
     }
 
     /// Splits items into series that are long enough to count as flapping, and single ones.
-    static func series<Item>(_ items: [Item], belongTogether: (Item, Item) -> Bool) -> [[Item]] {
+    static func series<Item>(_ items: [Item], countMin: Int, belongTogether: (Item, Item) -> Bool) -> [[Item]] {
         var runs: [[Item]] = []
         for item in items {
             if let last = runs.last?.last, belongTogether(last, item) {
@@ -73,7 +75,7 @@ extension Timeline {
                 runs.append([item])
             }
         }
-        return runs.flatMap { $0.count >= flapping.countMin ? [$0] : $0.map { [$0] } }
+        return runs.flatMap { $0.count >= countMin ? [$0] : $0.map { [$0] } }
     }
 
     private static func absences(_ events: [KeptEvent]) -> [Absence] {
@@ -90,6 +92,11 @@ extension Timeline {
                 // The node's own report has the cause.
                 absences[absences.count - 1].down = event
                 absences[absences.count - 1].down.atMs = open.down.atMs
+                absences[absences.count - 1].down.gapMs = open.down.gapMs
+            } else if event.reason == .unreachable, event.gapMs > 0, open.down.gapMs == 0, open.down.isDatedByFile {
+                // A peer knows better when it last heard the node.
+                absences[absences.count - 1].down.atMs = event.atMs
+                absences[absences.count - 1].down.gapMs = event.gapMs
             } else if event.reason?.endsProcess == true {
                 absences.append(Absence(down: event))
             }
@@ -105,10 +112,10 @@ extension Timeline {
         down.reason = first.down.reason
         var rows = [down]
         if series.count > 1 {
-            let state = last.upAtMs == nil ? "is still down" : "came back"
             rows[0].kind = .flapping
-            rows[0].text += "; \(series.count) times, last at \(StatusText.date(last.down.atMs)) UTC, and \(state)"
+            rows[0].text += "; \(series.count) times, last at \(StatusText.date(last.down.atMs)) UTC, and came back"
             rows[0].endMs = last.upAtMs ?? last.down.atMs
+            rows[0].occurrences = joined(series.flatMap { drafts(of: [$0]) })
         } else if let upAtMs = first.upAtMs, down.reason != .restarted, down.reason != .crashed {
             let text = down.reason == .noQuorum ? "reached the majority again" : "came back"
             var up = Row(isNode ? .nodeUp : .serverUp, text, atMs: upAtMs)
@@ -134,6 +141,7 @@ extension Timeline {
                 continue
             }
             groups[index].subjects += draft.subjects
+            groups[index].row.occurrences += draft.row.occurrences
             if groups[index].row.backend != draft.row.backend { groups[index].row.backend = "" }
         }
         return groups.map { group in
@@ -148,4 +156,9 @@ extension Timeline {
     private static func isAboutAsLong(_ one: Row, _ other: Row) -> Bool {
         abs((one.durationMs ?? 0) - (other.durationMs ?? 0)) <= togetherMs
     }
+}
+
+extension KeptEvent {
+    /// A node has recorded this end of its own in advance, so the time may be some seconds too early.
+    fileprivate var isDatedByFile: Bool { reason == .died || reason == .killed || reason == .crashed }
 }

@@ -33,6 +33,8 @@ package struct Timeline: Sendable, Equatable {
         package var durationMs: Int64?
         package var failures: UInt64?
         var note = ""
+        /// The rows that this one stands for, if it sums up repetitions.
+        var occurrences: [Row] = []
 
         package init(_ kind: Kind, _ text: String, atMs: Int64) {
             self.kind = kind
@@ -49,6 +51,9 @@ package struct Timeline: Sendable, Equatable {
 
         package var details: String { move.map { "\($0.from) → \($0.to), \(text)" } ?? text }
     }
+
+    /// A period that has only so many of a row's occurrences shows them one by one.
+    private static let unfoldedMax = 12
 
     /// Oldest first.
     private let rows: [Row]
@@ -70,9 +75,15 @@ package struct Timeline: Sendable, Equatable {
         self.init(rows: all.sorted { $0.atMs < $1.atMs })
     }
 
-    /// The latest rows that ended at this time or later, oldest first.
-    package func rows(sinceMs: Int64 = 0, limit: Int = .max) -> [Row] {
-        rows.filter { $0.endMs >= max(sinceMs, expiryMs) }.suffix(limit).map(shown)
+    /// The latest rows that overlap a period, oldest first.
+    package func rows(sinceMs: Int64 = 0, untilMs: Int64 = .max, limit: Int = .max) -> [Row] {
+        func isWithin(_ row: Row) -> Bool { row.endMs >= max(sinceMs, expiryMs) && row.atMs <= untilMs }
+        let found = rows.filter(isWithin).flatMap { row in
+            let within = row.occurrences.filter(isWithin)
+            let isFewer = within.count < row.occurrences.count && within.count <= Self.unfoldedMax
+            return isFewer ? within : [row]
+        }
+        return found.sorted { $0.atMs < $1.atMs }.suffix(limit).map(shown)
     }
 
     package var lastMove: Row? { latestMove.flatMap { $0.endMs >= expiryMs ? shown($0) : nil } }
@@ -87,10 +98,12 @@ package struct Timeline: Sendable, Equatable {
 
     /// The response of `/timeline`.
     /// - Parameter problems: why the timeline may be incomplete.
-    package func json(sinceMs: Int64, problems: [String]) -> [UInt8] {
+    package func json(sinceMs: Int64, untilMs: Int64 = .max, problems: [String]) -> [UInt8] {
         var writer = JSONWriter()
         writer.object { writer in
-            writer.array("events") { writer in for row in rows(sinceMs: sinceMs) { row.write(to: &writer) } }
+            writer.array("events") { writer in
+                for row in rows(sinceMs: sinceMs, untilMs: untilMs) { row.write(to: &writer) }
+            }
             writer.array("problems") { writer in for text in problems { writer.element(text) } }
         }
         return writer.bytes
@@ -109,6 +122,7 @@ extension Timeline.Row {
             writer.field("durationMs", durationMs)
             writer.field("backend", backend.isEmpty ? nil : backend.printable)
             writer.field("failedRequests", failures)
+            writer.field("lastAt", occurrences.last.map { WallTime.text(ms: $0.atMs) })
         }
     }
 

@@ -12,7 +12,7 @@ import Testing
         cluster["n3"].kill()
         try cluster.run(for: .seconds(5))
         let problems = try cluster.problems()
-        #expect(problems.count == 2 && problems[0].contains("n3"), "\(problems)")
+        #expect(problems.count == 3 && problems[0].contains("n3") && problems[1].contains("nearly full"), "\(problems)")
     }
 
     @Test func eachEventIsStreamedOnceAndOnlyViewersGetFrames() throws {

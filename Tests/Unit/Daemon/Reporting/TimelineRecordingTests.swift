@@ -7,6 +7,7 @@ import Testing
 @testable import NodeConfiguration
 @testable import NodeDaemon
 @testable import NodeStatus
+@testable import NodeStorage
 
 extension SimulatedCluster {
     /// The rows after the first, which is the cluster's start.
@@ -99,7 +100,12 @@ extension SimulatedCluster {
         cluster.heal()
         try cluster.run(for: .seconds(8))
         #expect(late.view.core.table[ServerID(backend: "api", server: "a")]?.weight == 5)
-        #expect(!late.timeline.contains { $0.details.contains("has weight") })
+        let recorded = late.view.events.journal.records.compactMap(KeptEvent.init).filter {
+            $0.text.contains("has weight")
+        }
+        #expect(
+            recorded.isEmpty, "\(late.id) has \(recorded), and its rows are \(late.timeline.map { ($0.atMs, $0.text) })"
+        )
     }
 
     @Test func aDeployAndAnEffectiveReloadAreOneRowEach() throws {
