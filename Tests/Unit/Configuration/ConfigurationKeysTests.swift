@@ -62,6 +62,7 @@ import Testing
             case "backends[].servers[].check": ("", "", "", "", "check: { \(text) }", "")
             case "backends[].servers[]": ("", "", "", "", text, "")
             case "backends[].stickCookie": ("", "", "", "stickCookie: { name: \"srv\", \(text) }", "", "")
+            case "backends[].limits": ("", "", "", "limits: { \(text) }", "", "")
             case "backends[].retries": ("", "", "", "retries: { \(text) }", "", "")
             case "backends[].outlier": ("", "", "", "outlier: { \(text) }", "", "")
             case "backends[].autoscale":
@@ -98,10 +99,11 @@ import Testing
 
     @Test(arguments: ConfigurationManual.sections.map(\.path)) func theDefaultsAreThose(path: String) throws {
         let section = try #require(ConfigurationManual.sections.first { $0.path == path })
-        let plain = try read(try file(section, ""))
         for key in section.keys {
             guard let standard = key.standard else { continue }
-            var explicit = try read(try file(section, "\(key.name): \(standard)"))
+            let prerequisite = key.name == "keepSource" ? "mode: \"udp\", " : ""
+            let plain = try read(try file(section, prerequisite))
+            var explicit = try read(try file(section, "\(prerequisite)\(key.name): \(standard)"))
             // This key has no effect, so any value gets a warning.
             if key.name == "ownRecords" { explicit.warnings.removeAll { $0.path.hasSuffix(".ownRecords") } }
             // Equal dictionaries may be described in different orders.

@@ -47,7 +47,7 @@ import Testing
         #expect(json["requests"].elements.map(\.integer) == [1, 49, 88, 89])
         #expect(json["omitted"].integer == 80)
         #expect(json["lost"].integer == 7)
-        #expect(JSONWriter.line(json["missing"]) == #"[{"node":"n3","text":"too old"}]"#)
+        #expect(JSONWriter.line(json["missing"]) == #"[{"node":"n3","text":"too old","hasCopies":false}]"#)
     }
 
     @Test func topListsAddUp() throws {
@@ -58,8 +58,8 @@ import Testing
     }
 
     @Test(arguments: [
-        "{top: 'cookie'}", "{top: 'host', failed: true}", "{client: 'me'}", "{path: 'cart'}", "{limit: 0}",
-        "{cursors: [7]}", "{status: 502}",
+        "{top: 'cookie'}", "{client: 'me'}", "{path: 'cart'}", "{limit: 0}",
+        "{cursors: [7]}", "{status: 'bad'}",
     ]) func aMisleadingSearchIsRefused(body: String) {
         #expect(throws: AdminRequest.ParseError.self) { try AdminRequest(verb: "requests", body: Array(body.utf8)) }
     }

@@ -59,7 +59,9 @@ import Testing
             [event(.serverDown, "api/\($0)", at: $0 % 3, "went down"), event(.serverUp, "api/\($0)", at: 60)]
         }
         #expect(
-            rows(events).map { $0.split(separator: " and ")[1] } == ["13 more went down", "13 more came back after 1m"])
+            rows(events).map { $0.split(separator: " and ")[1] } == [
+                "13 more went down", "13 more came back after 59s",
+            ])
     }
 
     @Test func termsOrderTheOwnersWhenClocksDisagree() {

@@ -1,6 +1,6 @@
 // ProxyToken: the admin token of a running `triad proxy`, which has no configuration that commands could read.
 //
-// The proxy leaves its process id and a random token in the user's state directory, under the number of its status port.
+// The proxy leaves its process id and a random token in the user's state directory, under its network namespace and status port.
 // Commands of the same user send that token to that port, for as long as the process lives.
 
 import Glibc
@@ -26,7 +26,12 @@ package enum ProxyToken {
         return path != temporaryFolder || isPrivate && Disk.owner(of: path)?.user == geteuid()
     }
 
-    private static func path(port: UInt16) -> String { "\(folder)/token-\(port)" }
+    /// Containers may share the folder, and each has ports of its own.
+    private static func path(port: UInt16) -> String {
+        var namespace = stat()
+        _ = stat("/proc/self/ns/net", &namespace)
+        return "\(folder)/token-\(port)-\(namespace.st_ino)"
+    }
 
     /// Returns a new token for this process.
     package static func publish(port: UInt16) throws -> String {

@@ -21,12 +21,13 @@ final class FailedRequests: Component {
     private var cursor: RequestCursor?
     private var collectedMark: UInt64 = 0
     private var nextAt = Instant(nanoseconds: 0)
-    private var budget = FailedRequests.burstBytes
+    private var budget: Int
     /// The gossip key that all of the journal was last encrypted with.
     private var sealingKey: [UInt8]?
 
     init(_ drivers: Drivers) {
         dataPlane = drivers.inspectors.dataPlane
+        budget = Self.burstBytes
         collecting = BackgroundTask("failures", on: drivers.tasks)
         resealing = BackgroundTask("failures", on: drivers.tasks)
     }

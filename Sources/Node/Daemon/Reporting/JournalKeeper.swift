@@ -69,9 +69,10 @@ final class JournalKeeper: Component {
     /// A merge takes time for each record of the journal, so a large journal is merged less often.
     private var nextMergeAt = Instant(nanoseconds: 0)
     private var refusing: Set<String> = []
-    private var pushesLeft = JournalKeeper.pushesPerSecond
+    private var pushesLeft: Int
 
     init(_ drivers: Drivers, _ output: Output<JournalState>) {
+        pushesLeft = Self.pushesPerSecond
         kind = output.wrappedValue.journal.kind
         _state = output
         merging = BackgroundTask("journal", on: drivers.tasks)

@@ -29,26 +29,7 @@ extension StatusReport {
         }
         leaseRemainingMs = Int(clamping: root["leaseRemainingMs"].count)
         nodes = root["nodes"].elements.map(Peer.init)
-        backends = root["backends"].elements.map {
-            var backend = Backend(
-                name: $0["name"].text ?? "", balance: $0["balance"].text ?? "",
-                stickCookie: $0["stickCookie"].text,
-                servers: $0["servers"].elements.map(Server.init))
-            backend.queue.counted[.queued] = Int(clamping: $0["queue"]["length"].count)
-            backend.queue.longestWaitMs = Int(clamping: $0["queue"]["longestWaitMs"].count)
-            backend.unservedLately = $0["unserved"]["recent"].count
-            backend.unservedInMinute = $0["unserved"]["lastMinute"].count
-            let outcomes = $0["recentOutcomes"]
-            backend.clients.lately = outcomes.isMissing ? backend.estimatedOutcomes : ClientOutcomes(json: outcomes)
-            backend.panic = $0["panic"].flag
-            backend.isAdaptive = $0["adaptive"].flag
-            backend.failsOpen = $0["failsOpen"].flag
-            backend.slowStartMs = $0["slowStartMs"].isMissing ? nil : Int(clamping: $0["slowStartMs"].count)
-            backend.autoscale = Autoscale($0["autoscale"])
-            backend.selected = Selection($0["selected"])
-            backend.deploy = DeployStatus($0["deploy"])
-            return backend
-        }
+        backends = root["backends"].elements.map(Backend.init)
         events = root["events"].elements.map {
             StatusEvent(
                 atMs: WallTime.ms($0["at"].text ?? "") ?? 0, node: $0["node"].text ?? "", kind: $0["kind"].text ?? "",
@@ -77,6 +58,28 @@ extension StatusReport {
         traffic.totals[.inFlight] = Int(clamping: here["requestsInFlight"].count)
         traffic.totals[.connections] = Int(clamping: here["connections"].count)
         traffic.frontends = here["frontends"].elements.map(Frontend.init)
+    }
+}
+
+extension StatusReport.Backend {
+    fileprivate init(_ json: JSONValue) {
+        self.init(
+            name: json["name"].text ?? "", balance: json["balance"].text ?? "",
+            stickCookie: json["stickCookie"].text,
+            servers: json["servers"].elements.map(StatusReport.Server.init))
+        queue.counted[.queued] = Int(clamping: json["queue"]["length"].count)
+        queue.longestWaitMs = Int(clamping: json["queue"]["longestWaitMs"].count)
+        unservedLately = json["unserved"]["recent"].count
+        unservedInMinute = json["unserved"]["lastMinute"].count
+        let outcomes = json["recentOutcomes"]
+        clients.lately = outcomes.isMissing ? estimatedOutcomes : ClientOutcomes(json: outcomes)
+        panic = json["panic"].flag
+        isAdaptive = json["adaptive"].flag
+        failsOpen = json["failsOpen"].flag
+        slowStartMs = json["slowStartMs"].isMissing ? nil : Int(clamping: json["slowStartMs"].count)
+        autoscale = StatusReport.Autoscale(json["autoscale"])
+        selected = StatusReport.Selection(json["selected"])
+        deploy = DeployStatus(json["deploy"])
     }
 }
 

@@ -20,7 +20,7 @@ extension SimulatedCluster {
     }
 }
 
-@Suite struct TimelineRecordingTests {
+@Suite struct MoveRecorderTests {
     private static let faults: [Reason: @Sendable (SimulatedNode, SimulatedWorld) -> Void] = [
         .died: { node, _ in node.kill(withFence: true) },
         .killed: { node, _ in node.kill() },
@@ -57,7 +57,9 @@ extension SimulatedCluster {
             #expect(node.moves.map { "\($0.kind) \($0.reason ?? .unknown)" } == ["handover stopped"])
         }
     }
+}
 
+@Suite struct PresenceRecorderTests {
     @Test(arguments: [1, 3]) func aPowerLossOfAllNodesIsRecordedAfterwards(nodes: Int) throws {
         let cluster = try SimulatedCluster.settled(nodes: nodes)
         try cluster.request(.setWeight(ServerID(backend: "api", server: "a"), 5))
@@ -73,7 +75,9 @@ extension SimulatedCluster {
             #expect(move.reason == .died && 30_000...35_000 ~= move.durationMs ?? 0)
         }
     }
+}
 
+@Suite struct TimelineRecorderTests {
     @Test func aNodeThatCatchesUpAddsNoRows() throws {
         let cluster = try SimulatedCluster.settled()
         cluster.world.isolate(cluster.followers[0].id)
@@ -117,7 +121,9 @@ extension SimulatedCluster {
         try cluster.run(to: .deployed)
         try cluster.expectOnAll([.change, .deploy])
     }
+}
 
+@Suite struct JournalKeeperTests {
     @Test(arguments: [false, true]) func aDiskThatIsFullOrHangsOnlyDelaysTheFile(hangs: Bool) throws {
         let cluster = try SimulatedCluster.settled(nodes: 1)
         let node = cluster["n1"]

@@ -22,6 +22,7 @@ final class SimulatedDataPlane: DataPlaneDriver, @unchecked Sendable {
     var hangs = false
     var closedFrontends: [StalledFrontend] = []
     var suspicions: [(id: String, isOutlier: Bool)] = []
+    var failures: [RecordedRequest] = []
     var notices: [ProxyNotice] = []
     private(set) var settings: ProxySettings
     private(set) var table = ServerTable(version: 0, backends: []) { didSet { process.world.hasChanged = true } }

@@ -61,8 +61,13 @@ extension SimulatedDataPlane: DataPlaneInspector {
     func trafficSample() -> [SampleEntry] { [] }
     func busiestClientShare() -> Double { 0 }
     func recentRequests(after cursor: RequestCursor?) -> RecentRequests { RecentRequests() }
-    func failedRequests(after cursor: RequestCursor?) -> RecentRequests { RecentRequests() }
-    var failureMark: UInt64 { 0 }
+    func failedRequests(after cursor: RequestCursor?) -> RecentRequests {
+        var recent = RecentRequests()
+        recent.requests = Array(failures.dropFirst(Int(cursor?.numbers.first ?? 0)))
+        recent.cursor = RequestCursor(run: 1, numbers: [failureMark])
+        return recent
+    }
+    var failureMark: UInt64 { UInt64(failures.count) }
     func waitingRequests() -> [RecordedRequest] { [] }
     func busiest(_ dimension: TopDimension) -> TopList { TopList() }
     func objection(to settings: ProxySettings) -> ProxyError? { applyError.map(ProxyError.init) }
