@@ -43,8 +43,10 @@ extension Timeline {
     /// The new owner may have missed a whole tenure, or have started since the last one.
     private static func formerOwner(before arrival: KeptEvent, _ previous: KeptEvent?) -> String? {
         guard !arrival.former.isEmpty else { return previous?.subject }
-        guard let previous, previous.atMs > arrival.atMs - arrival.gapMs + skewMs else { return arrival.former }
-        return previous.subject
+        guard let previous else { return arrival.former }
+        let isAdjacent = previous.term == arrival.term &- 1 || previous.former == arrival.former
+        let isUnseen = previous.atMs > arrival.atMs - arrival.gapMs + skewMs
+        return isAdjacent || isUnseen ? previous.subject : arrival.former
     }
 
     private static func move(_ arrival: KeptEvent, from: String, _ departure: KeptEvent?, gapMs: Int64?) -> Row {
