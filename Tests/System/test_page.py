@@ -49,6 +49,7 @@ def page(shop, browser):
     """The browser, for a test that must leave no error or warning on the console. Undoes what an earlier test left."""
     browser.reset_size()
     browser.run("byId('ask').close(); byId('query').reset(); sessionStorage.clear()")
+    browser.run("document.querySelectorAll('#requests td').forEach(cell => cell.parentElement.remove())")
     browser.filter("")
     browser.complaints.clear()
     yield browser
