@@ -175,7 +175,7 @@ class Triad(Proxy):
     def longest_turn_ms(self, change: Callable[[], None]) -> float:
         """The most CPU time that the control thread used without leaving its core. That is one turn, or several in a row."""
         with ThreadPoolExecutor(1) as pool, open(f"/proc/{self.process.child.pid}/schedstat", "rb", buffering=0) as file:
-            job = pool.submit(lambda: (change(), time.sleep(SECONDS)))
+            job = pool.submit(_run_its_course, change)
             longest = 0
             before, _, run = map(int, file.read().split())
             begun = before
@@ -188,6 +188,11 @@ class Triad(Proxy):
                 before, run = used, runs
             job.result()
         return longest / 1e6
+
+
+def _run_its_course(change: Callable[[], None]) -> None:
+    change()
+    time.sleep(SECONDS)
 
 
 @contextmanager
