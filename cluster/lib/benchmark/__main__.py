@@ -20,6 +20,7 @@ import changes
 import containers
 import idle
 import kernel
+import large_changes
 import loads
 import machine
 import pairs
@@ -175,6 +176,7 @@ class Bench:
         if "servers" in self.given.only:
             extra["servers"] = changes.measure(self)
         if "sites" in self.given.only:
+            extra["largeChanges"] = large_changes.measure(self)
             extra["sites"] = sites.measure(self)
         if "backendrules" in self.given.only:
             extra["backendRules"] = backend_rules.measure(self)
@@ -206,6 +208,7 @@ def say_once(extra):
     if "servers" in extra:
         changes.say(extra["servers"])
     if "sites" in extra:
+        large_changes.say(extra["largeChanges"])
         sites.say(extra["sites"])
     if "backendRules" in extra:
         backend_rules.say(extra["backendRules"])

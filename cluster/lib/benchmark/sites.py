@@ -11,7 +11,6 @@ import time
 from collections.abc import Callable
 from typing import Any
 
-import large_changes
 import loads
 import proxies
 import report
@@ -111,7 +110,6 @@ class Site:
 def measure(bench: Any) -> Figures:
     binaries = {"triad": bench.given.binary} | ({"triad-other": bench.given.against} if bench.given.against else {})
     return {
-        "changes": large_changes.measure(bench),
         "costs": {
             f"{label}, {backends} backends, {servers} servers": costs
             for backends, servers in SIZES for label, binary in binaries.items()
@@ -161,7 +159,6 @@ def _add_dead_servers(site: Site) -> Figures:
 
 
 def say(found: Figures) -> None:
-    large_changes.say(found["changes"])
     print("\nCPU time on large sites, in ms:")
     for label, costs in found["costs"].items():
         print(f"  {label:<42}" + "".join(f"  {name} {ms:6.1f}" for name, ms in costs.items()))

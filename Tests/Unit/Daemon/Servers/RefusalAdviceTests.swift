@@ -27,6 +27,15 @@ import Testing
         try expect(apply(Self.greenSite), leaves: Self.green)
     }
 
+    @Test func anEvacuatedMachineIsRestoredFirst() throws {
+        let site = SimulatedCluster.site.replacing(#", {id: "b", address: "10.0.0.22:8080"}"#, with: "")
+        try cluster.evacuate("10.0.0.21")
+        try expectRefusal(apply(site, ["yes": true]), "Run `triad restore` first")
+        try cluster.request(.restore(machine: "10.0.0.21"))
+        try cluster.run("the machine's return") { usable == Self.blue }
+        try expect(apply(site), leaves: [Self.blue[0]])
+    }
+
     @Test(arguments: ["b", "c"]) func consentIsEnoughWhileOneServerWorks(id: String) throws {
         let site = SimulatedCluster.site.replacing(
             #""b", address: "10.0.0.22"#, with: #""\#(id)", address: "10.0.0.23"#)
