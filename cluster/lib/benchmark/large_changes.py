@@ -160,6 +160,8 @@ class Triad(Proxy):
     def renew_certificate(self) -> None:
         os.remove(self.certificate)
         proxies.make_certificate(self.bench.work)
+        # The node looks at the file every two seconds, and waits until it is stable.
+        time.sleep(SECONDS)
 
     def deploy(self) -> None:
         address = f"127.0.200.1:{self.bench.addresses(1)[0][1]}"

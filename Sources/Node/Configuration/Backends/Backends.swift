@@ -87,7 +87,7 @@ extension Configuration {
                 "compress", \.settings.compression, .backendCompression,
                 "Overrides the frontend's `compress` for this backend's responses.", onChange: .canary)
             Key(
-                "sendProxy", optional: \.settings.sendProxy, .choice("PROXY header"),
+                "sendProxy", optional: \.settings.rules.sendProxy, .choice("PROXY header"),
                 "Sends a PROXY protocol header of this version to servers. `v2-ssl` also describes the client's TLS connection. Off by default.",
                 onChange: .trial
             )
@@ -97,7 +97,7 @@ extension Configuration {
                 "Sticky sessions: the cookie that keeps each client on one server. Needs a gossip key. Off by default.",
                 onChange: .canary.consent(if: .cookieChanged, "move clients to servers that lack their sessions"))
             Key(
-                "balance", \.settings.balance, .choice("balance", instead: otherBalances),
+                "balance", \.settings.rules.balance, .choice("balance", instead: otherBalances),
                 "The balancing algorithm. `roundrobin`: in turn, by weight. `leastconn`: fewest requests in flight. `random`: the less busy of two. `hash`: consistent hashing of `hashOn`. `first`: the first server below its `maxConnections`. `single`: one server at a time, agreed by the cluster, as databases need.",
                 onChange: .canary.consent(if: .was("single"), Impact.addsWriter).consent(
                     if: .becomes("single"), "reset connections"
@@ -109,17 +109,17 @@ extension Configuration {
                 onChange: .canary.consent(if: .altered, "move clients to servers that lack their sessions")
             ).unless { needsHash($0, "hashOn") }
             Key(
-                "hashBound", \.settings.hashBoundPercent, .hashBound,
+                "hashBound", \.settings.rules.hashBoundPercent, .hashBound,
                 "For `balance: \"hash\"`: a server above this percentage of the average load passes requests to others. By default `\"125%\"`.",
                 onChange: .canary
             ).unless { needsHash($0, "hashBound") }
             Key(
-                "backups", \.settings.usesOneBackup, .words("all", "first", "backups"),
+                "backups", \.settings.rules.usesOneBackup, .words("all", "first", "backups"),
                 "Whether all `backup` servers get requests when no regular server is available, or only the first usable one. Open connections stay on a backup, so use `balance: \"single\"` for a database.",
                 onChange: .canary.consent(if: .was("first"), Impact.addsWriter)
             )
             Key(
-                "slowStart", \.settings.slowStartMs, .longDelay,
+                "slowStart", \.settings.rules.slowStartMs, .longDelay,
                 "The time over which a server that came up ramps up to its full weight. Off by default.",
                 onChange: .harmless)
             Key(
@@ -128,26 +128,26 @@ extension Configuration {
                 onChange: .canary
             ) { .number($0 ?? 0) }
             Key(
-                "queue", \.settings.queueMax,
+                "queue", \.settings.rules.queueMax,
                 .number(0...65_536, "a queue length per worker (0 for no queue)"),
                 "The maximum number of requests per worker that wait while all servers are at `maxConnections`, or for `waitForServer`. Further requests get 503.",
                 onChange: .canary
             )
             Key(
-                "waitForServer", \.settings.serverWaitMs, .longDelay,
+                "waitForServer", \.settings.rules.serverWaitMs, .longDelay,
                 "While no server is up or accepts connections, requests of all methods and TCP connections wait in the queue for this long. Off by default.",
                 onChange: .harmless
             ).unless { $0.settings.queueMax == 0 ? "needs a queue to wait in; remove queue: 0" : nil }
             Key(
-                "retries", object: \.settings.retries, RetrySettings.keyTable,
+                "retries", object: \.settings.rules.retries, RetrySettings.keyTable,
                 "Limits on retrying failed requests on other servers.", onChange: .canary)
             Key(
-                "bufferBody", \.settings.bufferedBytesMax, .size(0...BackendRules.bufferedBytesLimit),
+                "bufferBody", \.settings.rules.bufferedBytesMax, .size(0...BackendRules.bufferedBytesLimit),
                 "Collects a request body up to this size (at most 16MiB) before a server is chosen, and sends it with its length. Larger bodies, gRPC and upgrades stream.",
                 onChange: .canary
             )
             Key(
-                "replayBody", \.settings.replayBytesMax, .size(0...BackendRules.bufferedBytesLimit),
+                "replayBody", \.settings.rules.replayBytesMax, .size(0...BackendRules.bufferedBytesLimit),
                 "Keeps a streamed request body up to this size (at most 16MiB), so that it can be retried on another server.",
                 onChange: .canary
             )
@@ -156,7 +156,7 @@ extension Configuration {
                 "Overrides the top-level `adaptive` for this backend. It has no effect with `balance: \"single\"` or kernel forwarding.",
                 onChange: .canary)
             Key(
-                "outlier", optionalObject: \.settings.outlier, OutlierSettings.keyTable,
+                "outlier", optionalObject: \.settings.rules.outlier, OutlierSettings.keyTable,
                 "Outlier detection (passive health checks): ejects servers that pass their checks but fail requests. Off by default.",
                 onChange: .canary,
                 digested: { OutlierSettings.keyTable.digested($0 ?? OutlierSettings(errors: 0)) })
@@ -178,24 +178,24 @@ extension Configuration {
                 "timeouts", \.timeouts, .ownTimeouts(Timeouts.backendKeyTable),
                 "Overrides the top-level `timeouts` for this backend.", onChange: .canary)
             Key(
-                "limits", object: \.settings.limits, BackendLimits.keyTable,
+                "limits", object: \.settings.rules.limits, BackendLimits.keyTable,
                 "Overrides the top-level `limits` for this backend.", onChange: .sample)
             Key(
-                "reuse", \.settings.reuse, .choice("value of reuse"),
+                "reuse", \.settings.rules.reuse, .choice("value of reuse"),
                 """
                 Reuse of server connections. `safe`: clients share idle connections, except those authenticated with
                 NTLM or Negotiate. `never`: each client has its own connections.
                 """, onChange: .canary)
             Key(
-                "http2", \.settings.speaksHTTP2, .flag,
+                "http2", \.settings.rules.speaksHTTP2, .flag,
                 "Uses HTTP/2 to servers, with or without TLS. gRPC requires it.", onChange: .canary)
             Key(
-                "onDown", \.settings.resetsWhenDown, .words("finish", "reset", "value of onDown"),
+                "onDown", \.settings.rules.resetsWhenDown, .words("finish", "reset", "value of onDown"),
                 "Whether the open connections of a server that goes down may `finish` or are `reset`.",
                 onChange: .canary.consent(if: .was("reset"), "leave writers connected to a failed server").consent(
                     if: .becomes("reset"), "reset connections"))
             Key(
-                "abortOnClose", \.settings.abortsOnClose, .flag,
+                "abortOnClose", \.settings.rules.abortsOnClose, .flag,
                 "Aborts the request to the server when the client closes its connection.", onChange: .canary)
         }
     }

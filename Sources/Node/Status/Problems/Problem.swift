@@ -61,8 +61,16 @@ package struct Problem: Sendable, Equatable {
 
     /// The constant part of the text, which identifies the problem.
     package var what: String {
-        let ends = [": ", "; ", " ("].compactMap { text.firstRange(of: $0)?.lowerBound }
-        return String(text[..<(ends.min() ?? text.endIndex)])
+        // WHY bytes: the control thread reads this for thousands of problems a second when many backends are down.
+        var previous: UInt8 = 0
+        for (offset, byte) in text.utf8.enumerated() {
+            let endsClause =
+                byte == UInt8(ascii: " ") && (previous == UInt8(ascii: ":") || previous == UInt8(ascii: ";"))
+            let beginsRemark = byte == UInt8(ascii: "(") && previous == UInt8(ascii: " ")
+            if endsClause || beginsRemark { return String(decoding: text.utf8.prefix(offset &- 1), as: UTF8.self) }
+            previous = byte
+        }
+        return text
     }
 
     /// The rest of the text: cause and remedy. May be empty.

@@ -43,14 +43,15 @@ package struct ProblemWatch: Sendable {
     package mutating func logLines(_ problems: [Problem], now: Instant) -> [LogLine] {
         var lines: [LogLine] = []
         for problem in problems where !problem.hasEvent {
-            var episode = episodes[problem.what] ?? Episode(problem: problem, since: now, seenAt: now)
+            let what = problem.what
+            var episode = episodes[what] ?? Episode(problem: problem, since: now, seenAt: now)
             (episode.problem, episode.seenAt) = (problem, now)
             let isNew = episode.loggedLevel == nil || problem.level == .outage && episode.loggedLevel != .outage
             if isNew, lines.count < Self.linesMax, episode.since.duration(to: now) >= Self.lasting {
                 episode.loggedLevel = problem.level
-                lines.append(LogLine(level: problem.level, text: problem.text, what: problem.what))
+                lines.append(LogLine(level: problem.level, text: problem.text, what: what))
             }
-            episodes[problem.what] = episode
+            episodes[what] = episode
         }
         let gone = episodes.filter { $0.value.seenAt != now }.sorted {
             ($0.value.since, $0.key) < ($1.value.since, $1.key)
