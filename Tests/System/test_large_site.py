@@ -11,7 +11,8 @@ from harness import SERVERS, VIP, wait
 from harness.docker import StandIn, fetch, labels
 
 pytestmark = [pytest.mark.slow, pytest.mark.needs("openssl")]
-CHANGES = 20
+# Of each kind, times --scale. The number is even, because every second container or failure undoes the one before.
+CHANGES = 4
 # The rest of the limits is left for a container, and for the overlap of a deploy.
 BACKENDS = 4_092
 HOSTS = [f"10.80.0.{number}" for number in range(21, 25)]
@@ -104,13 +105,13 @@ class LargeSite:
         return max(map(float, re.findall(r"^triad_control_turn_cpu_seconds_max\S* (\S+)$", metrics, re.MULTILINE)))
 
 
-def test_no_change_of_a_large_site_costs_the_lease_or_a_request(cluster):
+def test_no_change_of_a_large_site_costs_the_lease_or_a_request(cluster, scale):
     site = LargeSite(cluster)
     turns = {}
     with closing(site.engine), cluster.no_request_fails(f"http://{VIP}/"):
         term = cluster.owner().status()["term"]
         for change in (site.reload, site.apply, site.deploy, site.certificate, site.container, site.failure):
-            for number in range(CHANGES):
+            for number in range(CHANGES * scale):
                 change(number)
             turns[change.__name__] = site.longest_turn()
     print("the longest turn in seconds of CPU time:", turns)
