@@ -150,6 +150,17 @@ def test_no_key_may_name_a_secret_or_the_data_directory(cluster, node):
     node.apply("--at-once", workers=1).expect("revision")
 
 
+def test_stored_keys_are_guarded_in_a_data_directory_that_has_the_configuration(cluster):
+    cluster.start_api()
+    (node,) = cluster.start(cluster.add_nodes(1), data=".")
+    for name in ("last-good-certificates", "keyring", "failed-requests"):
+        node.apply("--at-once", **log(name)).expect("in the data directory", code=1)
+    node.write("last-good-certificates", "keys")
+    node.apply("--at-once", **page("last-good-certificates")).expect("in the data directory", code=1)
+    node.write("events.html", "sorry")
+    node.apply("--at-once", **page("events.html")).expect("revision")
+
+
 def test_commands_never_send_the_token_and_a_recording_is_worthless(cluster, node):
     recorded = []
 

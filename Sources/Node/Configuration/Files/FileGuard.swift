@@ -15,6 +15,8 @@ struct FileGuard {
 
     /// Larger files are neither secrets nor error pages.
     private static let bytesMax = 1 << 20
+    /// Binary files in the data directory. The search for secrets can't read them.
+    private static let stateFiles = ["events", "failed-requests", "last-run", "last-good-certificates", "keyring"]
 
     private let folder: String
     private let data: String
@@ -69,8 +71,10 @@ struct FileGuard {
     func isData(_ target: String) -> Bool {
         guard let inside = Disk.relative(target, to: data) else { return false }
         let isShared = Disk.relative(folder, to: data) != nil && Disk.relative(target, to: folder) != nil
-        let isJournal = ["events", "failed-requests", "last-run"].contains { inside == $0 || inside == "\($0).new" }
-        return !isShared || isJournal
+        let isStateFile = Self.stateFiles.contains {
+            inside == $0 || inside.hasPrefix("\($0).") && inside.hasSuffix(".new")
+        }
+        return !isShared || isStateFile
             || ["log", "lock", "members", "history"].contains(inside.prefix { $0 != "/" && $0 != "." })
                 && !inside.hasSuffix(".log")
     }
