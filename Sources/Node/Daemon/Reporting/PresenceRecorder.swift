@@ -125,11 +125,18 @@ final class PresenceRecorder: Component {
                 notePresence(of: view.name(peer.member), view)
             } else if peer.lastAlive != nil || view.uptime > PeerFact.settlingTime {
                 var event = view.event(.nodeDown, of: peer.member, .unreachable)
-                event.gapMs = Int64(peer.lastAlive?.wholeMilliseconds ?? 0)
+                event.gapMs = Int64(silence(of: peer, view).wholeMilliseconds)
                 event.atMs -= event.gapMs
                 note(absence: event)
             }
         }
+    }
+
+    /// Other nodes' reports can make a peer seem alive for a moment after its fence has announced its end.
+    private func silence(of peer: PeerStatus, _ view: NodeView) -> Duration {
+        guard let reported = peer.lastAlive else { return .zero }
+        let sinceExit = view.roles.exits[peer.member]?.duration(to: view.now) ?? reported
+        return sinceExit < reported + .seconds(1) ? max(sinceExit, reported) : reported
     }
 
     private func note(absence event: KeptEvent) {
