@@ -18,6 +18,8 @@ final class TimelineRecorder: Component {
     private var outages: OutageWatch?
     /// When this node last had no leader to get entries from, or had yet to be synced.
     private var outOfSyncAt: Instant
+    /// The end of the log at the last election. A leader has made the later entries itself.
+    private var inheritedIndex: UInt64 = 0
     private var fileHash: String
     private var lastRevision = 0
 
@@ -61,8 +63,10 @@ final class TimelineRecorder: Component {
 
     /// All nodes apply an entry of the cluster's log, some much later. The key lets the earliest record win.
     private func recordAgreed(_ note: LogEvent, _ view: NodeView) {
+        if note.kind == .leaderElected { inheritedIndex = view.core.lastIndex }
         // Most entries have no time, and those that a new node catches up on may be months old.
-        let isCatchingUp = !view.leads && outOfSyncAt.duration(to: view.now) < Self.catchUpTime
+        let isOwn = view.leads && note.entry ?? .max > inheritedIndex
+        let isCatchingUp = !isOwn && outOfSyncAt.duration(to: view.now) < Self.catchUpTime
         guard note.atMs > 0 || !isCatchingUp else { return }
         let kind = EventKind(note.kind)
         var event = view.event(kind, note.text, atMs: note.atMs > 0 ? note.atMs : nil)
