@@ -62,9 +62,8 @@ import Testing
             case "backends[].servers[].check": ("", "", "", "", "check: { \(text) }", "")
             case "backends[].servers[]": ("", "", "", "", text, "")
             case "backends[].stickCookie": ("", "", "", "stickCookie: { name: \"srv\", \(text) }", "", "")
-            case "backends[].limits": ("", "", "", "limits: { \(text) }", "", "")
-            case "backends[].retries": ("", "", "", "retries: { \(text) }", "", "")
-            case "backends[].outlier": ("", "", "", "outlier: { \(text) }", "", "")
+            case "backends[].limits", "backends[].retries", "backends[].outlier":
+                ("", "", "", "\(section.path.dropFirst("backends[].".count)): { \(text) }", "", "")
             case "backends[].autoscale":
                 ("", "", "", "autoscale: { min: 1, max: 2, requestsPerServer: 5, \(text) }", "", "")
             case "backends[].discover": ("", "", "", "discover: { name: \"tasks.web\", \(text) }", "", "")
@@ -88,6 +87,13 @@ import Testing
             """
     }
 
+    /// The same with what the key requires.
+    private func file(_ section: DocumentedSection, _ text: String, for key: DocumentedKey) throws -> String {
+        guard key.name == "keepSource" else { return try file(section, text) }
+        let vip = "vip: { address: \"10.0.0.9/32\", interface: \"eth0\" }, frontends:"
+        return try file(section, "mode: \"tcp\", forward: \"kernel\", \(text)").replacing("frontends:", with: vip)
+    }
+
     /// - Parameter hasKey: a key stands in for `gossip.keyFile`.
     private func read(_ text: String, hasKey: Bool = true) throws -> Configuration {
         let environment = hasKey ? ["TRIAD_GOSSIP_KEY": Examples.key] : [:]
@@ -101,9 +107,8 @@ import Testing
         let section = try #require(ConfigurationManual.sections.first { $0.path == path })
         for key in section.keys {
             guard let standard = key.standard else { continue }
-            let prerequisite = key.name == "keepSource" ? "mode: \"udp\", " : ""
-            let plain = try read(try file(section, prerequisite))
-            var explicit = try read(try file(section, "\(prerequisite)\(key.name): \(standard)"))
+            let plain = try read(try file(section, "", for: key))
+            var explicit = try read(try file(section, "\(key.name): \(standard)", for: key))
             // This key has no effect, so any value gets a warning.
             if key.name == "ownRecords" { explicit.warnings.removeAll { $0.path.hasSuffix(".ownRecords") } }
             // Equal dictionaries may be described in different orders.
