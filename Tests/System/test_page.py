@@ -428,15 +428,18 @@ def test_the_charts_outlast_the_leader(shop, page, failover):
     assert drawn("hour") == usual | {"failures", "change"}
     assert drawn("backend-shop") == usual | {"failures"}
     assert drawn("backend-api") >= usual | {"change"}
-    tooltip = page.run("""(() => {
-        const mark = document.querySelector('#hour path.failover'), chart = mark.parentNode, box = chart.getBoundingClientRect()
-        const clientX = box.left + (mark.getBBox().x + 0.5) / chart.viewBox.baseVal.width * box.width
-        chart.dispatchEvent(new PointerEvent('pointermove', { clientX, bubbles: true }))
-        const text = byId('reading').checkVisibility() ? byId('reading').textContent : ''
+    # The same path has the lines of outages.
+    tooltips = page.run("""(() => {
+        const marks = document.querySelector('#hour path.failover'), chart = marks.parentNode, box = chart.getBoundingClientRect()
+        const texts = marks.getAttribute('d').match(/(?<=M)[0-9]+/g).map(x => {
+            const clientX = box.left + (Number(x) + 0.5) / chart.viewBox.baseVal.width * box.width
+            chart.dispatchEvent(new PointerEvent('pointermove', { clientX, bubbles: true }))
+            return byId('reading').checkVisibility() ? byId('reading').textContent : ''
+        })
         document.body.dispatchEvent(new PointerEvent('pointermove', { bubbles: true }))
-        return text
+        return texts
     })()""")
-    assert f"the VIP moved from {shop.leader}" in tooltip
+    assert any(f"the VIP moved from {shop.leader}" in tooltip for tooltip in tooltips), tooltips
 
 
 def test_a_cluster_that_lost_a_node_is_legible(shop, page, failover):
