@@ -173,8 +173,9 @@ final class DaemonSimulation {
     private func checkInvariants() {
         let owner = cluster.owner
         // A node that is killed before it learns of its VIP has never served a client.
-        if let owner, owner.view.core.holdsAddress, owner.id != owners.last?.id {
-            owners.append((owner.id, isDisturbed))
+        // Learning of it changes no driver, so the check asks for another call.
+        if let owner, owner.id != owners.last?.id {
+            if owner.view.core.holdsAddress { owners.append((owner.id, isDisturbed)) } else { world.hasChanged = true }
         }
         for (index, node) in cluster.nodes.enumerated() {
             let usable = node.usable("db")
