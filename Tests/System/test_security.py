@@ -156,7 +156,8 @@ def test_stored_keys_are_guarded_in_a_data_directory_that_has_the_configuration(
     for name in ("last-good-certificates", "keyring", "failed-requests"):
         node.apply("--at-once", **log(name)).expect("in the data directory", code=1)
     node.write("last-good-certificates", "keys")
-    node.apply("--at-once", **page("last-good-certificates")).expect("in the data directory", code=1)
+    (node.folder / "link.txt").symlink_to("last-good-certificates")
+    node.apply("--at-once", **page("link.txt")).expect("in the data directory", code=1)
     node.write("events.html", "sorry")
     node.apply("--at-once", **page("events.html")).expect("revision")
 
