@@ -29,6 +29,18 @@ import Testing
             ])
     }
 
+    @Test func aPowerLossRightAfterAPartitionIsAnAbsenceOfItsOwn() {
+        var unreachable = event(.nodeDown, "n1", at: 21, "became unreachable", on: "n2")
+        unreachable.reason = .unreachable
+        var died = event(.nodeDown, "n1", at: 26, "died")
+        died.reason = .died
+        let returns = [event(.nodeUp, "n1", at: 27, on: "n2"), event(.nodeUp, "n1", at: 40)]
+        #expect(
+            rows([unreachable, died] + returns) == [
+                "node-down n1 became unreachable", "node-down n1 died", "node-up n1 came back after 14s",
+            ])
+    }
+
     @Test func aShortPeriodAndALastingAbsenceHaveRowsOfTheirOwn() {
         let flaps = (0..<50).flatMap {
             [event(.serverDown, "api/a", at: $0 * 20, "went down"), event(.serverUp, "api/a", at: $0 * 20 + 10)]

@@ -52,8 +52,7 @@ final class PresenceRecorder: Component {
             switch EventKind(rawValue: event.kind) {
             case .restarted: hasCrashed = true
             case .stopped: recordEnd(view.move.exit == .stop ? .stopped : .restarted, view)
-            // The end of this run must not seem to precede the event.
-            case .vipAcquired where refreshAt != nil: refreshAt = view.now
+            case .vipAcquired: postponeEnd(view)
             default: break
             }
         default: break
@@ -65,6 +64,9 @@ final class PresenceRecorder: Component {
     private func recordEnd(_ reason: Reason, _ view: NodeView) {
         keep(view.event(.nodeDown, of: view.me, reason), key: key, rank: 1, isUrgent: true)
     }
+
+    /// The end of this run must not seem to precede an event that has just been recorded.
+    private func postponeEnd(_ view: NodeView) { if refreshAt != nil { refreshAt = view.now } }
 
     private func tendFile(_ view: NodeView) {
         if case let bytes?? = task.take() {
@@ -151,7 +153,9 @@ final class PresenceRecorder: Component {
 
     private func notePresence(of name: String, _ view: NodeView) {
         switch presences.updateValue(.present, forKey: name) {
-        case .absent, nil: keep(view.event(.nodeUp, "", about: name))
+        case .absent, nil:
+            keep(view.event(.nodeUp, "", about: name))
+            if name == view.node.id { postponeEnd(view) }
         case .present, .doubtful: break
         }
     }

@@ -86,9 +86,12 @@ extension Timeline {
                 if isDown { absences.append(Absence(down: event)) }
                 continue
             }
+            let hasOutlivedStart = event.reason?.endsProcess == true && event.atMs - open.down.atMs > skewMs
             if !isDown {
+                // A peer's report may be of an earlier return. A node that has dated its own end also reports its start.
+                if open.down.isDatedByFile, event.node != event.subject { continue }
                 absences[absences.count - 1].upAtMs = event.atMs
-            } else if open.down.reason == .unreachable, event.reason != .unreachable {
+            } else if open.down.reason == .unreachable, event.reason != .unreachable, !hasOutlivedStart {
                 // The node's own report has the cause.
                 absences[absences.count - 1].down = event
                 absences[absences.count - 1].down.atMs = open.down.atMs
