@@ -149,7 +149,9 @@ final class NetworkRun {
         let following = [ownerFaults.missed & 7 != 0, ownerFaults.missed >> 3 != 0, ownerFaults.isLossy].count { $0 }
         // Two moves are free, and then the pause doubles from 30s.
         let pauses = (1...7).count { 30 * ((1 << $0) - 1) <= seconds }
-        return improving + following * (2 + pauses)
+        // Such a move may choose a node with a lesser fault of its own, and the VIP then returns.
+        let movesEach = faults.contains { $0.missed != 0 || $0.isLossy } ? 2 : 1
+        return improving + following * (2 + pauses) * movesEach
     }
 
     private var betterNode: Int? {
