@@ -1,5 +1,6 @@
 """Clients and servers that are quick rather than thorough: they know what they send and how long its answer is."""
 import contextlib
+import contextlib
 import ctypes
 import functools
 import os
@@ -146,6 +147,16 @@ def begun(port, part):
     """A connection on which a part of a request was sent."""
     connection = socket.create_connection(("127.0.0.1", port), timeout=60)
     connection.sendall(part)
+    return connection
+
+
+def stalled_upload(port):
+    """A connection whose endless body has filled all buffers on its way to a server that doesn't read."""
+    connection = begun(port, b"POST /deaf HTTP/1.1\r\nHost: hot.path\r\nContent-Length: 1000000000\r\n\r\n")
+    connection.settimeout(0.2)
+    with contextlib.suppress(TimeoutError):
+        while True:
+            connection.sendall(BODY)
     return connection
 
 
