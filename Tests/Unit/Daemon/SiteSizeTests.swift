@@ -71,6 +71,21 @@ struct SiteSizeTests {
         }
     }
 
+    @Test func allServersOfOneBackendChange() throws {
+        try expectNoFaster(from: 500) { size in
+            var site = site(1, named: "a")
+            site.backends[0].servers = (0..<size).map {
+                Configuration.Server(
+                    id: "s\($0)", address: SocketAddress("10.0.0.1:80")?.at(UInt16(1 + $0)) ?? .nowhere)
+            }
+            return ServerList(configuration: site, table: BackendTable())
+        } _: { before in
+            var list = before
+            let changed = before.backends[0].compactMap { list.update($0.id, nil) }
+            #expect(changed.count >= 500)
+        }
+    }
+
     /// As many as there may be, and then others in their place.
     @Test func allServersAreNew() throws {
         func table(_ size: Int, _ version: UInt64) -> ServerTable {

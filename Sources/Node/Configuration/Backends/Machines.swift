@@ -74,7 +74,7 @@ extension ServerList {
             (server.unusableState ?? doubt(server)).map { "\(server.id.server) at \(server.address.host) is \($0)" }
         }
         let usable = others.count - missing.count
-        guard usable < minimum || Panic(others, threshold: thresholds[index]) != nil else { return nil }
+        guard usable < minimum || Panic(ServerTally(others), threshold: thresholds[index]) != nil else { return nil }
         let result =
             usable < minimum
             ? "have \(usable) of \(StatusText.count(minimum, "server")) that minServers requires"

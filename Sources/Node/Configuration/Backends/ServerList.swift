@@ -63,13 +63,10 @@ package struct Panic: Sendable, Equatable {
 
     /// nil if enough servers are up.
     /// - Parameter threshold: percent; nil: never.
-    init?(_ servers: [ActiveServer], threshold: Int?) {
-        guard let threshold else { return nil }
-        let ready = servers.filter { $0.admin == .ready && $0.health != .drain && $0.weight > 0 }
+    init?(_ tally: ServerTally, threshold: Int?) {
         // Unchecked servers count as up, so that startup doesn't trigger panic mode.
-        let doubtful = ready.count { $0.health != .down }
-        guard !ready.isEmpty, doubtful * 100 < threshold * ready.count else { return nil }
-        (up, self.ready, self.threshold) = (ready.count { $0.health == .up }, ready.count, threshold)
+        guard let threshold, (tally.ready - tally.down) * 100 < threshold * tally.ready else { return nil }
+        (up, ready, self.threshold) = (tally.serving, tally.ready, threshold)
     }
 
     /// `1 of 5 ready servers is up, less than 50%`
@@ -110,6 +107,7 @@ package struct ServerList: Sendable, Equatable {
     package private(set) var evacuatedHosts: [SocketAddress: String] = [:]
     private var byHost: [SocketAddress: Set<Position>] = [:]
     private var details: [BackendList.Details] = []
+    private var tallies: [ServerTally] = []
     private var baselines: [UInt64: FileBaseline]
 
     package init(configuration: Configuration, table: BackendTable) {
@@ -123,6 +121,7 @@ package struct ServerList: Sendable, Equatable {
         backends = names.map { _ in [] }
         details = names.map { _ in BackendList.Details() }
         panics = names.map { _ in nil }
+        tallies = names.map { _ in ServerTally() }
         for (index, backend) in configuration.backends.enumerated() {
             replace(index, with: BackendList(backend, table, baselines))
         }
@@ -201,13 +200,14 @@ package struct ServerList: Sendable, Equatable {
             guard let machine = evacuatedHosts[backends[index][number].address.at(0)] else { continue }
             backends[index][number].evacuate(with: machine)
         }
+        tallies[index] = ServerTally(backends[index])
         review(index)
     }
 
     private mutating func review(_ index: Int) {
-        let servers = backends[index]
-        let panic = Panic(servers, threshold: thresholds[index])
-        let isUnserved = !servers.isEmpty && !servers.contains { $0.canServe(isPanicking: panic != nil) }
+        let tally = tallies[index]
+        let panic = Panic(tally, threshold: thresholds[index])
+        let isUnserved = !backends[index].isEmpty && (panic == nil ? tally.serving : tally.servingInPanic) == 0
         panics[index] = panic
         if isUnserved { unserved.insert(index) } else { unserved.remove(index) }
     }
@@ -273,6 +273,8 @@ package struct ServerList: Sendable, Equatable {
         server.listedID = old.listedID
         server.evacuate(with: old.evacuatedWith)
         backends[position.backend][position.number] = server
+        tallies[position.backend].remove(old)
+        tallies[position.backend].add(server)
         let wasPanicking = panics[position.backend] != nil
         review(position.backend)
         return (position, wasPanicking != (panics[position.backend] != nil))

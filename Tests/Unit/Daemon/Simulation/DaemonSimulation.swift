@@ -199,7 +199,10 @@ final class DaemonSimulation {
         guard view.servers.revision != comparedRevisions[index] else { return }
         comparedRevisions[index] = view.servers.revision
         let (site, fresh) = (view.servers.site, SiteServers(view.configuration, view.serverInputs(checks: [:])))
-        if site.list.backends != fresh.list.backends || site.targets != fresh.targets || site.ids != fresh.ids {
+        let isJudgedAlike = site.list.panics == fresh.list.panics && site.list.unserved == fresh.list.unserved
+        if site.list.backends != fresh.list.backends || !isJudgedAlike || site.targets != fresh.targets
+            || site.ids != fresh.ids
+        {
             world.fail("current servers: \(node.id) has \(site.list.backends), not \(fresh.list.backends)")
         }
     }
