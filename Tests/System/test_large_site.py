@@ -89,7 +89,7 @@ class LargeSite:
             self.engine.send_signal("shop", signal.SIGKILL)
             self.engine.remove("shop")
         else:
-            self.engine.start("shop", labels("shop.apps.test"))
+            self.engine.start("shop", labels("shop"))
         wait("the container's route", lambda: (fetch(self.cluster.client, "shop.apps.test").outcome == "shop") != number % 2)
 
     def failure(self, number):
