@@ -16,7 +16,8 @@ from harness import VIP, wait
 
 pytestmark = pytest.mark.needs("nft")
 ROUTER = "10.80.0.1"
-BLAME = re.compile(r"node n\d (loses|reaches|doesn't reach|can't answer)|unlike|firewall")
+# CPU time that the hypervisor takes is a true finding about the test's machine.
+BLAME = re.compile(r"node n\d (loses (?!CPU time)|reaches|doesn't reach|can't answer)|unlike|firewall")
 #: The status judges clients' outcomes over the last 20s.
 OUTAGE_SECONDS = 30
 
