@@ -11,6 +11,7 @@
 #include <linux/netlink.h>
 #include <linux/sock_diag.h>
 #include <linux/sockios.h>
+#include <malloc.h>
 #include <net/ethernet.h>
 #include <net/if.h>
 #include <net/if_arp.h>
@@ -64,6 +65,12 @@ int64_t clinux_wall_milliseconds(void) {
 int clinux_errno(void) { return errno; }
 
 int clinux_raise_priority(void) { return clinux_raise_process((pid_t)syscall(SYS_gettid)); }
+
+void clinux_return_large_blocks(void) {
+    mallopt(M_MMAP_THRESHOLD, 4 << 20);
+    // A fixed threshold also fixes this one, at a default that would shrink and grow the heap all the time.
+    mallopt(M_TRIM_THRESHOLD, 8 << 20);
+}
 
 int clinux_stay_on_processor(int processor) {
     cpu_set_t *set = CPU_ALLOC(processor + 1);

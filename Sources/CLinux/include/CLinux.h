@@ -37,6 +37,10 @@ int clinux_errno(void);
 /// Returns 2, 1 or 0 accordingly.
 int clinux_raise_priority(void);
 
+/// Makes `free` return blocks of 4 MiB or more to the kernel. By default, glibc raises that threshold up to 32 MiB, and
+/// then each thread's arena keeps the memory of the largest upload that it has parsed.
+void clinux_return_large_blocks(void);
+
 /// Sends this process `signal` when the thread that made it ends (PR_SET_PDEATHSIG).
 int clinux_die_with_parent(int signal);
 

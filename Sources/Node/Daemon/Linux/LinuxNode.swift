@@ -38,6 +38,7 @@ final class LinuxNode {
         if !fatal.isEmpty { throw StartError(description: fatal.joined(separator: "\n")) }
         if file.hasPrivateKeys { System.forbidCoreDumps() }
 
+        clinux_return_large_blocks()
         signals = try SignalDescriptor.open([SIGTERM, SIGINT, SIGHUP, SIGUSR1])
         let (inputs, reporter) = (try Inputs(), try Reporter())
         let storage = try Storage(directory: file.data, identity: "\(file.cluster)/\(node)")
