@@ -2,13 +2,16 @@
 //
 // Triad doesn't know which roots its peers trust. So a chain counts as broken only with evidence that the certificate's
 // own issuer is an intermediate CA, and a replacement is rejected only for a flaw that the certificate in use lacks.
-// A replacement that works only if peers trust another root is a `Doubt`, which the operator decides.
+// A replacement that works only for some peers, such as those that trust another root, is a `Doubt`, which the
+// operator decides.
 
 extension TLSCertificate {
     public enum Doubt: Sendable, CustomStringConvertible {
         /// Its issuer, with this name, is either a missing intermediate CA or a private root.
         case unknownIssuer(String)
         case selfSigned
+        /// The key is neither RSA nor ECDSA. Many programs accept it, but no browser does.
+        case keyThatBrowsersReject
 
         /// The doubt and the remedy if it is justified.
         public var description: String {
@@ -16,6 +19,8 @@ extension TLSCertificate {
             case .unknownIssuer(let name):
                 "the file lacks the certificate's issuer (\(name)), unlike the one in use; add the issuer's certificate"
             case .selfSigned: "the certificate is self-signed, unlike the one in use; install one from your CA"
+            case .keyThatBrowsersReject:
+                "browsers reject the type of the certificate's key; order one with an ECDSA or RSA key"
             }
         }
     }
@@ -55,6 +60,7 @@ extension TLSCertificate {
     /// Why peers that accept `former`, which is in use, may not trust this certificate; nil if nothing suggests that.
     public func doubt(replacing former: TLSCertificate, now: Int, isServer: Bool = true) -> Doubt? {
         if !former.flaws(now: now, isServer: isServer).isEmpty { return nil }
+        if isServer, former.hasKeyForBrowsers, !hasKeyForBrowsers { return .keyThatBrowsersReject }
         if own.isSelfSigned { return former.own.isSelfSigned ? nil : .selfSigned }
         let hadIntermediate = former.path.contains { !$0.isSelfSigned }
         return lacksIssuer && hadIntermediate && own.issuerName != former.rootName
@@ -66,6 +72,8 @@ extension TLSCertificate {
     public var chainWarning: String? {
         lacksIssuer && !issuers.isEmpty ? "\(file): \(describe(.brokenChain, isServer: true))" : nil
     }
+
+    private var hasKeyForBrowsers: Bool { keyKind == .rsa || keyKind == .ecdsa }
 
     private var lacksIssuer: Bool { path.isEmpty && !own.isSelfSigned }
 

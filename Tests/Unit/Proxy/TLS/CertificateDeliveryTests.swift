@@ -41,7 +41,8 @@ private struct Hierarchy: Sendable {
         issue by-rsa rsa shop i1 $names
         for curve in secp384r1 secp521r1 secp256k1; do openssl ecparam -name $curve -genkey -noout -out on-$curve.key; done
         openssl ecparam -name prime256v1 -param_enc explicit -genkey -noout -out on-explicit.key
-        for key in on-secp384r1 on-secp521r1 on-secp256k1 on-explicit; do
+        for curve in ed25519 ed448; do openssl genpkey -algorithm $curve -out on-$curve.key; done
+        for key in on-secp384r1 on-secp521r1 on-secp256k1 on-explicit on-ed25519 on-ed448; do
             issue $key $key shop i1 $names
             cat $key.key >>$key.pem
         done
@@ -201,8 +202,10 @@ private struct Hierarchy: Sendable {
             ("by-root root", "by-other", nil), ("by-root", "by-other", nil), ("self", "self", nil),
             ("self", "by-root", nil),
             ("by-i1 i1-brief", "self", nil),
+            ("by-i1 i1", "on-ed25519 i1", "browsers reject"), ("by-rsa i1", "on-ed448 i1", "browsers reject"),
+            ("on-ed25519 i1", "on-ed448 i1", nil), ("on-ed25519 i1", "by-i1 i1", nil), ("by-i1 i1", "by-rsa i1", nil),
         ] as [(String, String, String?)])
-    func anotherRootIsDoubted(former: String, fresh: String, reason: String?) throws {
+    func anotherRootOrKeyTypeIsDoubted(former: String, fresh: String, reason: String?) throws {
         let doubt = try files.certificate(fresh).doubt(replacing: files.certificate(former), now: now)
         guard let reason else { return #expect(doubt == nil) }
         #expect(doubt?.description.contains(reason) == true)
