@@ -35,7 +35,8 @@ package final class Keyring: Sendable {
     /// error is only reported, because it must not keep a leaked key in use.
     package func remember(_ configured: [Key], in directory: String) {
         if configured.isEmpty { return }
-        let (path, before) = ("\(directory)/keyring", known.withLock { $0 })
+        let path = StateFile.keyring.path(in: directory)
+        let before = known.withLock { $0 }
         let bytes = (try? Disk().read(path, limit: Limit.fileBytes)) ?? []
         let records = KeyringRecord.all(in: bytes).map { (record: $0, keys: $0.open(with: configured + before)) }
         let stored = records.compactMap(\.keys)

@@ -15,8 +15,6 @@ struct FileGuard {
 
     /// Larger files are neither secrets nor error pages.
     private static let bytesMax = 1 << 20
-    /// Binary files in the data directory. The search for secrets can't read them.
-    private static let stateFiles = ["events", "failed-requests", "last-run", "last-good-certificates", "keyring"]
 
     private let folder: String
     private let data: String
@@ -71,7 +69,7 @@ struct FileGuard {
     func isData(_ target: String) -> Bool {
         guard let inside = Disk.relative(target, to: data) else { return false }
         let isShared = Disk.relative(folder, to: data) != nil && Disk.relative(target, to: folder) != nil
-        let isStateFile = Self.stateFiles.contains {
+        let isStateFile = StateFile.allCases.map(\.rawValue).contains {
             inside == $0 || inside.hasPrefix("\($0).") && inside.hasSuffix(".new")
         }
         return !isShared || isStateFile

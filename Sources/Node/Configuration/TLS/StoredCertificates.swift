@@ -16,7 +16,7 @@ package struct StoredCertificates: Sendable {
     private let disk = Disk()
 
     /// - Parameter data: the node's data directory.
-    package init(data: String) { path = "\(data)/last-good-certificates" }
+    package init(data: String) { path = StateFile.lastGoodCertificates.path(in: data) }
 
     package var exists: Bool { Disk.mode(of: path) != nil }
 

@@ -10,7 +10,7 @@ import NodeStorage
 import NodeSupport
 
 final class PresenceRecorder: Component {
-    private static let fileName = "last-run"
+    private static let fileName = StateFile.lastRun.rawValue
     private static let fileBytesMax = 4_096
     private static let refreshPause = Duration.seconds(2)
     /// Peers don't miss a node that stalls for less.

@@ -10,7 +10,7 @@ package struct Journal: Sendable {
 
         /// The limit in memory. The file has at most twice as much.
         package var bytesMax: Int { self == .events ? 2 << 20 : 4 << 20 }
-        package var fileName: String { self == .events ? "events" : "failed-requests" }
+        package var fileName: String { (self == .events ? StateFile.events : .failedRequests).rawValue }
     }
 
     package struct Record: Sendable, Equatable {
