@@ -196,7 +196,8 @@ extension Member {
         var backends: [String] = []
         var hasNewSet = false
         let (revisions, withheld) = (table.documents.revisions, (table.deploys.digest, table.evacuations.digest))
-        let (capacity, wasFull) = (table.capacity, table.records.count >= table.capacity.records)
+        let capacity = table.capacity
+        let wasFull = table.records.count >= table.capacity.records
         var newestVersion = table.wireVersion
         while appliedIndex < commitIndex, let entry = log[appliedIndex + 1] {
             let before = table.digest

@@ -9,7 +9,8 @@ extension RuleTable {
         _ added: [RequestRule], slots: (Int) -> Int = { $0 }, _ texts: inout TextStore, _ pool: borrowing BufferPool
     ) -> RuleList {
         var list = RuleList()
-        let (firstRule, firstLimit) = (rules.count, limits.count)
+        let firstRule = rules.count
+        let firstLimit = limits.count
         for rule in added {
             var entry = Rule(backend: Int32(clamping: rule.backend.map(slots) ?? -1))
             entry.conditions = append(rule.conditions, &texts, pool)

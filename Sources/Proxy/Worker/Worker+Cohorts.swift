@@ -24,7 +24,8 @@ extension Worker {
 
     /// Identifies what the request asks for, for deploys and for adaptive balancing.
     @inline(__always) mutating func identifyResource(_ slot: ExchangeSlot, _ request: IncomingRequest) {
-        let (head, backend) = (request.head, Int(exchanges[slot].backend))
+        let head = request.head
+        let backend = Int(exchanges[slot].backend)
         let (url, method) = buffers.bytes(request.from) { bytes in
             let host = head.authority.isEmpty ? head.host : head.authority
             let site = Bytes.hash(bytes, host, seed: UInt64(truncatingIfNeeded: backend))

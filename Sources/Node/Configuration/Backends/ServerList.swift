@@ -66,7 +66,9 @@ package struct Panic: Sendable, Equatable {
     init?(_ tally: ServerTally, threshold: Int?) {
         // Unchecked servers count as up, so that startup doesn't trigger panic mode.
         guard let threshold, (tally.ready - tally.down) * 100 < threshold * tally.ready else { return nil }
-        (up, ready, self.threshold) = (tally.serving, tally.ready, threshold)
+        up = tally.serving
+        ready = tally.ready
+        self.threshold = threshold
     }
 
     /// `1 of 5 ready servers is up, less than 50%`

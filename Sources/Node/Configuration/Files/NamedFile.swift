@@ -42,7 +42,8 @@ package struct NamedFile: Sendable, Equatable {
     /// The files that a configuration names. It doesn't have to be valid on this machine, and none of the files is opened.
     package static func all(in text: [UInt8], file: String) -> [NamedFile] {
         var reader = ConfigurationReader(file: file) { _ in nil }
-        (reader.readPath, reader.onlyListsFiles) = ({ _ in "" }, true)
+        reader.readPath = { _ in "" }
+        reader.onlyListsFiles = true
         _ = reader.read(text)
         return reader.namedFiles
     }

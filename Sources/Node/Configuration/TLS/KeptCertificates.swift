@@ -48,7 +48,9 @@ package struct KeptCertificates {
     init(used: [TLSCertificate], fresh: [TLSCertificate], cause: CertificateReading, isServer: Bool = true, now: Int) {
         self.used = Dictionary(used.map { ($0.file, $0) }) { first, _ in first }
         names = Set(fresh.flatMap(\.names))
-        (self.cause, self.isServer, self.now) = (cause, isServer, now)
+        self.cause = cause
+        self.isServer = isServer
+        self.now = now
     }
 
     /// The certificates to serve instead of `fresh`.

@@ -37,8 +37,11 @@ final class ConfigurationLoader: Sendable {
     fileprivate let inputs: ServerInputs
 
     init(_ view: NodeView, _ dataPlane: any DataPlaneDriver, checks: Prober.Views) {
-        (used, workers, connectionsMax) = (view.configuration, dataPlane.workers, dataPlane.connectionSlots)
-        (site, inputs) = (view.servers.site, view.serverInputs(checks: checks))
+        used = view.configuration
+        workers = dataPlane.workers
+        connectionsMax = dataPlane.connectionSlots
+        site = view.servers.site
+        inputs = view.serverInputs(checks: checks)
     }
 
     func readFile(
@@ -167,9 +170,12 @@ final class PreparedConfiguration: Sendable {
         _ configuration: Configuration, by loader: ConfigurationLoader, changes: String = "",
         candidate: Candidate? = nil, preview: ServerPreview? = nil, holding: HeldServers.Plan? = nil
     ) {
-        (self.preview, self.holding, revision) = (preview, holding, loader.inputs.revision)
+        self.preview = preview
+        self.holding = holding
+        revision = loader.inputs.revision
         (self.configuration, self.changes, self.candidate) = (configuration, changes, candidate)
-        (proxy, statusTLS) = (configuration.ownProxySettings(workers: loader.workers), configuration.statusTLS)
+        proxy = configuration.ownProxySettings(workers: loader.workers)
+        statusTLS = configuration.statusTLS
         var seated = configuration
         seated.keepAgreed(of: loader.used)
         var servers = SiteServers(seated, loader.inputs)

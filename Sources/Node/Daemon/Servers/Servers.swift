@@ -60,7 +60,9 @@ final class Servers: Component {
     private var restoreError: String?
 
     init(_ drivers: Drivers, _ output: Output<ServerState>) {
-        (dataPlane, scout, _state) = (drivers.dataPlane, drivers.scout, output)
+        dataPlane = drivers.dataPlane
+        scout = drivers.scout
+        _state = output
         canaryTask = BackgroundTask("canary", on: drivers.tasks)
     }
 
@@ -124,7 +126,8 @@ final class Servers: Component {
 
     private func refresh(_ backends: [String], _ view: NodeView) {
         guard state.forced == nil else { return rebuild(view) }
-        let (former, inputs) = (state.list.serversOutOfService, inputs(view))
+        let former = state.list.serversOutOfService
+        let inputs = inputs(view)
         let rebuilt = state.site.refresh(backends, of: view.configuration, inputs)
         recordEndedStates(of: state.list.endedStates(among: former))
         noteChange(.list, of: backends + rebuilt)
@@ -176,7 +179,8 @@ final class Servers: Component {
     }
 
     private func updateChecks(_ view: NodeView) {
-        let (names, wanted) = (state.list.names, state.site.targets)
+        let names = state.list.names
+        let wanted = state.site.targets
         var changed: [ProbeTarget] = []
         var removed: [String] = []
         var former = exchange(&checked, with: Dictionary(zip(names, wanted)) { first, _ in first })

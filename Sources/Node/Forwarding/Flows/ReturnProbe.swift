@@ -79,7 +79,8 @@ enum ReturnProbe {
 
     /// The sequence numbers that the waiting frames acknowledge.
     private static func sequences(at listener: Int32, isIPv6: Bool) -> [UInt32] {
-        var (frame, interface) = ([UInt8](repeating: 0, count: 128), Int32(0))
+        var frame = [UInt8](repeating: 0, count: 128)
+        var interface = Int32(0)
         var found: [UInt32?] = []
         while found.count < 4_096, case let count = clinux_receive_frame(listener, &interface, &frame, 128), count > 0 {
             found.append(

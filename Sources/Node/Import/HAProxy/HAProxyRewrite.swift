@@ -27,7 +27,8 @@ struct HAProxyRewrite {
         guard let (from, to) = Self.replacement(verb, arguments), !from.contains("%"), !to.contains("%["),
             let pattern = try? RegularExpression(from), let template = Self.template(to)
         else { return nil }
-        (self.pattern, self.template) = (pattern, template)
+        self.pattern = pattern
+        self.template = template
         isComplete = verb == "replace-path" && template.hasPrefix("/")
         findPrefixes()
         if prefixes == nil, verb == "set-path", !from.hasPrefix("^") { return nil }
@@ -38,7 +39,8 @@ struct HAProxyRewrite {
     /// A replacement text with `{1}` for `\1`; nil if it has other escapes or braces.
     static func template(_ text: String) -> String? {
         if text.contains("{") { return nil }
-        var (template, rest) = ("", text[...])
+        var template = ""
+        var rest = text[...]
         while let character = rest.popFirst() {
             guard character == "\\", let next = rest.popFirst() else {
                 template.append(character)
