@@ -13,11 +13,11 @@ struct Dispute: Sendable {
     private var recheckSkew = Duration.zero
     private var since: Instant?
 
-    /// Forgets the servers, before they are counted again.
-    mutating func removeServers() {
-        servers = []
-        checkSkew = .zero
-        recheckSkew = .zero
+    /// Takes the servers from a new count. An open dispute keeps its start.
+    mutating func adoptServers(of count: Dispute) {
+        servers = count.servers
+        checkSkew = count.checkSkew
+        recheckSkew = count.recheckSkew
     }
 
     /// - Parameter isChecked: false if the leader's checks have only just started, which no request speeds up.

@@ -10,8 +10,10 @@ struct Fitness: Sendable {
     private var isOffVIPLink = false
     /// The share of servers that this member reaches, encoded as in `Summary.Condition.reach`.
     private var reach = 0
-    /// A view, an agreed health, an ability or the server list changed since `reach` was computed.
-    private(set) var isReachStale = true
+    /// A view, an agreed health, an ability or the server list changed since the last survey began.
+    private var isReachStale = true
+    /// The survey that is under way.
+    private var survey: ReachSurvey?
     /// Sorted. These servers don't count for `reach`.
     private(set) var withoutAddress: [ServerID] = []
     var lacksRevision = false
@@ -69,10 +71,18 @@ struct Fitness: Sendable {
 
     mutating func reachChanged() { isReachStale = true }
 
-    /// Reduces the count to none, few or enough, so that a single server doesn't move the VIP.
-    /// - Parameter reachable: the number of servers that any member reaches.
-    mutating func count(reached: Int, of reachable: Int) {
-        reach = reached * 2 >= reachable ? 2 : reached > 0 ? 1 : 0
-        isReachStale = false
+    /// The survey to advance: the one under way unless its members have changed, or a new one. nil if the last one holds.
+    mutating func takeSurvey(of members: [MemberID]) -> ReachSurvey? {
+        if let begun = survey.take() { return begun.members == members ? begun : ReachSurvey(members: members) }
+        defer { isReachStale = false }
+        return isReachStale ? ReachSurvey(members: members) : nil
+    }
+
+    mutating func suspend(_ survey: ReachSurvey) { self.survey = survey }
+
+    mutating func adopt(_ survey: ReachSurvey, gaps: Gaps) {
+        reach = survey.reach
+        dispute.adoptServers(of: survey.dispute)
+        self.gaps = gaps
     }
 }

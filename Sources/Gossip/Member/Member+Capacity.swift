@@ -22,8 +22,8 @@ extension Member {
             }
             appendAsLeader(.enlarge, request: nil)
         } else if table.records.count > Self.recordsKept, unapplied.isEmpty {
-            var used = SortedWalk(servers) { $0 }
-            let former = table.records.filter { used.find($0.id) == nil && !$0.hasOrders }
+            var used = SortedWalk(servers)
+            let former = table.records.filter { !used.contains($0.id) && !$0.hasOrders }
             for record in former.prefix(Self.removalsMax) {
                 appendAsLeader(.locate(record.id, address: nil), request: nil)
             }

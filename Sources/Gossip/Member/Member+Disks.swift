@@ -113,7 +113,8 @@ extension Member {
     }
 
     mutating func endPresumptions() {
-        if table.endPresumptions() { tableChanged() }
+        guard !table.presumed.isEmpty else { return }
+        backendsChanged(table.endPresumptions())
     }
 
     /// Whether a leader that has lost its quorum must suspend heartbeats. Such a leader stays in office because too few

@@ -68,40 +68,6 @@ extension Member {
         nextSummary = now
     }
 
-    /// Compares the servers that this member reaches with those that any live member reaches. Dead members' views are
-    /// ignored.
-    mutating func countReach(now: Instant) {
-        guard fitness.isReachStale else { return }
-        compareMembers(now: now)
-        fitness.dispute.removeServers()
-        func walk(_ member: Int) -> SortedWalk<ViewEntry> { SortedWalk(views[member].entries) { $0.server } }
-        var own = walk(me.index)
-        var others = views.indices.filter { $0 != me.index && peers[$0].wasAlive }.map(walk)
-        var records = SortedWalk(table.effectiveRecords) { $0.id }
-        var gone = SortedWalk(fitness.withoutAddress) { $0 }
-        var reached = 0
-        var reachable = 0
-        var unknown = 0
-        for server in servers {
-            let record = records.find(server)
-            if record?.admin == .maint || gone.find(server) != nil { continue }
-            let seen = own.find(server)?.health ?? Health.unknown
-            let isMine = seen.answers
-            if isMine { reached += 1 }
-            let isAgreed = record?.health.answers == true
-            if isMine || isAgreed || others.indices.contains(where: { others[$0].find(server)?.health.answers == true })
-            {
-                reachable += 1
-                if seen == .unknown { unknown += 1 }
-                if !isMine, let backend = configuration.leadership.usedBackend(server.backend) {
-                    fitness.dispute.add(server, of: backend, isChecked: seen != .unknown)
-                }
-            }
-        }
-        // After a reload that adds many servers, a peer that has checked them sooner is no fitter.
-        fitness.count(reached: reached, of: reached > 0 ? reachable - unknown : reachable)
-    }
-
     /// As leader: a handover may begin. If this member's disk is failing, a commit must first prove that the other disks
     /// work.
     var mayMoveOn: Bool {

@@ -108,7 +108,7 @@ extension Member {
         nextSummary = now.advanced(by: timing.summary)
         updateLiveness(now: now)
         discountStall(now: now)
-        countReach(now: now)
+        surveyReach(now: now)
         settleDispute(now: now)
         countMoves(now: now)
         if role == .leader {

@@ -31,40 +31,34 @@ extension Member {
 
     func allowsMove(for fault: NetworkFault) -> Bool { pause(for: fault) == nil }
 
-    /// Recomputes `fitness.gaps`.
-    mutating func compareMembers(now: Instant) {
-        let members = configuration.roster.members.filter {
-            ($0 == me || peers[$0.index].wasAlive) && !configuration.isAside($0)
+    /// Starts or continues a survey of the servers, and adopts its result. Dead members' views are ignored.
+    mutating func surveyReach(now: Instant) {
+        let live = [me] + configuration.peers.filter { peers[$0.index].wasAlive }
+        guard var survey = fitness.takeSurvey(of: live) else { return }
+        let isComplete = survey.advance(
+            over: servers, views: views, table: table, withoutAddress: fitness.withoutAddress,
+            rules: configuration.leadership)
+        guard isComplete else { return fitness.suspend(survey) }
+        fitness.adopt(survey, gaps: gaps(after: survey, now: now))
+    }
+
+    private func gaps(after survey: ReachSurvey, now: Instant) -> Gaps {
+        let places = survey.members.indices.filter {
+            isMember(survey.members[$0]) && !configuration.isAside(survey.members[$0])
         }
+        let members = places.map { survey.members[$0] }
         var gaps = Gaps()
         for ability in Ability.all where members.contains(where: { fitness.abilities[$0.index][ability] == false }) {
             let results = members.map { Gaps.Result(isMet: fitness.abilities[$0.index][ability]) }
             let confirmAt = now.advanced(by: ability.skew)
             gaps.add(.ability(ability), results: results, of: members, before: fitness.gaps, confirmAt: confirmAt)
         }
-        addBackends(of: members, to: &gaps, now: now)
-        fitness.gaps = gaps
-    }
-
-    /// One pass over the servers. Only servers that may get new clients count.
-    private func addBackends(of members: [MemberID], to gaps: inout Gaps, now: Instant) {
-        var entries = members.map { SortedWalk(views[$0.index].entries) { $0.server } }
-        var records = SortedWalk(table.effectiveRecords) { $0.id }
-        var gone = SortedWalk(fitness.withoutAddress) { $0 }
-        var remaining = servers[...]
-        for backend in configuration.leadership.usedBackends {
-            var results = members.map { _ in Gaps.Result.missed }
-            remaining = remaining.drop { $0.backend < backend.name }
-            for server in remaining.prefix(while: { $0.backend == backend.name }) {
-                guard records.find(server)?.admin ?? .ready == .ready, gone.find(server) == nil else { continue }
-                for index in members.indices {
-                    let health = entries[index].find(server)?.health ?? .unknown
-                    results[index] = max(results[index], Gaps.Result(health))
-                }
-            }
+        for (backend, all) in survey.differences {
+            let results = places.map { all[$0] }
             let confirmAt = now.advanced(by: backend.checkSkew)
             gaps.add(.backend(backend.name), results: results, of: members, before: fitness.gaps, confirmAt: confirmAt)
         }
+        return gaps
     }
 
     /// The time for which this member didn't run confirms no difference. Call it with every summary.

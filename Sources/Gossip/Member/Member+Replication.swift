@@ -249,7 +249,7 @@ extension Member {
     }
 
     /// `tableChanged` without a review of the other backends' verdicts.
-    private mutating func backendsChanged(_ backends: [String]) {
+    mutating func backendsChanged(_ backends: [String]) {
         recountServers()
         // A pass that is under way could miss the servers that have moved in the list.
         if !dueVerdicts.isEmpty { dueVerdicts.insertAll() }

@@ -15,7 +15,7 @@
 //   Member+Forced.swift       owning the VIP without a quorum
 //   Member+Flows.swift        connections that outlive a VIP move                                PlannedMove, PeerFlows
 //   Member+Fitness.swift      handing over to a fitter or preferred member                       Fitness, Preemption
-//   Member+Network.swift      missed backends, missing abilities and packet loss                 Gaps, Dispute, MovePause
+//   Member+Network.swift      missed backends, missing abilities and packet loss                 ReachSurvey, Gaps, MovePause
 //   Member+Checks.swift       handing over when a leadership check fails                         CheckHistory
 //   Member+Gossip.swift       summaries, views, liveness, agreed health, suspected servers
 //   Member+Proposals.swift    routing operators' changes to the leader

@@ -74,7 +74,7 @@ public struct BackendTable: Equatable, Sendable {
     private var lastRequests: [RequestID] = []
     /// Health that this member applies locally while it can't be committed, sorted by id. It isn't replicated state, so
     /// it is in neither the digest nor a snapshot.
-    private var presumed: [ServerRecord] = []
+    private(set) var presumed: [ServerRecord] = []
 
     public init() {}
 
@@ -87,14 +87,6 @@ public struct BackendTable: Equatable, Sendable {
         let verdict = presumed[position]
         (record.health, record.reason, record.sinceMs) = (verdict.health, verdict.reason, verdict.sinceMs)
         return record
-    }
-
-    /// All records, including presumed health, sorted by id.
-    var effectiveRecords: [ServerRecord] {
-        if presumed.isEmpty { return records }
-        return [records.compactMap { self[$0.id] }, presumed.filter { agreed($0.id) == nil }].joined().sorted {
-            $0.id < $1.id
-        }
     }
 
     /// Whether the table has a record of the server, or room for one.
@@ -115,10 +107,10 @@ public struct BackendTable: Equatable, Sendable {
         presumed.replaceSubrange(position..<(isThere ? position + 1 : position), with: [record])
     }
 
-    /// - Returns: whether any health was presumed.
-    mutating func endPresumptions() -> Bool {
+    /// - Returns: the backends of the servers whose health was presumed.
+    mutating func endPresumptions() -> [String] {
         defer { presumed = [] }
-        return !presumed.isEmpty
+        return Set(presumed.map(\.id.backend)).sorted()
     }
 
     /// How many servers a backend should have; nil while that isn't decided.

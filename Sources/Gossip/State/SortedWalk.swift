@@ -1,23 +1,45 @@
 // SortedWalk: looks up servers in ascending order in an array that is sorted by server. A pass over all servers takes
 // linear time, where binary searches would delay the heartbeats of a large site.
 
-struct SortedWalk<Element> {
-    private let elements: [Element]
-    private let server: (Element) -> ServerID
-    private var position = 0
+/// An element of an array that is sorted by server.
+protocol ServerKeyed {
+    var key: ServerID { get }
+}
 
-    init(_ elements: [Element], by server: @escaping (Element) -> ServerID) {
-        (self.elements, self.server) = (elements, server)
+struct SortedWalk<Element: ServerKeyed> {
+    private let elements: [Element]
+    private var position: Int
+
+    /// - Parameter first: no earlier server will be looked up.
+    init(_ elements: [Element], from first: ServerID? = nil) {
+        self.elements = elements
+        position = first.map { first in elements.partitioningIndex { $0.key < first } } ?? 0
     }
 
+    /// Reads a part of the server's element, which is quicker than copying all of it.
     /// - Parameter wanted: greater than the server of the previous call.
-    mutating func find(_ wanted: ServerID) -> Element? {
+    mutating func find<Part>(_ wanted: ServerID, _ read: (Element) -> Part) -> Part? {
         while position < elements.count {
-            let found = server(elements[position])
-            if found != wanted, wanted < found { return nil }
+            let found = elements[position].key
+            let isWanted = found == wanted
+            if !isWanted, wanted < found { return nil }
             position += 1
-            if found == wanted { return elements[position - 1] }
+            if isWanted { return read(elements[position - 1]) }
         }
         return nil
     }
+
+    mutating func contains(_ wanted: ServerID) -> Bool { find(wanted) { _ in true } ?? false }
+}
+
+extension ServerID: ServerKeyed {
+    var key: ServerID { self }
+}
+
+extension ServerRecord: ServerKeyed {
+    var key: ServerID { id }
+}
+
+extension ViewEntry: ServerKeyed {
+    var key: ServerID { server }
 }
