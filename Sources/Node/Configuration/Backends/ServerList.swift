@@ -104,6 +104,8 @@ package struct ServerList: Sendable, Equatable {
     private let failsOpen: [Bool]
     private let awaitsRestarts: [Bool]
     private var positions: [ServerID: Position] = [:]
+    /// The nodes whose machines are in `machines`.
+    package private(set) var nodes: [Configuration.NodeEntry] = []
     package private(set) var machines = MachineMap([])
     /// The evacuated machine of each address. Both tables have addresses with port 0.
     package private(set) var evacuatedHosts: [SocketAddress: String] = [:]
@@ -132,7 +134,7 @@ package struct ServerList: Sendable, Equatable {
         for index in names.indices { finish(index) }
     }
 
-    /// Rebuilds backends whose records, deploys or addresses have changed, and follows the table's evacuations.
+    /// Rebuilds backends whose records, deploys or addresses have changed, and follows the nodes and the table's evacuations.
     /// - Parameter backend: returns the configuration of the backend with this index.
     /// - Returns: the indices of all rebuilt backends.
     package mutating func refresh(
@@ -143,7 +145,7 @@ package struct ServerList: Sendable, Equatable {
         if assign(table.baselinesByKey, to: &baselines) {
             rebuilt.formUnion(details.indices.filter { details[$0].hasOverrides })
         }
-        var hasMoved = false
+        var hasMoved = nodes != self.nodes
         for index in rebuilt {
             let fresh = BackendList(backend(index), table, baselines)
             hasMoved = hasMoved || fresh.details.placements != details[index].placements
@@ -178,6 +180,7 @@ package struct ServerList: Sendable, Equatable {
     }
 
     private mutating func placeServers(among nodes: [Configuration.NodeEntry]) {
+        self.nodes = nodes
         machines = MachineMap(nodes)
         for backend in details {
             for server in backend.placements {

@@ -88,7 +88,7 @@ final class Servers: Component {
             reconfigureCore(view)
         case .configurationChanged(.members), .fileAdopted, .configurationChanged(.certificates),
             .configurationChanged(.containers):
-            if state.forced != nil || state.site.nodes != view.configuration.nodes { rebuild(view) }
+            if state.forced != nil || state.list.nodes != view.configuration.nodes { refresh([], view) }
             reconfigureCore(view)
         case .install(let prepared, let source):
             do { try install(prepared, from: source, view) } catch { announce(.installFailed("\(error)")) }
@@ -133,7 +133,7 @@ final class Servers: Component {
         noteChange(.list, of: backends + rebuilt)
     }
 
-    /// Covers the whole site. That is needed only for a snapshot, for other members, and on a forced node.
+    /// Covers the whole site. That is needed only for a snapshot, and on a forced node.
     private func rebuild(_ view: NodeView) {
         state.forced =
             view.core.isForced
@@ -240,14 +240,12 @@ final class Servers: Component {
 
     /// The prepared servers, with all that has changed since their preparation began.
     private func currentSite(of prepared: PreparedConfiguration, _ view: NodeView) -> SiteServers {
-        guard prepared.revision >= rebuiltAt else {
-            var seated = prepared.configuration
-            seated.keepAgreed(of: view.configuration)
-            return SiteServers(seated, inputs(view))
-        }
+        var seated = prepared.configuration
+        seated.keepAgreed(of: view.configuration)
+        guard prepared.revision >= rebuiltAt else { return SiteServers(seated, inputs(view)) }
         var site = prepared.servers
         let changed = changedAt.filter { $0.value > prepared.revision }.map(\.key)
-        site.refresh(changed, of: prepared.configuration, inputs(view))
+        site.refresh(changed, of: seated, inputs(view))
         return site
     }
 

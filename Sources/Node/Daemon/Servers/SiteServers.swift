@@ -29,8 +29,6 @@ struct SiteServers: Sendable {
     private(set) var targets: [[ProbeTarget]]
     /// The configured and discovered servers, sorted.
     private(set) var ids: [ServerID]
-    /// The nodes whose machines the list knows.
-    let nodes: [Configuration.NodeEntry]
     /// The backends that clients are routed to.
     let usedBackends: [UsedBackend]
     /// The indices of those that come from the file.
@@ -48,7 +46,6 @@ struct SiteServers: Sendable {
         entries = list.table(version: 0, ownHealth: inputs.ownHealth).backends
         targets = zip(configuration.backends, list.backends).map { $0.probeTargets(for: $1) }
         ids = located.serverIDs.sorted()
-        nodes = configuration.nodes
         usedBackends = configuration.usedBackends.sorted { $0.name < $1.name }
         routed = configuration.backendsInUse.filter {
             configuration.backends.indices.contains($0) && !configuration.backends[$0].isDiscovered
@@ -98,7 +95,7 @@ struct SiteServers: Sendable {
         let relocated = named.filter { answers[$0.key] != inputs.names[$0.key] }.flatMap(\.value)
         answers = inputs.names
         let changed = Set(backends.compactMap { indices[$0] } + relocated)
-        let rebuilt = list.refresh(changed, inputs.table, nodes: nodes) {
+        let rebuilt = list.refresh(changed, inputs.table, nodes: configuration.nodes) {
             configuration.backends[$0].located(by: inputs.names)
         }
         for index in rebuilt {
