@@ -30,6 +30,10 @@ package final class ScoutLink {
         static let startupNsMax: UInt64 = 64_000_000_000
         /// The retry interval while the scout's socket is full.
         static let retryNs: UInt64 = 5_000_000
+        /// Many checks are sent in batches, so that encoding them doesn't delay a heartbeat. The interval is about the time
+        /// that the scout takes to start a batch.
+        static let batch = 1_024
+        static let batchIntervalNs: UInt64 = 500_000_000
     }
 
     /// The parts of the scout's work. Each is sent in full, except that `targets` are sent as changes.
@@ -41,12 +45,13 @@ package final class ScoutLink {
         static let all: Parts = [.targets, .names, .orders]
     }
 
-    /// The state of the restart backoff, the write retry and the watchdog.
+    /// The state of the restart backoff, the write retry, the batches and the watchdog.
     private struct Timers {
         var startedAt: UInt64 = 0
         var startAt: UInt64 = 0
         var pauseNs: UInt64 = 0
         var retryAt: UInt64 = 0
+        var batchAt: UInt64 = 0
         var silentAt: UInt64 = 0
         var isDoubted = false
         var startupNs = Limit.silenceNs
@@ -91,7 +96,7 @@ package final class ScoutLink {
     private var stale: Parts = []
     /// The ids of the probes that were added, changed or removed since the scout was last told.
     private var unsent: [String] = []
-    /// The scout process has just started. Its first work includes the last known check and DNS results.
+    /// The scout process has just started. Its first work includes the last known DNS results.
     private var isNew = false
     /// The revisions of the documents that the scout has, by name.
     private var sentRevisions: [String: UInt64] = [:]
@@ -164,6 +169,7 @@ package final class ScoutLink {
             work.pings.remove(id)
             views[id] = nil
         }
+        let backlog = unsent.count
         unsent += ids
         for target in changed where work.targets[target.id] != target {
             let former = work.targets.updateValue(target, forKey: target.id)
@@ -177,7 +183,7 @@ package final class ScoutLink {
             System.close(child.faultFile)
             (self.child, timers.startAt) = (nil, 0)
         }
-        if !unsent.isEmpty { stale.insert(.targets) }
+        if unsent.count > backlog { stale.insert(.targets) }
         sendStale()
     }
 
@@ -256,7 +262,8 @@ package final class ScoutLink {
     /// When `tick` is next due; nil: no scout runs and there is no work.
     package var deadline: UInt64? {
         guard let child else { return hasWork ? timers.startAt : nil }
-        return child.stream.isIdle && stale.isEmpty ? timers.silentAt : min(timers.retryAt, timers.silentAt)
+        guard child.stream.isIdle, stale.isEmpty else { return min(timers.retryAt, timers.silentAt) }
+        return unsent.isEmpty ? timers.silentAt : min(timers.batchAt, timers.silentAt)
     }
 
     private var needsPing: Bool { !work.pings.isEmpty }
@@ -272,6 +279,7 @@ package final class ScoutLink {
             return
         }
         child?.stream.flush()
+        if !unsent.isEmpty, now >= timers.batchAt { stale.insert(.targets) }
         sendStale()
         timers.retryAt = now + Limit.retryNs
         guard now >= timers.silentAt else { return }
@@ -326,20 +334,25 @@ package final class ScoutLink {
     /// Sends the stale parts, once everything sent before has been written.
     private func sendStale() {
         guard !stale.isEmpty, child?.stream.isIdle == true else { return }
-        if stale.contains(.targets) {
-            let ids = exchange(&unsent, with: [])
-            let wanted = ids.compactMap { work.targets[$0] }.filter { !quarantine.contains(.check, $0.id) }
-            let removed = ids.filter { work.targets[$0] == nil }
-            put(.check(wanted, removed: removed, known: isNew ? Array(views.values) : []))
-            let known = work.machine.ids.compactMap { views[$0] }
-            put(.checkMachine(work.machine.ids, commands: work.machine.commands, known: known))
-        }
+        if stale.contains(.targets) { sendChecks() }
         if stale.contains(.names) {
             let wanted = work.names.filter { !quarantine.contains(.name, $0.description) }
             put(.lookUp(Array(wanted), asking: work.resolvers, known: isNew ? results.answers : [:]))
         }
         if stale.contains(.orders) { sendOrders() }
         (stale, isNew) = ([], false)
+    }
+
+    /// The latest changes go first, so that a deploy doesn't wait behind thousands of new servers.
+    private func sendChecks() {
+        let ids = Array(unsent.suffix(Limit.batch))
+        unsent.removeLast(ids.count)
+        timers.batchAt = System.bootNanoseconds() + Limit.batchIntervalNs
+        let wanted = ids.compactMap { work.targets[$0] }.filter { !quarantine.contains(.check, $0.id) }
+        let removed = ids.filter { work.targets[$0] == nil }
+        put(.check(wanted, removed: removed, known: ids.compactMap { views[$0] }))
+        let known = work.machine.ids.compactMap { views[$0] }
+        put(.checkMachine(work.machine.ids, commands: work.machine.commands, known: known))
     }
 
     private func sendOrders() {
