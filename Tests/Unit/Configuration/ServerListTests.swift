@@ -66,6 +66,18 @@ import Testing
         }
     }
 
+    @Test func anEvacuationFollowsAChangeOfTheNodes() throws {
+        var configuration = try Example.full.load()
+        var table = BackendTable()
+        let grant = EvacuationChange.grant(Evacuation(machine: configuration.nodes[0].id), basis: table.evacuationBasis)
+        _ = table.apply(Entry(index: 1, term: 1, request: nil, command: .evacuation(grant)))
+        var list = ServerList(configuration: configuration, table: table)
+        configuration.nodes[0].address = list.backends[0][0].address.host
+        let rebuilt = list.refresh([], table, nodes: configuration.nodes) { configuration.backends[$0] }
+        #expect(rebuilt.contains(0))
+        #expect(list == ServerList(configuration: configuration, table: table))
+    }
+
     /// Its sessions may be ended, so it takes the cluster's word, and not in a panic, when the word isn't believed.
     @Test func aServerIsDownByTheAgreedVerdictAlone() throws {
         func down(_ threshold: String, _ commands: [Command], isOutHere: Bool = false) throws -> [Bool] {
