@@ -226,8 +226,8 @@ public enum Effect: Equatable, Sendable {
     /// Forward TCP packets for the VIP that belong to no local connection to draining members. nil stops forwarding.
     case forward(to: FlowRoute?)
     /// More than the state of existing servers has changed.
-    /// - Parameter backends: those whose records or deploys have changed; nil: any may have.
-    case tableChanged(backends: [String]?)
+    /// - Parameter backends: those whose records or deploys have changed.
+    case tableChanged(backends: [String])
     /// This server's admin state, weight or agreed health changed.
     case serverChanged(ServerID)
     /// A document was published or discarded.

@@ -64,12 +64,13 @@ extension Member {
             verifiedIndex = snapshot.lastIndex
             log.writing(ticket: persist([.snapshot(snapshot, discardsLog: true)]))
         }
+        let changed = table.backends(differingFrom: restored)
         table = restored
         commitIndex = snapshot.lastIndex
         appliedIndex = snapshot.lastIndex
         verifiedIndex = max(verifiedIndex, commitIndex)
         adoptRoster()
-        tableChanged()
+        backendsChanged(changed)
         emit(.documentsChanged)
         snapshotApplied(now: now)
     }

@@ -242,13 +242,7 @@ extension Member {
         return table.apply(entry)
     }
 
-    mutating func tableChanged() {
-        recountServers()
-        dueVerdicts.insertAll()
-        emit(.tableChanged(backends: nil))
-    }
-
-    /// `tableChanged` without a review of the other backends' verdicts.
+    /// Servers may have been added to these backends, or removed from them.
     mutating func backendsChanged(_ backends: [String]) {
         recountServers()
         // A pass that is under way could miss the servers that have moved in the list.
@@ -266,7 +260,7 @@ extension Member {
         fitness.reachChanged()
     }
 
-    /// `tableChanged` for one existing server, at a cost that doesn't depend on the number of servers.
+    /// `backendsChanged` for one existing server, at a cost that doesn't depend on the number of servers.
     private mutating func serverChanged(_ server: ServerID) {
         dueVerdicts.insert(server)
         fitness.reachChanged()

@@ -113,6 +113,19 @@ public struct BackendTable: Equatable, Sendable {
         return Set(presumed.map(\.id.backend)).sorted()
     }
 
+    /// The backends whose records or deploy differ from those in a decoded snapshot, sorted.
+    func backends(differingFrom snapshot: BackendTable) -> [String] {
+        var names = Set(presumed.map(\.id.backend))
+        for (one, other) in [(self, snapshot), (snapshot, self)] {
+            var walk = SortedWalk(other.records)
+            for record in one.records where walk.find(record.id, { $0 == record }) != true {
+                names.insert(record.id.backend)
+            }
+            names.formUnion(one.deploys.all.filter { other.deploys[$0.plan.backend] != $0 }.map(\.plan.backend))
+        }
+        return names.sorted()
+    }
+
     /// How many servers a backend should have; nil while that isn't decided.
     public func scaling(of backend: String) -> Scaling? { scalings.first { $0.backend == backend }?.scaling }
 

@@ -26,7 +26,7 @@ import Testing
     }
 
     @Test func aChangeCausesOneFullTurn() {
-        #expect(fullTurns([1001, 1002]) { $0.record(Effect.tableChanged(backends: nil)) } == [1001])
+        #expect(fullTurns([1001, 1002]) { $0.record(Effect.tableChanged(backends: [])) } == [1001])
         #expect(fullTurns([1001, 1002]) { $0.record(Event.link(isUp: false)) } == [1001])
     }
 

@@ -73,8 +73,7 @@ final class Servers: Component {
             if state.candidate != nil, let servers = canaryTask.take() { adopt(servers) }
             if unpublished != .none { publish(view) }
             if let candidate = state.candidate, proposed?.revision != state.revision { review(candidate, view) }
-        case .core(.tableChanged(let backends)):
-            if let backends { refresh(backends, view) } else { rebuild(view) }
+        case .core(.tableChanged(let backends)): refresh(backends, view)
         case .core(.serverChanged(let id)): if state.forced == nil { update(id, view) } else { rebuild(view) }
         case .healthChanged(let changes):
             // The changes include the candidate's own checks.
@@ -133,7 +132,7 @@ final class Servers: Component {
         noteChange(.list, of: backends + rebuilt)
     }
 
-    /// Covers the whole site. That is needed only for a snapshot, and on a forced node.
+    /// Covers the whole site. That is needed only on a forced node.
     private func rebuild(_ view: NodeView) {
         state.forced =
             view.core.isForced
