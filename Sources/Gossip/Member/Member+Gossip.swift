@@ -181,17 +181,19 @@ extension Member {
         let after = known.boot == view.boot ? known.version : 0
         guard after < view.version else { return }
         // Send a few at a time. The next summary triggers more.
-        for delta in view.deltas(origin: origin, after: after, bytesMax: Self.viewBytesMax).prefix(16) {
-            send(.views(delta), to: peer)
-        }
+        let (entries, upTo) = view.changes(after: after, count: 512)
+        let deltas = view.deltas(of: entries, origin: origin, after: after, upTo: upTo, bytesMax: Self.viewBytesMax)
+        for delta in deltas.prefix(16) { send(.views(delta), to: peer) }
     }
 
     mutating func observe(_ observations: [Observation], now: Instant) {
         let before = views[me.index].version
-        for observation in observations where views[me.index].observe(observation) {
-            viewChanged(of: observation.server)
-        }
-        for delta in views[me.index].deltas(origin: me, after: before, bytesMax: Self.viewBytesMax) {
+        let entries = observations.compactMap { views[me.index].observe($0) }
+        for entry in entries { viewChanged(of: entry.server) }
+        let view = views[me.index]
+        for delta in view.deltas(
+            of: entries, origin: me, after: before, upTo: view.version, bytesMax: Self.viewBytesMax)
+        {
             broadcast(.views(delta))
         }
     }

@@ -28,15 +28,16 @@ struct View: Sendable {
         return position < entries.count && entries[position].server == server ? entries[position] : nil
     }
 
-    /// Updates this member's own view. Returns false if the health is unchanged; a new reason alone is ignored.
-    mutating func observe(_ observation: Observation) -> Bool {
-        if self[observation.server]?.health ?? .unknown == observation.health { return false }
+    /// Updates this member's own view.
+    /// - Returns: the new entry; nil if the health is unchanged. A new reason alone is ignored.
+    mutating func observe(_ observation: Observation) -> ViewEntry? {
+        if self[observation.server]?.health ?? .unknown == observation.health { return nil }
         version += 1
-        set(
-            ViewEntry(
-                server: observation.server, health: observation.health, reason: Limits.cut(observation.reason),
-                version: version))
-        return true
+        let entry = ViewEntry(
+            server: observation.server, health: observation.health, reason: Limits.cut(observation.reason),
+            version: version)
+        set(entry)
+        return entry
     }
 
     /// Applies the new part of a delta. Returns false if it has nothing new or would leave a gap.
@@ -52,9 +53,20 @@ struct View: Sendable {
         return true
     }
 
-    /// The changes after version `known`, split into deltas that each fit a datagram.
-    func deltas(origin: MemberID, after known: UInt64, bytesMax: Int) -> [ViewDelta] {
-        let fresh = entries.filter { $0.version > known }.sorted { $0.version < $1.version }
+    /// The first `count` changes after version `known`, oldest first, and the version that they lead to.
+    func changes(after known: UInt64, count: Int) -> (entries: [ViewEntry], upTo: UInt64) {
+        // Sorting all entries of a large view would take much longer than sorting their versions.
+        let versions = entries.indices.map { entries[$0].version }.filter { $0 > known }.sorted()
+        let upTo = versions.count > count ? versions[count - 1] : version
+        let places = entries.indices.filter { entries[$0].version > known && entries[$0].version <= upTo }
+        return (places.map { entries[$0] }.sorted { $0.version < $1.version }, upTo)
+    }
+
+    /// Splits changes into deltas that each fit a datagram.
+    /// - Parameter fresh: the changes after version `known` and up to `upTo`, oldest first.
+    func deltas(of fresh: [ViewEntry], origin: MemberID, after known: UInt64, upTo: UInt64, bytesMax: Int)
+        -> [ViewDelta]
+    {
         var deltas: [ViewDelta] = []
         var current = ViewDelta(origin: origin, boot: boot, after: known, upTo: known, entries: [])
         var bytes = 0
@@ -69,7 +81,7 @@ struct View: Sendable {
             current.entries.append(entry)
             current.upTo = entry.version
         }
-        current.upTo = version
+        current.upTo = upTo
         if current.upTo > current.after { deltas.append(current) }
         return deltas
     }
