@@ -227,19 +227,22 @@ extension Member {
     /// As leader: appends a `verdict` entry for each server whose agreed health differs from the majority view.
     mutating func decideVerdicts(now: Instant) {
         guard role == .leader else { return dueVerdicts.removeAll() }
+        if let end = dueVerdicts.pausedUntil, now < end { return }
+        dueVerdicts.pausedUntil = nil
         if commits.isStuck { return presumeVerdicts(now: now) }
         guard mayDecide else { return }
         let live = liveVoters(now: now)
         let pending = pendingVerdicts
         var proposed = 0
         for _ in 0..<DueVerdicts.perStepMax {
-            guard proposed < 64, let server = dueVerdicts.next(of: servers) else { break }
+            guard proposed < DueVerdicts.batchMax, let server = dueVerdicts.next(of: servers) else { break }
             guard let (health, reason) = majorityView(of: server, live: live), table.hasRoom(for: server),
                 pending.health(of: server) ?? table.agreed(server)?.health ?? .unknown != health
             else { continue }
             appendAsLeader(.verdict(server, health, reason: reason, atMs: wallClockMs), request: nil)
             proposed += 1
         }
+        if proposed == DueVerdicts.batchMax { dueVerdicts.pausedUntil = now.advanced(by: DueVerdicts.batchInterval) }
         if proposed > 0 { sendAppends(now: now) }
     }
 

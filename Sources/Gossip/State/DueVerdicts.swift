@@ -7,14 +7,19 @@
 struct DueVerdicts: Sendable {
     /// The servers that one step of the member evaluates.
     static let perStepMax = 512
+    /// The verdicts that one step appends, and the pause after that many. Faster, they would take all of the control
+    /// thread's time, and a follower would fall behind the log.
+    static let batchMax = 64
+    static let batchInterval = Duration.milliseconds(25)
     private static let severalMax = 256
 
+    var pausedUntil: Instant?
     /// Sorted in descending order.
     private var several: [ServerID] = []
     /// The pass over all servers: its position in their list, and the servers that it has visited since `insertAll`.
     private var pass: (position: Int, visited: Int)?
 
-    var isEmpty: Bool { pass == nil && several.isEmpty }
+    var isEmpty: Bool { pass == nil && several.isEmpty && pausedUntil == nil }
 
     /// A pass that is under way continues and wraps around. If it began again, frequent changes would starve the last
     /// servers. Call this whenever the list of servers changes.

@@ -169,13 +169,12 @@ package final class ScoutLink {
             work.pings.remove(id)
             views[id] = nil
         }
-        let backlog = unsent.count
-        unsent += ids
+        var changedIDs = ids
         for target in changed where work.targets[target.id] != target {
             let former = work.targets.updateValue(target, forKey: target.id)
             if former?.address != target.address { views[target.id] = nil }
             if target.settings.kind == .icmp { work.pings.insert(target.id) } else { work.pings.remove(target.id) }
-            unsent.append(target.id)
+            changedIDs.append(target.id)
         }
         // A process can't regain a capability, so another scout takes over.
         if let child, needsPing, !mayPing {
@@ -183,7 +182,9 @@ package final class ScoutLink {
             System.close(child.faultFile)
             (self.child, timers.startAt) = (nil, 0)
         }
-        if unsent.count > backlog { stale.insert(.targets) }
+        // A deploy must not wait behind thousands of new servers.
+        unsent.insert(contentsOf: changedIDs, at: 0)
+        if !changedIDs.isEmpty { stale.insert(.targets) }
         sendStale()
     }
 
@@ -343,10 +344,9 @@ package final class ScoutLink {
         (stale, isNew) = ([], false)
     }
 
-    /// The latest changes go first, so that a deploy doesn't wait behind thousands of new servers.
     private func sendChecks() {
-        let ids = Array(unsent.suffix(Limit.batch))
-        unsent.removeLast(ids.count)
+        let ids = Array(unsent.prefix(Limit.batch))
+        unsent.removeFirst(ids.count)
         timers.batchAt = System.bootNanoseconds() + Limit.batchIntervalNs
         let wanted = ids.compactMap { work.targets[$0] }.filter { !quarantine.contains(.check, $0.id) }
         let removed = ids.filter { work.targets[$0] == nil }

@@ -39,6 +39,7 @@ extension ServerList {
     ///   doesn't have yet, so such a backend uses its first usable server instead of waiting.
     package func restrict(_ table: ServerTable, to selections: SelectionTable, isProposed: Bool = false) -> ServerTable
     {
+        if selections.isEmpty, !isSingle.contains(true) { return table }
         var table = table
         for index in names.indices where isRestricted(index, by: selections) {
             // Servers that are held from before a reload follow the backend's own, and are dropped.

@@ -1,6 +1,6 @@
 // Servers: gives the data plane its settings and its table of servers, which must change together.
 //
-// `SiteServers` follows each change at once, and the table is published once per tick.
+// `SiteServers` follows each change at once, and the table is published at most once per tick.
 //
 // On a canary node only the data plane gets the proposed configuration (the candidate). The node itself keeps the agreed
 // one, and can return the data plane to it within one step, before it takes the VIP.
@@ -42,11 +42,16 @@ final class Servers: Component {
         case list
     }
 
+    /// Sets the pause between two tables: 25 ms at the limit of backends, and none for a small site.
+    private static let backendsPerMillisecond = 160
+
     private let dataPlane: any DataPlaneDriver
     private let scout: any ScoutDriver
     private let canaryTask: BackgroundTask<Candidate.Servers>
     @Output private var state: ServerState
     private var unpublished = Change.list
+    /// Changed entries wait until then.
+    private var publishAt = Instant(nanoseconds: 0)
     /// The latest servers of `ServerState.candidate`.
     private var proposed: Candidate.Servers?
     /// The `revision` at which each backend last changed, and at which all did.
@@ -66,12 +71,14 @@ final class Servers: Component {
         canaryTask = BackgroundTask("canary", on: drivers.tasks)
     }
 
+    override func deadline(now: Instant) -> Instant? { unpublished == .entries ? publishAt : nil }
+
     override func step(_ event: NodeEvent, _ view: NodeView) {
         switch event {
         case .tick:
             if view.core.isForced != (state.forced != nil) { rebuild(view) }
             if state.candidate != nil, let servers = canaryTask.take() { adopt(servers) }
-            if unpublished != .none { publish(view) }
+            if unpublished == .list || unpublished == .entries && view.now >= publishAt { publish(view) }
             if let candidate = state.candidate, proposed?.revision != state.revision { review(candidate, view) }
         case .core(.tableChanged(let backends)): refresh(backends, view)
         case .core(.serverChanged(let id)): if state.forced == nil { update(id, view) } else { rebuild(view) }
@@ -174,6 +181,8 @@ final class Servers: Component {
         state.table = table(of: site, &state.held, view)
         dataPlane.publish(proposed.map { table(of: $0, view) } ?? state.table)
         state.isPublished = true
+        // Publishing visits every backend, so a large site collects the changes that follow for a moment.
+        publishAt = view.now.advanced(by: .milliseconds(site.entries.count / Self.backendsPerMillisecond))
         announce(.serversPublished(isRebuilt: isRebuilt))
     }
 
