@@ -31,6 +31,11 @@ import Testing
         #expect(meter.longest == Self.ms(100, 60))
     }
 
+    @Test mutating func theStartOfALargeSiteRaisesNoAlarm() {
+        let long = turn(10_000, for: 200, processor: 700)
+        #expect(long == nil && meter.longest == Self.ms(0, 0))
+    }
+
     @Test mutating func aMaximumIsForgotten() {
         _ = turn(100_000, for: 1, processor: 0)
         _ = turn(101_000, for: 80, processor: 80)

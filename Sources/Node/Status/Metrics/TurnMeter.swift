@@ -33,20 +33,26 @@ package struct TurnMeter: Sendable {
     /// Starts a turn, unless one is in progress.
     package mutating func begin(at now: Instant) { if begunAt == nil { begunAt = now.nanoseconds } }
 
-    /// Ends the turn, when the thread has nothing left to do.
+    /// Ends the turn, when the thread has nothing left to do. The first one is not counted: it sets the node up, and
+    /// no peer waits for a heartbeat yet.
     /// - Parameter processorTime: reads this thread's total CPU time.
     /// - Returns: the turn, if it was a long one.
     package mutating func end(at now: Instant, processorTime: () -> UInt64 = Self.processorTime) -> Turn? {
         guard let begunAt else { return nil }
         self.begunAt = nil
         let now = now.nanoseconds
+        guard let last = reading else {
+            reading = (now, processorTime(), 0)
+            tick(now)
+            return nil
+        }
         var turn = Turn(span: now - min(now, begunAt))
         turn.computed = turn.span
         let isLong = turn.span >= Self.longSpan
-        if isLong || now >= (reading?.at ?? 0) + Self.readingInterval {
+        if isLong || now >= last.at + Self.readingInterval {
             let processor = processorTime()
-            if isLong, let reading {
-                let computed = processor - min(processor, reading.processor + reading.since)
+            if isLong {
+                let computed = processor - min(processor, last.processor + last.since)
                 turn.computed = min(turn.span, computed)
             }
             reading = (now, processor, 0)

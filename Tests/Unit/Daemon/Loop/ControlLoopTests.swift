@@ -70,6 +70,7 @@ import Testing
     @Test func aTurnIncludesTheDriversWork() throws {
         let bench = try ComponentBench()
         let loop = ControlLoop(bench.node.start, bench.node.drivers) { _ in Component() }
+        loop.turn()
         loop.wake()
         bench.run(for: .milliseconds(30))
         loop.turn()
