@@ -116,4 +116,6 @@ def test_no_change_of_a_large_site_costs_the_lease_or_a_request(cluster, scale):
             turns[change.__name__] = site.longest_turn()
     print("the longest turn in seconds of CPU time:", turns)
     assert cluster.owner().status()["term"] == term
+    # A lease can lapse without an election. This also covers the first checks of the new cluster.
+    assert not [node.name for node in cluster.nodes if "released the VIP" in node.process.output]
     assert max(turns.values()) <= LEASE_SECONDS / 5
