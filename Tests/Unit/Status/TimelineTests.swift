@@ -66,6 +66,19 @@ import Testing
         #expect(rows(events) == ["outage shop, for 10s: why; 110 requests failed"])
     }
 
+    @Test func thePassingCheckOfARisingServerIsNoCause() {
+        var watch = OutageWatch(node: "n1")
+        var events: [KeptEvent] = []
+        for second in 0..<30 {
+            let problem = Problem(.outage, "clients of backend shop get errors: why").about(["shop"]).ofBackend
+            var findings = Findings(10...20 ~= second ? [problem] : [], [])
+            findings.acute = ["shop"]
+            findings.downReasons["shop"] = second < 15 ? "refused" : "HTTP 200"
+            events += watch.step(findings, hasClients: true, nowMs: Int64(second) * 1_000)
+        }
+        #expect(events.map(\.text) == ["refused", "refused"])
+    }
+
     @Test func serversThatFailTogetherAreOneRow() {
         let events = (10..<30).flatMap {
             [event(.serverDown, "api/\($0)", at: $0 % 3, "went down"), event(.serverUp, "api/\($0)", at: 60)]

@@ -33,6 +33,8 @@ package struct OutageWatch: Sendable {
         var lastHarmMs: Int64?
         /// When the backend last had no server. Later failures have other causes.
         var lastAcuteMs: Int64?
+        /// Why the servers went down. Later checks may pass while the servers are still down.
+        var downReason: String?
         var failures: UInt64 = 0
         var isRecorded = false
     }
@@ -55,7 +57,10 @@ package struct OutageWatch: Sendable {
             guard current.insert(subject).inserted else { continue }
             var episode = episodes[subject] ?? begin(problem, backend: backend, nowMs: nowMs)
             let isAcute = backend.map(findings.acute.contains) ?? true
-            if isAcute, let backend { episode.start.text = findings.downReasons[backend] ?? problem.why }
+            if isAcute, let backend {
+                episode.downReason = episode.downReason ?? findings.downReasons[backend]
+                episode.start.text = episode.downReason ?? problem.why
+            }
             if isAcute {
                 episode.lastHarmMs = nowMs
                 episode.lastAcuteMs = nowMs
