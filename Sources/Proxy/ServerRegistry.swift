@@ -81,7 +81,7 @@ struct ServerRegistry: Sendable {
         return changes
     }
 
-    private static var changesMax: Int { 64 }
+    private static var changesMax: Int { 1_024 }
 
     private func slotted(_ entry: ServerEntry, _ slot: Int) -> ServerSlot {
         ServerSlot(

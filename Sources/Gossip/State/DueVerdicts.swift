@@ -11,7 +11,7 @@ struct DueVerdicts: Sendable {
     /// thread's time, and a follower would fall behind the log.
     static let batchMax = 64
     static let batchInterval = Duration.milliseconds(25)
-    private static let severalMax = 256
+    private static let severalMax = 4_096
 
     var pausedUntil: Instant?
     /// Sorted in descending order.

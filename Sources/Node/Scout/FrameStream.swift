@@ -5,7 +5,7 @@ import Proxy
 struct FrameStream {
     private static let frameBytesMax = 64 << 20
     /// The limit for one read, so that a long message doesn't delay the reader's other work.
-    private static let readBytesMax = 64 << 10
+    private static let readBytesMax = 16 << 10
 
     private let descriptor: Int32
     private var incoming = IncomingBytes()

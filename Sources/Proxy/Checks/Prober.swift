@@ -98,8 +98,8 @@ public struct Prober: ~Copyable {
         var kept: [Target] = []
         kept.reserveCapacity(wanted.count)
         var index: [String: Int] = [:]
-        // New targets start soon, but not in one burst: at most 2,000 a second, or they would starve the workers.
-        let stepNs: UInt64 = max(500_000, min(5_000_000, 200_000_000 / UInt64(max(1, wanted.count))))
+        // New targets start soon, but not in one burst: at most 1,000 a second, or they would starve the workers.
+        let stepNs: UInt64 = max(1_000_000, min(5_000_000, 200_000_000 / UInt64(max(1, wanted.count))))
         var fresh: UInt64 = 0
         var changed: [String] = []
         for target in wanted where index[target.id] == nil {

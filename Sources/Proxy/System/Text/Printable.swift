@@ -14,6 +14,7 @@ public enum Printable {
 
     /// `https://user:…@host` for each URL that has a password.
     private static func withoutPasswords(_ whole: String) -> String {
+        guard whole.utf8.contains(UInt8(ascii: "@")) else { return whole }
         var (text, rest) = ("", whole[...])
         while let scheme = rest.firstRange(of: "://") {
             let authority = rest[scheme.upperBound...].prefix { !"/?# \"".contains($0) }
