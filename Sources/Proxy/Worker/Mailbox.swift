@@ -86,7 +86,8 @@ struct Mail: Sendable {
 
     /// Bounded: at most one change per server.
     mutating func add(_ fresh: [ServerChange]) {
-        changes.removeAll { old in fresh.contains { ($0.slot, $0.entry.slot) == (old.slot, old.entry.slot) } }
+        let backends = Dictionary(fresh.map { ($0.entry.slot, $0.slot) }) { _, last in last }
+        changes.removeAll { backends[$0.entry.slot] == $0.slot }
         changes += fresh
     }
 }
