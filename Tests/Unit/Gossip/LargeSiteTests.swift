@@ -8,14 +8,19 @@ import Testing
 @Suite struct LargeSiteTests {
     private let servers = (0..<1_280).map { ServerID(backend: "b\(1_000 + $0 / 4)", server: "s\($0 % 4)") }
 
-    @Test func aFloodOfVerdictsIsPacedAndComplete() throws {
+    @Test func aBacklogOfVerdictsIsPacedAndComplete() throws {
         let world = ClusterWorld.settled()
         func agreed() -> [Int] { world.nodes.map { node in servers.count { node.member?.table[$0]?.health == .up } } }
+        for node in world.nodes.indices {
+            for server in servers { world.checks.recordObserved(server, .up, node) }
+            world.step(node, .observed(servers.map { Observation(server: $0, health: .up, reason: "") }))
+        }
+        world.run(.seconds(2))
+        // All verdicts become due at once.
         for node in world.nodes.indices {
             let own = try #require(world.nodes[node].member?.configuration)
             let all = own.servers + servers
             world.step(node, .reconfigured(servers: all, digest: own.digest, sections: [], leadership: own.leadership))
-            world.step(node, .observed(servers.map { Observation(server: $0, health: .up, reason: "") }))
         }
         world.run(.milliseconds(200))
         #expect(agreed().allSatisfy { $0 < servers.count / 2 })
