@@ -17,7 +17,7 @@ struct ReachSurvey: Sendable {
     private var reached = 0
     /// The servers that any member reaches, and those of them that this member has yet to check.
     private var reachable = 0
-    private var unchecked = 0
+    private var unknown = 0
 
     init(members: [MemberID]) { self.members = members }
 
@@ -25,7 +25,7 @@ struct ReachSurvey: Sendable {
     var reach: Int {
         guard reached > 0 else { return reachable == 0 ? 2 : 0 }
         // After a reload that adds many servers, a peer that has checked them sooner is no fitter.
-        return reached * 2 >= reachable - unchecked ? 2 : 1
+        return reached * 2 >= reachable - unknown ? 2 : 1
     }
 
     /// Surveys the next backends.
@@ -70,7 +70,7 @@ struct ReachSurvey: Sendable {
         guard agreed?.answers == true || seen.contains(where: \.answers) else { return }
         let own = seen[0]
         reachable += 1
-        if own == .unknown { unchecked += 1 }
+        if own == .unknown { unknown += 1 }
         if own.answers {
             reached += 1
         } else if let backend {

@@ -110,20 +110,22 @@ public struct BackendTable: Equatable, Sendable {
     /// - Returns: the backends of the servers whose health was presumed.
     mutating func endPresumptions() -> [String] {
         defer { presumed = [] }
-        return Set(presumed.map(\.id.backend)).sorted()
+        return presumed.map(\.id.backend).sortedWithoutRepeats()
     }
 
     /// The backends whose records or deploy differ from those in a decoded snapshot, sorted.
     func backends(differingFrom snapshot: BackendTable) -> [String] {
-        var names = Set(presumed.map(\.id.backend))
+        var names = presumed.map(\.id.backend)
         for (one, other) in [(self, snapshot), (snapshot, self)] {
             var walk = SortedWalk(other.records)
             for record in one.records where walk.find(record.id, { $0 == record }) != true {
-                names.insert(record.id.backend)
+                names.append(record.id.backend)
             }
-            names.formUnion(one.deploys.all.filter { other.deploys[$0.plan.backend] != $0 }.map(\.plan.backend))
+            for deploy in one.deploys.all where other.deploys[deploy.plan.backend] != deploy {
+                names.append(deploy.plan.backend)
+            }
         }
-        return names.sorted()
+        return names.sortedWithoutRepeats()
     }
 
     /// How many servers a backend should have; nil while that isn't decided.
@@ -393,6 +395,14 @@ extension Array {
             if belongsBefore(self[middle]) { low = middle + 1 } else { high = middle }
         }
         return low
+    }
+}
+
+extension [String] {
+    fileprivate func sortedWithoutRepeats() -> [String] {
+        sorted().reduce(into: []) { names, name in
+            if name != names.last { names.append(name) }
+        }
     }
 }
 

@@ -1,4 +1,6 @@
-/// The binary files in a node's data directory. `FileGuard` can't search them for secrets, so it knows them by name.
+// StateFile: the binary files in a node's data directory. `FileGuard` can't search them for secrets, so it knows them
+// by name.
+
 package enum StateFile: String, CaseIterable {
     case events, keyring
     case failedRequests = "failed-requests"
