@@ -31,6 +31,7 @@ package struct ScoutProcess: ~Copyable {
     private var machineChecks: [(id: String, reportedNs: UInt64)] = []
     private let names: NameWatch
     private var orders: ScoutOrders
+    private var changes = HealthReports()
     private var reportAt: UInt64 = 0
     private var reportedAt: UInt64 = 0
 
@@ -106,7 +107,7 @@ package struct ScoutProcess: ~Copyable {
 
     /// Rounded up, so that the loop doesn't wake just before a deadline and spin.
     private func timeoutMs(from now: UInt64) -> Int32 {
-        let deadline = min(reportAt, prober.deadline ?? .max, commands.deadline ?? .max)
+        let deadline = min(reportAt, changes.deadline ?? .max, prober.deadline ?? .max, commands.deadline ?? .max)
         return Int32(clamping: ((deadline -| now) +| 999_999) / 1_000_000)
     }
 
@@ -155,15 +156,16 @@ package struct ScoutProcess: ~Copyable {
 
     private mutating func report(now: UInt64) {
         var views: [ProbeView] = []
+        changes.add(prober.drainChanges().map(\.id))
         if now >= reportAt {
             views = Array(prober.views(since: reportedAt).values)
-            _ = prober.drainChanges()
+            changes.removeAll()
             (reportedAt, reportAt) = (now, now +| Self.reportNs)
             clinux_faults_expect(Self.turnSecondsMax)
             clinux_reap_strays()
             for outcome in orders.drainOutcomes() { main.put(ScoutAnswer.ordered(outcome).encoded()) }
         } else {
-            views = prober.drainChanges().compactMap { prober.view(of: $0.id) }
+            views = changes.take(now: now).compactMap { prober.view(of: $0) }
             if views.isEmpty { return }
         }
         repeat {

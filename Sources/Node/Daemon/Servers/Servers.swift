@@ -42,8 +42,8 @@ final class Servers: Component {
         case list
     }
 
-    /// Sets the pause between two tables: 25 ms at the limit of backends, and none for a small site.
-    private static let backendsPerMillisecond = 160
+    /// Sets the pause between two tables: about 80 ms at the limit of servers, and none for a small site.
+    private static let serversPerMillisecond = 200
 
     private let dataPlane: any DataPlaneDriver
     private let scout: any ScoutDriver
@@ -181,8 +181,8 @@ final class Servers: Component {
         state.table = table(of: site, &state.held, view)
         dataPlane.publish(proposed.map { table(of: $0, view) } ?? state.table)
         state.isPublished = true
-        // Publishing visits every backend, so a large site collects the changes that follow for a moment.
-        publishAt = view.now.advanced(by: .milliseconds(site.entries.count / Self.backendsPerMillisecond))
+        // Publishing may visit every server, so a large site collects the changes that follow for a moment.
+        publishAt = view.now.advanced(by: .milliseconds(site.ids.count / Self.serversPerMillisecond))
         announce(.serversPublished(isRebuilt: isRebuilt))
     }
 
