@@ -89,6 +89,37 @@ import Testing
             ])
     }
 
+    private func outage(of backend: String, _ seconds: Range<Int>, _ why: String = "refused") -> [KeptEvent] {
+        var start = event(.problem, backend, at: seconds.lowerBound, why)
+        start.backend = backend
+        var end = event(.problemOver, backend, at: seconds.upperBound, why)
+        end.failures = 2
+        return [start, end]
+    }
+
+    @Test func manyBackendsThatFailTogetherAreOneRow() {
+        let many = (10..<30).flatMap { outage(of: "b\($0)", $0..<$0 + 20) }
+        let otherCause = outage(of: "shop", 11..<15, "timeout")
+        let lasting = outage(of: "blog", 12..<13).prefix(1)
+        #expect(
+            rows(many + otherCause + lasting + outage(of: "wiki", 100..<101)) == [
+                "outage b10, b11, b12, b13, b14, b15, b16 and 13 more, for 39s: refused; 40 requests failed",
+                "outage shop, for 4s: timeout; 2 requests failed", "outage blog, not over yet: refused",
+                "outage wiki, for 1s: refused; 2 requests failed",
+            ])
+        #expect(rows(Array(many.prefix(2 * 9))).count == 9)
+    }
+
+    @Test(arguments: [(25, "handover"), (30_000, "outage")])
+    func aStopWithoutASuccessorIsNoHandover(gapMs: Int64, kind: String) {
+        var departure = event(.vipReleased, "n1", at: 100, "shut down on request")
+        departure.reason = .stopped
+        var arrival = event(.vipAcquired, "n2", at: 100, on: "n2")
+        arrival.atMs += gapMs
+        arrival.term = 2
+        #expect(rows([event(.vipAcquired, "n1", at: 0), departure, arrival])[1].hasPrefix("\(kind) n1 → n2, "))
+    }
+
     @Test func termsOrderTheOwnersWhenClocksDisagree() {
         var arrivals = [event(.vipAcquired, "n1", at: 100), event(.vipAcquired, "n2", at: 40, on: "n2")]
         arrivals[1].term = 2

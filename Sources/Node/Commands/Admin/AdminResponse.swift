@@ -10,7 +10,7 @@ package struct AdminResponse {
     static let moveTimeoutMs = Int(AdminRequest.moveNs / 1_000_000) + 5000
     private static let moveNotice =
         "the leader is draining its connections, for at most timeouts.drain; Ctrl-C stops waiting, but the handover continues"
-    private static let changeNotice = "waiting for the nodes (a canary can take a minute); Ctrl-C cancels"
+    private static let changeNotice = "waiting for the nodes (with a canary, up to a minute); Ctrl-C cancels"
 
     package let status: Int
     package let json: JSONValue

@@ -59,10 +59,12 @@ extension Timeline {
         if arrival.reason == .forced { why += "; \(arrival.subject) \(Reason.forced.predicate)" }
         let gap = "\(gapMs.map(StatusText.age) ?? "some time") without an owner"
         let isPlanned = reason.isPlanned && arrival.reason != .forced
+        // A handover takes milliseconds. After a longer gap, no node was ready to take over, as when all were stopped.
+        let plannedKind: Row.Kind = gapMs ?? 0 > skewMs ? .outage : .handover
         var row =
             from == arrival.subject
             ? Row(.outage, "the VIP, \(gap): \(why); \(from) took it again", atMs: arrival.atMs - (gapMs ?? 0))
-            : Row(isPlanned ? .handover : .failover, "\(gap): \(why)", atMs: arrival.atMs)
+            : Row(isPlanned ? plannedKind : .failover, "\(gap): \(why)", atMs: arrival.atMs)
         row.endMs = arrival.atMs
         row.from = from
         row.to = arrival.subject

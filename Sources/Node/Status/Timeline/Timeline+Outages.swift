@@ -1,7 +1,7 @@
 // Timeline+Outages: one row for each time that clients weren't served. Pure.
 //
 // Each node that has clients records its own part (`OutageWatch`). Parts that touch, as before and after a move of the
-// VIP, are one outage.
+// VIP, are one outage. Many outages of one backend share a row, and so do simultaneous ones of many backends.
 
 import NodeConfiguration
 import NodeSupport
@@ -18,16 +18,29 @@ extension Timeline {
         var endMs: Int64?
         /// nil if the node went down before it had recorded them.
         var failures: UInt64?
+
+        func touches(_ later: Part) -> Bool { endMs.map { later.event.atMs - $0 <= outagePauseMs } ?? true }
     }
 
     static func outages(_ events: [KeptEvent]) -> [Row] {
         let downs = Dictionary(grouping: events.filter { $0.kind == .nodeDown }, by: \.subject)
         let bySubject = Dictionary(
             grouping: events.filter { $0.kind == .problem || $0.kind == .problemOver }, by: \.subject)
-        return bySubject.sorted { $0.key < $1.key }.flatMap { _, events in
+        let all = bySubject.sorted { $0.key < $1.key }.flatMap { _, events in
             series(merged(parts(events, downs: downs)), countMin: outageSeriesMin) {
                 continues($0.endMs, at: $1.event.atMs)
-            }.compactMap(outage)
+            }
+        }
+        func isSingleOfBackend(_ series: [Part]) -> Bool { series.count == 1 && !series[0].event.backend.isEmpty }
+        let singles = all.filter(isSingleOfBackend).joined().sorted { $0.event.atMs < $1.event.atMs }
+        return all.filter { !isSingleOfBackend($0) }.compactMap(outage) + simultaneous(singles).compactMap(sharedOutage)
+    }
+
+    /// Groups the outages that have the same cause and touch. Those that last don't join those that are over.
+    private static func simultaneous(_ outages: [Part]) -> [[Part]] {
+        let alike = Dictionary(grouping: outages) { "\($0.endMs == nil) \($0.event.text)" }
+        return alike.sorted { $0.key < $1.key }.flatMap { _, outages in
+            series(outages, countMin: outageSeriesMin) { $0.touches($1) }
         }
     }
 
@@ -50,7 +63,7 @@ extension Timeline {
     private static func merged(_ parts: [Part]) -> [Part] {
         var outages: [Part] = []
         for part in parts {
-            guard var last = outages.last, last.endMs.map({ part.event.atMs - $0 <= outagePauseMs }) ?? true else {
+            guard var last = outages.last, last.touches(part) else {
                 outages.append(part)
                 continue
             }
@@ -65,6 +78,18 @@ extension Timeline {
     private static func sum(_ parts: [Part]) -> UInt64? {
         let counts = parts.compactMap(\.failures)
         return counts.isEmpty ? nil : counts.reduce(0) { $0 +| $1 }
+    }
+
+    /// One row for the outages of several backends, from the first start to the last end.
+    private static func sharedOutage(_ outages: [Part]) -> Row? {
+        guard outages.count > 1, var whole = outages.first else { return outage(outages) }
+        whole.event.backend = outages.map(\.event.backend).sorted().listed(atMost: namesMax)
+        whole.endMs = outages.compactMap(\.endMs).max()
+        whole.failures = sum(outages)
+        var row = outage([whole])
+        row?.backend = ""
+        row?.occurrences = outages.compactMap { outage([$0]) }
+        return row
     }
 
     private static func outage(_ series: [Part]) -> Row? {

@@ -11,7 +11,7 @@ extension Timeline {
     private static let flapping = (countMin: 4, pauseMs: Int64(3_600_000))
     /// Equal happenings within this time are one row.
     private static let togetherMs: Int64 = 5_000
-    private static let namesMax = 7
+    static let namesMax = 7
 
     private struct Absence {
         var down: KeptEvent
