@@ -273,7 +273,7 @@ public struct Member: Sendable {
         if role == .leader {
             earliest = min(earliest, nextHeartbeat)
             if aloneSince == nil { earliest = min(earliest, quorumDeadline) }
-            if let pauseEnd = dueVerdicts.pausedUntil { earliest = min(earliest, pauseEnd) }
+            if let pauseEnd = dueVerdicts.deadline { earliest = min(earliest, pauseEnd) }
             if let barrierEnd { earliest = min(earliest, barrierEnd) }
             if let vipGivenUpAt { earliest = min(earliest, vipGivenUpAt) }
         } else if mayCampaign {

@@ -19,7 +19,9 @@ struct DueVerdicts: Sendable {
     /// The pass over all servers: its position in their list, and the servers that it has visited since `insertAll`.
     private var pass: (position: Int, visited: Int)?
 
-    var isEmpty: Bool { pass == nil && several.isEmpty && pausedUntil == nil }
+    var isEmpty: Bool { pass == nil && several.isEmpty }
+    /// The end of a pause that keeps servers waiting.
+    var deadline: Instant? { isEmpty ? nil : pausedUntil }
 
     /// A pass that is under way continues and wraps around. If it began again, frequent changes would starve the last
     /// servers. Call this whenever the list of servers changes.

@@ -30,10 +30,10 @@ package final class ScoutLink {
         static let startupNsMax: UInt64 = 64_000_000_000
         /// The retry interval while the scout's socket is full.
         static let retryNs: UInt64 = 5_000_000
-        /// Many checks are sent in batches, so that encoding them doesn't delay a heartbeat. The interval is about the time
+        /// Many checks are sent in batches, so that encoding them doesn't delay a heartbeat. The interval is the time
         /// that the scout takes to start a batch.
         static let batch = 512
-        static let batchIntervalNs: UInt64 = 500_000_000
+        static let batchIntervalNs = UInt64(batch) * Prober.firstCheckStepNs
     }
 
     /// The parts of the scout's work. Each is sent in full, except that `targets` are sent as changes.

@@ -22,6 +22,9 @@ public struct Prober: ~Copyable {
         return intervalNs / phases * (hash(id) % phases) / alignmentNs * alignmentNs
     }
 
+    /// The least time between the first checks of two new targets. Faster, they would starve the workers.
+    public static let firstCheckStepNs: UInt64 = 1_000_000
+
     /// A timeout that is noticed this late says nothing about the server.
     private static let stallNs: UInt64 = 250_000_000
 
@@ -98,8 +101,8 @@ public struct Prober: ~Copyable {
         var kept: [Target] = []
         kept.reserveCapacity(wanted.count)
         var index: [String: Int] = [:]
-        // New targets start soon, but not in one burst: at most 1,000 a second, or they would starve the workers.
-        let stepNs: UInt64 = max(1_000_000, min(5_000_000, 200_000_000 / UInt64(max(1, wanted.count))))
+        // New targets start soon, but not in one burst.
+        let stepNs = max(Self.firstCheckStepNs, min(5_000_000, 200_000_000 / UInt64(max(1, wanted.count))))
         var fresh: UInt64 = 0
         var changed: [String] = []
         for target in wanted where index[target.id] == nil {
