@@ -7,10 +7,10 @@
 struct DueVerdicts: Sendable {
     /// The servers that one step of the member evaluates.
     static let perStepMax = 512
-    /// The verdicts that one step appends, and the pause after that many. Faster, they would take all of the control
-    /// thread's time, and a follower would fall behind the log.
+    /// The verdicts that one step appends, and the pause after that many. Faster, the control threads would starve the
+    /// workers, and a follower would fall behind the log.
     static let batchMax = 64
-    static let batchInterval = Duration.milliseconds(25)
+    static let batchInterval = Duration.milliseconds(50)
     private static let severalMax = 4_096
 
     var pausedUntil: Instant?

@@ -32,7 +32,7 @@ package final class ScoutLink {
         static let retryNs: UInt64 = 5_000_000
         /// Many checks are sent in batches, so that encoding them doesn't delay a heartbeat. The interval is the time
         /// that the scout takes to start a batch.
-        static let batch = 512
+        static let batch = 256
         static let batchIntervalNs = UInt64(batch) * Prober.firstCheckStepNs
     }
 

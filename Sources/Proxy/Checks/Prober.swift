@@ -23,7 +23,7 @@ public struct Prober: ~Copyable {
     }
 
     /// The least time between the first checks of two new targets. Faster, they would starve the workers.
-    public static let firstCheckStepNs: UInt64 = 1_000_000
+    public static let firstCheckStepNs: UInt64 = 2_000_000
 
     /// A timeout that is noticed this late says nothing about the server.
     private static let stallNs: UInt64 = 250_000_000

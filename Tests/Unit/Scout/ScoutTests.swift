@@ -239,7 +239,7 @@ import Testing
         let bench = try Bench()
         let listening = try #require(System.localAddress(bench.listener))
         let settings = ProbeSettings(interval: .seconds(600), timeout: .seconds(1))
-        let targets = (0..<2_500).map { ProbeTarget(id: "many/s\($0)", address: listening, settings: settings) }
+        let targets = (0..<1_250).map { ProbeTarget(id: "many/s\($0)", address: listening, settings: settings) }
         bench.link.changeTargets(targets, removing: [])
         #expect(bench.turn { $0.link.views.values.count { $0.checkedNs > 0 } == targets.count + 1 }, "\(bench.ends)")
     }
