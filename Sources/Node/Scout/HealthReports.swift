@@ -9,7 +9,7 @@ import Proxy
 struct HealthReports {
     /// The reports that may follow each other at once, and the time in which one more is earned.
     static let burst: UInt64 = 16
-    static let intervalNs: UInt64 = 50_000_000
+    static let intervalNs: UInt64 = 100_000_000
 
     /// The IDs of the servers whose change hasn't been reported.
     private var waiting: [String] = []

@@ -25,18 +25,18 @@ import Testing
     }
 
     @Test func theServersOfASmallSiteAreReportedAtOnce() {
-        let times = Array(UInt64(0)..<16) + Array(UInt64(1_000)..<1_016)
+        let times = Array(UInt64(0)..<16) + Array(UInt64(2_000)..<2_016)
         #expect(delays(ofChangesAt: times) == times.map { _ in [0] })
     }
 
     @Test func aFloodTakesFewReportsAndNoChangeWaitsLong() {
         let reports = delays(ofChangesAt: Array(UInt64(1_000)..<5_000))
-        #expect(reports.count <= 16 + 4 * 20)
+        #expect(reports.count <= 16 + 4 * 10)
         #expect(reports.joined().count == 4_000)
-        #expect(reports.joined().allSatisfy { $0 <= 50 })
+        #expect(reports.joined().allSatisfy { $0 <= 100 })
     }
 
     @Test func aChangeAfterAFloodIsReportedAtOnce() {
-        #expect(delays(ofChangesAt: Array(UInt64(1_000)..<5_000) + [5_100]).last == [0])
+        #expect(delays(ofChangesAt: Array(UInt64(1_000)..<5_000) + [5_200]).last == [0])
     }
 }

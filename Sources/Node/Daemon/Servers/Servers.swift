@@ -42,8 +42,9 @@ final class Servers: Component {
         case list
     }
 
-    /// Sets the pause between two tables: about 80 ms at the limit of servers, and none for a small site.
-    private static let serversPerMillisecond = 200
+    /// The pause between two tables grows with the site, and a small one has none.
+    private static let serversPerMillisecond = 40
+    private static let pauseMax = Duration.milliseconds(100)
 
     private let dataPlane: any DataPlaneDriver
     private let scout: any ScoutDriver
@@ -182,7 +183,8 @@ final class Servers: Component {
         dataPlane.publish(proposed.map { table(of: $0, view) } ?? state.table)
         state.isPublished = true
         // Publishing may visit every server, so a large site collects the changes that follow for a moment.
-        publishAt = view.now.advanced(by: .milliseconds(site.ids.count / Self.serversPerMillisecond))
+        let pause = Duration.milliseconds(site.ids.count / Self.serversPerMillisecond)
+        publishAt = view.now.advanced(by: min(pause, Self.pauseMax))
         announce(.serversPublished(isRebuilt: isRebuilt))
     }
 
