@@ -60,11 +60,16 @@ extension Timeline {
         let gap = "\(gapMs.map(StatusText.age) ?? "some time") without an owner"
         let isPlanned = reason.isPlanned && arrival.reason != .forced
         // A handover takes milliseconds. After a longer gap, no node was ready to take over, as when all were stopped.
-        let plannedKind: Row.Kind = gapMs ?? 0 > skewMs ? .outage : .handover
+        let isUnattended = isPlanned && gapMs ?? 0 > skewMs
+        let startMs = arrival.atMs - (gapMs ?? 0)
         var row =
-            from == arrival.subject
-            ? Row(.outage, "the VIP, \(gap): \(why); \(from) took it again", atMs: arrival.atMs - (gapMs ?? 0))
-            : Row(isPlanned ? plannedKind : .failover, "\(gap): \(why)", atMs: arrival.atMs)
+            if from == arrival.subject {
+                Row(.outage, "the VIP, \(gap): \(why); \(from) took it again", atMs: startMs)
+            } else if isUnattended {
+                Row(.outage, "\(gap): \(why)", atMs: startMs)
+            } else {
+                Row(isPlanned ? .handover : .failover, "\(gap): \(why)", atMs: arrival.atMs)
+            }
         row.endMs = arrival.atMs
         row.from = from
         row.to = arrival.subject
