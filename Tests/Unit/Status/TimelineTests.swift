@@ -89,6 +89,13 @@ import Testing
             ])
     }
 
+    @Test func serversThatReturnTogetherAfterDifferentTimesAreFewRows() {
+        let events = (10..<30).flatMap {
+            [event(.serverDown, "api/\($0)", at: $0 % 2 * 10, "went down"), event(.serverUp, "api/\($0)", at: 60)]
+        }
+        #expect(rows(events).count { $0.hasPrefix("server-up") } == 2)
+    }
+
     private func outage(of backend: String, _ seconds: Range<Int>, _ why: String = "refused") -> [KeptEvent] {
         var start = event(.problem, backend, at: seconds.lowerBound, why)
         start.backend = backend
@@ -110,10 +117,10 @@ import Testing
         #expect(rows(Array(many.prefix(2 * 9))).count == 9)
     }
 
-    @Test(arguments: [(25, "handover"), (30_000, "outage")])
-    func aStopWithoutASuccessorIsNoHandover(gapMs: Int64, kind: String) {
-        var departure = event(.vipReleased, "n1", at: 100, "shut down on request")
-        departure.reason = .stopped
+    @Test(arguments: [(Reason.stopped, 25, "handover"), (.stopped, 30_000, "outage"), (.noQuorum, 30_000, "outage")])
+    func aStopOfAllNodesIsAnOutage(reason: Reason, gapMs: Int64, kind: String) {
+        var departure = event(.vipReleased, "n1", at: 100, reason.predicate)
+        departure.reason = reason
         var arrival = event(.vipAcquired, "n2", at: 100, on: "n2")
         arrival.atMs += gapMs
         arrival.term = 2

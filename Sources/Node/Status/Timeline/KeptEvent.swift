@@ -39,7 +39,8 @@ package struct KeptEvent: Sendable, Equatable {
     package var payload: [UInt8] {
         var writer = ByteWriter()
         for text in [kind.rawValue, subject, text, backend, reason?.rawValue ?? "", former, note] {
-            writer.string(String(text.cut(toBytes: Self.textBytesMax)))
+            let isWhole = text.utf8.count <= Self.textBytesMax
+            writer.string(isWhole ? text : "\(text.cut(toBytes: Self.textBytesMax - "…".utf8.count))…")
         }
         writer.varint(term)
         writer.varint(UInt64(clamping: gapMs))

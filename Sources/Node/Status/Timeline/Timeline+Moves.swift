@@ -59,17 +59,13 @@ extension Timeline {
         if arrival.reason == .forced { why += "; \(arrival.subject) \(Reason.forced.predicate)" }
         let gap = "\(gapMs.map(StatusText.age) ?? "some time") without an owner"
         let isPlanned = reason.isPlanned && arrival.reason != .forced
-        // A handover takes milliseconds. After a longer gap, no node was ready to take over, as when all were stopped.
-        let isUnattended = isPlanned && gapMs ?? 0 > skewMs
-        let startMs = arrival.atMs - (gapMs ?? 0)
+        // No node was ready to take over: a handover takes milliseconds, and a standby has seen the former owner.
+        let lackedStandby = gapMs ?? 0 > skewMs && (isPlanned || arrival.former.isEmpty)
+        let kind: Row.Kind = lackedStandby ? .outage : isPlanned ? .handover : .failover
         var row =
-            if from == arrival.subject {
-                Row(.outage, "the VIP, \(gap): \(why); \(from) took it again", atMs: startMs)
-            } else if isUnattended {
-                Row(.outage, "\(gap): \(why)", atMs: startMs)
-            } else {
-                Row(isPlanned ? .handover : .failover, "\(gap): \(why)", atMs: arrival.atMs)
-            }
+            from == arrival.subject
+            ? Row(.outage, "the VIP, \(gap): \(why); \(from) took it again", atMs: arrival.atMs - (gapMs ?? 0))
+            : Row(kind, "\(gap): \(why)", atMs: arrival.atMs)
         row.endMs = arrival.atMs
         row.from = from
         row.to = arrival.subject

@@ -133,13 +133,14 @@ extension Timeline {
 
     private static func joined(_ drafts: [Draft]) -> [Row] {
         var groups: [Draft] = []
-        var latest: [String: Int] = [:]
+        // By kind and text, the groups that began within `togetherMs`.
+        var recent: [String: [Int]] = [:]
         for draft in drafts.sorted(by: { $0.row.atMs < $1.row.atMs }) {
             let key = "\(draft.row.kind) \(draft.row.text)"
-            guard let index = latest[key], !draft.subjects.isEmpty, groups[index].subjects.last != draft.subjects.last,
-                draft.row.atMs - groups[index].row.atMs <= togetherMs, isAboutAsLong(draft.row, groups[index].row)
-            else {
-                latest[key] = groups.count
+            recent[key]?.removeAll { draft.row.atMs - groups[$0].row.atMs > togetherMs }
+            let alike = recent[key]?.last { isAboutAsLong(draft.row, groups[$0].row) }
+            guard let index = alike, !draft.subjects.isEmpty, groups[index].subjects.last != draft.subjects.last else {
+                recent[key, default: []].append(groups.count)
                 groups.append(draft)
                 continue
             }
