@@ -3,6 +3,8 @@
 // It does while it responds. Otherwise it gets single requests, ever more rarely, and the other clients get 503 at once.
 
 struct LastResort: BitwiseCopyable {
+    /// A connection attempt that fails later has met a timeout, or a machine that is gone.
+    static var promptUs: UInt64 { 500_000 }
     private static var silenceMs: UInt64 { 2_000 }
     private static var pauseMsMax: UInt64 { 10_000 }
 

@@ -27,6 +27,7 @@ extension Worker {
         case .notConnected:
             // No request can be the cause, and the server may be restarting.
             if servers[server].isRated { adaptive.paces.noteRestart(server, nowMs: nowMs) }
+            noteRefusalOfLastResort(server, slot)
             backOff(server)
             recordError(server, client: 0)
             suspect(server)

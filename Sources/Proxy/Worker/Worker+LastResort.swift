@@ -26,4 +26,11 @@ extension Worker {
         let request = adaptiveRequest(slot, limits: nil)
         return adaptive.hasLastResort(for: request, &backends[request.backend].balancer, nowMs: nowMs)
     }
+
+    /// A prompt refusal counts as a response. Trying the server costs no client a wait, and finds it as soon as it is back.
+    mutating func noteRefusalOfLastResort(_ server: Int, _ slot: ExchangeSlot) {
+        let isPrompt = nowUs &- exchanges[slot].chosenUs < LastResort.promptUs
+        guard servers[server].isLastResort, isPrompt else { return }
+        adaptive.ratings.noteLastResortResponse(server, hasServed: false, nowMs: nowMs)
+    }
 }

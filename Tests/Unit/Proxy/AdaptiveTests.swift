@@ -216,6 +216,20 @@ import Testing
         #expect(try plane.get().status == 503 && early.requests.count == 2)
     }
 
+    @Test func aLastResortThatRefusesConnectionsIsTriedForEveryRequest() throws {
+        let stopped = TestServer.route(port: closedPort())
+        let plane = try adaptive([down(stopped, lastResortSinceMs: 1)])
+        func isTried() throws -> Bool {
+            let before = plane.plane.metrics.servers[stopped.id]?[.errors]
+            #expect(try plane.get().status == 503)
+            return plane.plane.metrics.servers[stopped.id]?[.errors] != before
+        }
+        #expect(try isTried())
+        // A server that is silent for this long gets only single requests.
+        usleep(2_100_000)
+        #expect(try isTried() && isTried() && isTried())
+    }
+
     @Test func aLastResortKeepsItsWorkWhenAnotherServerRecovers() throws {
         let gate = Gate()
         let working = try Self.holding(gate)
