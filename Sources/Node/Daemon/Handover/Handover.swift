@@ -54,6 +54,8 @@ final class Handover: Component {
     private var target: MemberID?
     /// The gate lets this node serve its connections after the move: it drains last instead of first.
     private var keepsFlows = false
+    /// A stop has tried a second successor. The first may have stopped too recently for this node to know.
+    private var hasRetried = false
     private var startedAt = Instant(nanoseconds: 0)
     /// A move that began without the gate switches to it if it becomes available before this time.
     private var awaitsGateUntil: Instant?
@@ -111,8 +113,8 @@ final class Handover: Component {
 
     private func stop(_ exit: NodeExit, _ view: NodeView) {
         state.exit = exit
-        // The drain, an election, and the resignation after it.
-        let timeout = view.configuration.timeouts.drain + electionTimeout(view) + .seconds(10)
+        // The drain, an election and its retry, and the resignation after it.
+        let timeout = view.configuration.timeouts.drain + electionTimeout(view) * 2 + .seconds(10)
         announce(.stopping(isRestart: exit == .restart, within: timeout))
         guard view.formerOwner.drain != nil else { return begin(to: nil, view) }
         record(.drain, "\(activity): draining open connections")
@@ -181,6 +183,10 @@ final class Handover: Component {
             guard now >= deadline else { return }
             guard state.exit != nil else { return end(view) }
             // No node took over from a node that stops.
+            if keepsFlows, !hasRetried, canKeepFlows(view) {
+                hasRetried = true
+                return transferLeadership(view)
+            }
             if exchange(&keepsFlows, with: false) {
                 return phase = .draining(Drain(.beforeMove, startedAt: startedAt, deadline: drainEnd(view)))
             }

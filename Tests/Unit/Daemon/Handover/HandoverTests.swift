@@ -18,6 +18,17 @@ import Testing
         try cluster.run(within: .seconds(1)) { owner.loop.exit == .stop }
     }
 
+    @Test(arguments: [0, 1]) func aStandbyThatHasJustDiedCostsNoConnection(standby: Int) throws {
+        let cluster = try SimulatedCluster.settled()
+        let owner = try #require(cluster.owner)
+        owner.dataPlane.connections = 1
+        cluster.nodes.filter { $0 !== owner }[standby].kill(withFence: true)
+        owner.send(.stopSignal)
+        try cluster.run(within: .seconds(2)) { cluster.owner != nil && !owner.ownsVIP }
+        #expect(owner.view.core.isDraining)
+        #expect(!owner.dataPlane.calls.contains("abandon"))
+    }
+
     @Test func withoutASuccessorTheOwnerWaitsForUnacknowledgedData() throws {
         let cluster = try SimulatedCluster.settled(nodes: 1)
         let node = cluster["n1"]
