@@ -23,7 +23,7 @@ public final class DataPlane: Sendable {
     private let budget: DescriptorBudget
     private let log: AccessLog
     private let concurrency: ConcurrencyTable
-    private let adaptive = AdaptiveTables()
+    let adaptive = AdaptiveTables()
     private let sample = SampleStore()
     private let histories: [HistoryStore]
     /// Tells the cursors of this data plane from those of an earlier process.

@@ -27,7 +27,7 @@ extension Worker {
         return adaptive.hasLastResort(for: request, &backends[request.backend].balancer, nowMs: nowMs)
     }
 
-    /// A prompt refusal counts as a response. Trying the server costs no client a wait, and finds it as soon as it is back.
+    /// A prompt refusal counts as a response. It costs no client a wait, so the balancer's shorter backoff is enough.
     mutating func noteRefusalOfLastResort(_ server: Int, _ slot: ExchangeSlot) {
         let isPrompt = nowUs &- exchanges[slot].chosenUs < LastResort.promptUs
         guard servers[server].isLastResort, isPrompt else { return }

@@ -3,6 +3,7 @@
 import Gossip
 package import NodeConfiguration
 import NodeSupport
+import Proxy
 
 package struct KeptEvent: Sendable, Equatable {
     private static let textBytesMax = 600
@@ -40,7 +41,7 @@ package struct KeptEvent: Sendable, Equatable {
         var writer = ByteWriter()
         for text in [kind.rawValue, subject, text, backend, reason?.rawValue ?? "", former, note] {
             let isWhole = text.utf8.count <= Self.textBytesMax
-            writer.string(isWhole ? text : "\(text.cut(toBytes: Self.textBytesMax - "…".utf8.count))…")
+            writer.string(isWhole ? text : "\(text.cut(toBytes: Self.textBytesMax -| "…".utf8.count))…")
         }
         writer.varint(term)
         writer.varint(UInt64(clamping: gapMs))
