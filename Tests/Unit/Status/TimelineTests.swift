@@ -117,6 +117,18 @@ import Testing
         #expect(rows(Array(many.prefix(2 * 9))).count == 9)
     }
 
+    @Test(arguments: [0..<25, 15..<60]) func aLongerOutageKeepsItsOwnRow(seconds: Range<Int>) {
+        let many = (10..<22).flatMap { outage(of: "b\($0)", 15..<25) }
+        let found = rows(many + outage(of: "shop", seconds))
+        #expect(found.count == 2 && found.contains("outage shop, for \(seconds.count)s: refused; 2 requests failed"))
+    }
+
+    @Test func aCountThatLacksTheFailuresOfADeadNodeIsALowerBound() {
+        let begun = outage(of: "shop", 10..<20)[0]
+        let events = [begun, event(.nodeDown, "n1", at: 20, "died")] + outage(of: "shop", 22..<30)
+        #expect(rows(events).first == "outage shop, for 20s: refused; at least 2 requests failed")
+    }
+
     @Test(arguments: [(Reason.stopped, 25, "handover"), (.stopped, 30_000, "outage"), (.noQuorum, 30_000, "outage")])
     func aStopOfAllNodesIsAnOutage(reason: Reason, gapMs: Int64, kind: String) {
         var departure = event(.vipReleased, "n1", at: 100, reason.predicate)
@@ -124,7 +136,10 @@ import Testing
         var arrival = event(.vipAcquired, "n2", at: 100, on: "n2")
         arrival.atMs += gapMs
         arrival.term = 2
-        #expect(rows([event(.vipAcquired, "n1", at: 0), departure, arrival])[1].hasPrefix("\(kind) n1 → n2, "))
+        let events = [event(.vipAcquired, "n1", at: 0), departure, arrival]
+        #expect(rows(events)[1].hasPrefix("\(kind) n1 → n2, "))
+        #expect(rows(events)[1].contains("since 1970-01-01 00:01:40") == (kind == "outage"))
+        #expect(Timeline(events).rows(sinceMs: 100_010, untilMs: 100_020).map(\.to) == ["n2"])
     }
 
     @Test func termsOrderTheOwnersWhenClocksDisagree() {

@@ -60,12 +60,13 @@ extension Timeline {
         let gap = "\(gapMs.map(StatusText.age) ?? "some time") without an owner"
         let isPlanned = reason.isPlanned && arrival.reason != .forced
         // No node was ready to take over: a handover takes milliseconds, and a standby has seen the former owner.
-        let lackedStandby = gapMs ?? 0 > skewMs && (isPlanned || arrival.former.isEmpty)
+        let lackedStandby = gapMs ?? 0 > skewMs && (isPlanned || arrival.former.isEmpty || arrival.reason == .forced)
         let kind: Row.Kind = lackedStandby ? .outage : isPlanned ? .handover : .failover
+        let since = lackedStandby ? " since \(StatusText.date(max(0, arrival.atMs - (gapMs ?? 0)))) UTC" : ""
         var row =
             from == arrival.subject
             ? Row(.outage, "the VIP, \(gap): \(why); \(from) took it again", atMs: arrival.atMs - (gapMs ?? 0))
-            : Row(kind, "\(gap): \(why)", atMs: arrival.atMs)
+            : Row(kind, "\(gap)\(since): \(why)", atMs: arrival.atMs)
         row.endMs = arrival.atMs
         row.from = from
         row.to = arrival.subject

@@ -18,6 +18,8 @@ extension Timeline {
         var endMs: Int64?
         /// nil if the node went down before it had recorded them.
         var failures: UInt64?
+        /// `failures` lacks no node's count.
+        var isCountComplete = false
 
         func touches(_ later: Part) -> Bool { endMs.map { later.event.atMs - $0 <= outagePauseMs } ?? true }
     }
@@ -32,15 +34,21 @@ extension Timeline {
             }
         }
         func isSingleOfBackend(_ series: [Part]) -> Bool { series.count == 1 && !series[0].event.backend.isEmpty }
-        let singles = all.filter(isSingleOfBackend).joined().sorted { $0.event.atMs < $1.event.atMs }
+        let singles = Array(all.filter(isSingleOfBackend).joined())
         return all.filter { !isSingleOfBackend($0) }.compactMap(outage) + simultaneous(singles).compactMap(sharedOutage)
     }
 
-    /// Groups the outages that have the same cause and touch. Those that last don't join those that are over.
+    /// Groups the outages that have the same cause, and both begin and end in quick succession.
     private static func simultaneous(_ outages: [Part]) -> [[Part]] {
-        let alike = Dictionary(grouping: outages) { "\($0.endMs == nil) \($0.event.text)" }
+        let alike = Dictionary(grouping: outages) { $0.event.text }
         return alike.sorted { $0.key < $1.key }.flatMap { _, outages in
-            series(outages, countMin: outageSeriesMin) { $0.touches($1) }
+            bursts(outages) { $0.event.atMs }.flatMap { begun in bursts(begun) { $0.endMs ?? .max } }
+        }
+    }
+
+    private static func bursts(_ outages: [Part], timeMs: (Part) -> Int64) -> [[Part]] {
+        series(outages.sorted { timeMs($0) < timeMs($1) }, countMin: outageSeriesMin) {
+            timeMs($1) - outagePauseMs <= timeMs($0)
         }
     }
 
@@ -55,6 +63,7 @@ extension Timeline {
                 parts[index].event.text = event.text
                 parts[index].endMs = event.atMs
                 parts[index].failures = event.failures
+                parts[index].isCountComplete = true
             }
         }
         return parts
@@ -70,6 +79,7 @@ extension Timeline {
             // The later part decides, because the end of an earlier one may be lost with its node.
             last.endMs = part.endMs.map { max($0, last.endMs ?? $0) }
             last.failures = sum([last, part])
+            last.isCountComplete = last.isCountComplete && part.isCountComplete
             outages[outages.count - 1] = last
         }
         return outages
@@ -81,11 +91,13 @@ extension Timeline {
     }
 
     /// One row for the outages of several backends, from the first start to the last end.
-    private static func sharedOutage(_ outages: [Part]) -> Row? {
+    private static func sharedOutage(_ group: [Part]) -> Row? {
+        let outages = group.sorted { $0.event.atMs < $1.event.atMs }
         guard outages.count > 1, var whole = outages.first else { return outage(outages) }
         whole.event.backend = outages.map(\.event.backend).sorted().listed(atMost: namesMax)
         whole.endMs = outages.compactMap(\.endMs).max()
         whole.failures = sum(outages)
+        whole.isCountComplete = outages.allSatisfy(\.isCountComplete)
         var row = outage([whole])
         row?.backend = ""
         row?.occurrences = outages.compactMap { outage([$0]) }
@@ -106,7 +118,8 @@ extension Timeline {
         row.text = "\(row.backend.isEmpty ? "" : "\(row.backend), ")\(extent): \(last.event.text)"
         guard !row.backend.isEmpty, last.endMs != nil, let failures = sum(series) else { return row }
         row.failures = failures
-        row.text += "; \(StatusText.count(failures, "request")) failed"
+        let bound = series.allSatisfy(\.isCountComplete) ? "" : "at least "
+        row.text += "; \(bound)\(StatusText.count(failures, "request")) failed"
         return row
     }
 }

@@ -49,6 +49,9 @@ package struct Timeline: Sendable, Equatable {
             return (from, to)
         }
 
+        /// A move is dated by the VIP's arrival, but also covers the time without an owner.
+        var startMs: Int64 { move == nil ? atMs : atMs - (durationMs ?? 0) }
+
         package var details: String { move.map { "\($0.from) → \($0.to), \(text)" } ?? text }
     }
 
@@ -77,7 +80,7 @@ package struct Timeline: Sendable, Equatable {
 
     /// The latest rows that overlap a period, oldest first.
     package func rows(sinceMs: Int64 = 0, untilMs: Int64 = .max, limit: Int = .max) -> [Row] {
-        func isWithin(_ row: Row) -> Bool { row.endMs >= max(sinceMs, expiryMs) && row.atMs <= untilMs }
+        func isWithin(_ row: Row) -> Bool { row.endMs >= max(sinceMs, expiryMs) && row.startMs <= untilMs }
         let found = rows.filter(isWithin).flatMap { row in
             let within = row.occurrences.filter(isWithin)
             let isFewer = within.count < row.occurrences.count && within.count <= Self.unfoldedMax
