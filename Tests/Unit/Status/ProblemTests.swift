@@ -275,6 +275,14 @@ import Testing
         #expect(slow.map(\.what) == ["server web/b is slow"] && slow.map(\.level) == [.warning])
     }
 
+    @Test func quickErrorsMakeNoOtherServerSlow() {
+        let servers = [server("a", 30, ms: 1), server("b", 30, ms: 500), server("c", 30, ms: 250)]
+        #expect(backend(servers) { $0.clients.lately[.responses4] = 30 } == [])
+        #expect(backend(servers) { $0.clients.lately[.responses4] = 5 }.count == 2)
+        let failing = backend([server("a", 30, failed: 30, ms: 1), server("b", 30, ms: 500)])
+        #expect(!failing.map(\.what).contains("server web/b is slow"))
+    }
+
     @Test func longPollsOnAllServersMakeNoneSlow() {
         var servers = [server("a", 60, ms: 1), server("b", 60, ms: 1)]
         servers[0].lately.latency.counts[16] = 35

@@ -163,6 +163,12 @@ package struct BackendFact: Fact {
         servers.allSatisfy { ($0.lately.latency.counts.last ?? 0) *| 10 >= $0.lately.latency.count }
     }
 
+    /// Errors are quick, so such servers are no measure for the others. Nodes exchange 4xx counts only by backend.
+    private func mayMostlyRespondWithErrors(_ servers: [Server]) -> Bool {
+        let attempts = ServerOutcomes(sum: servers.map(\.lately))
+        return (clients.lately[.responses4] +| attempts.responses5) *| 2 > attempts.requests
+    }
+
     /// Servers that take much longer than the others of the backend, with both medians.
     var slow: [(id: String, median: String, others: String)] {
         if avoidsSlowServers || hasLongPolls { return [] }
@@ -176,6 +182,8 @@ package struct BackendFact: Fact {
         let sorted = medians.map(\.seconds).sorted()
         guard sorted.count > 1 else { return [] }
         let middle = (sorted.count - 2) / 2
+        let faster = Set(medians.filter { $0.seconds <= sorted[middle] }.map(\.id))
+        if mayMostlyRespondWithErrors(servers.filter { faster.contains($0.id) }) { return [] }
         return medians.compactMap { own in
             // The median of the other servers' medians.
             let usual = sorted[own.seconds > sorted[middle] ? middle : middle + 1]
