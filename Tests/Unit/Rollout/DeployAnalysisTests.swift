@@ -98,6 +98,16 @@ import Testing
         #expect(news == [["/", "/api", "/new"], [], ["/", "/api"], ["/"]])
     }
 
+    @Test(arguments: [0, 130]) func theResultNamesManyNew4xx(stray: Int) {
+        var new = ServerTraffic()
+        new.requests = 150
+        new.responses = 150
+        new.goodResponses = 15
+        new.strayResponses = stray
+        let analysis = DeployAnalysis(old: Deploy.Baseline(), new: new, oldHistory: .succeeded)
+        #expect(analysis.verdict.contains("got status 4xx") == (stray == 0))
+    }
+
     @Test func aQuietSiteNoticesAHang() {
         var new = ServerTraffic()
         (new.requests, new.waiting) = (1, 1)

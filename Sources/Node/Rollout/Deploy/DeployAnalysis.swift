@@ -39,6 +39,12 @@ struct DeployAnalysis {
         new.responses > 0 && new.strayResponses >= new.responses && new.failures == 0
     }
 
+    /// The 4xx responses to clients or for resources that the old servers served.
+    private var newRefusals: Int { new.responses - new.goodResponses - new.failures - new.strayResponses }
+
+    /// A version may remove pages or end sessions on purpose, so this fails no deploy.
+    private var hasManyNewRefusals: Bool { 4 * newRefusals >= new.requests }
+
     /// The new servers serve some requests, and the old ones served none.
     private var isRepair: Bool { wasBrokenBefore && new.bestResult == .succeeded }
 
@@ -72,6 +78,11 @@ struct DeployAnalysis {
         }
         guard new.requests >= Limit.requestsMin else {
             return "not judged: the new servers got only \(StatusText.count(new.requests, "request"))"
+        }
+        if hasManyNewRefusals {
+            return
+                "\(failures); but \(newRefusals) got status 4xx where the old servers had served that URL or client, "
+                + "so check your site before you stop them"
         }
         if isWorse, !isRepair { return "\(failures), but for too few clients to count" }
         guard new.responses > 0, old.meanLatencyUs > 0 else { return failures }
