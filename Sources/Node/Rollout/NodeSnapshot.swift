@@ -39,6 +39,8 @@ package struct NodeSnapshot: Sendable {
     package var agreed = BackendTable()
     /// The first name of each certificate from `triad certificates add`.
     package var addedCertificates: [String] = []
+    /// The node doesn't use all of its certificate files.
+    package var holdsBackCertificates = false
     /// Milliseconds since 1970.
     package var wallMs: Int64 = 0
     package var uptime = Duration.zero

@@ -27,6 +27,8 @@ struct ReloadState {
     var refusedText: String?
     /// Whether the last successful reload changed a setting in use.
     var hasChanges = false
+    /// The node doesn't use all of its certificate files.
+    var holdsBackCertificates = false
     /// The file is being read or checked.
     var isUnderWay = false
     /// The file as the last successful reload has read it.
@@ -308,13 +310,14 @@ final class Reload: Component {
     }
 
     private func saveCertificates(_ view: NodeView) {
-        guard let failure = saver.poll(view.configuration, holdsBack: certificates.error != nil) else { return }
+        guard let failure = saver.poll(view.configuration, holdsBack: state.holdsBackCertificates) else { return }
         record(.reload, failure, level: .error)
     }
 
     /// - Parameter error: why some certificate files aren't used; nil: all are.
     private func setCertificateError(_ error: String?, _ view: NodeView) {
         certificates.retryAt = view.now.advanced(by: Self.certificateRetry)
+        state.holdsBackCertificates = error != nil
         saver.invalidate()
         let text = error.map { String($0.cut(toBytes: EventLog.textBytesMax)) }
         guard assign(text, to: &certificates.error) else { return }

@@ -27,6 +27,7 @@ extension NodeView {
         (view.log, view.version, view.undoneAlone) = (revisions.log, revisions.version, revisions.follower.undoneAlone)
         view.older = members.filter { $0 != me && (metrics(of: $0)?[.version] ?? .max) < Version.number }.map(name)
         view.unready = support(for: WireVersion.documents).lacking.filter { $0 != me }.map(name)
+        view.hasVIP = !configuration.vips.isEmpty
         view.evacuated = members.filter(isEvacuated).map(name)
         (view.reloads, view.canary, view.peerTimeout) = (
             reload.requested, canaryProgress, core.configuration.timing.silence
@@ -45,6 +46,7 @@ extension NodeView {
         node.nodesWithoutOverrides = support(for: WireVersion.overrides).lacking.map(name)
         node.agreed = servers.forced?.table ?? core.table
         node.addedCertificates = certificates.addedNames
+        node.holdsBackCertificates = reload.holdsBackCertificates
         return node
     }
 }

@@ -149,8 +149,8 @@ extension NodeSnapshot {
         throw ChangeError(
             status: 404,
             description:
-                "there is no earlier revision to return to; see `triad history`. To discard an edit that isn't in use, "
-                + "run `triad show > FILE` and `triad apply FILE --overwrite`")
+                "there is no earlier revision to return to; see `triad history`. To undo a deploy, run `triad deploy BACKEND --back`. "
+                + "To discard an edit that isn't in use, run `triad show > FILE` and `triad apply FILE --overwrite`")
     }
 
     /// The configuration that the change replaces.

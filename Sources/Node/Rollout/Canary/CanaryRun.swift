@@ -118,7 +118,8 @@ struct CanaryRun: ChangeProcedure {
         let elapsed = (startedAt ?? now).duration(to: now)
         guard let owner else {
             guard let node = view.owner else {
-                return elapsed < Timeout.response ? nil : .skipped(because: "no node owns a VIP")
+                let awaitsOwner = view.hasVIP && elapsed < Timeout.response
+                return awaitsOwner ? nil : .skipped(because: "no node owns a VIP")
             }
             self.owner = Side(node: node, respondedAt: now)
             effects.append(.request(node: node, .canaryOffer))

@@ -59,6 +59,7 @@ package struct ChangeView: Sendable {
     package var peerTimeout = Duration.seconds(1)
     package var hasQuorum = false
     package var leads = false
+    package var hasVIP = true
     /// The node that owns the VIPs.
     package var owner: String?
     /// nil: a later version of Triad wrote it.

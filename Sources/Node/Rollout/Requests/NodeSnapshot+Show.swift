@@ -42,6 +42,11 @@ extension NodeSnapshot {
                     + "\(Set(addedCertificates).sorted().listed(atMost: 20)). Keep their files, and add them again after a restore"
             )
         }
+        if holdsBackCertificates {
+            notes.append(
+                "\(id) holds back a certificate file, so a backup of its files lacks what is in use, and may not start. "
+                    + "Repair the file that `triad status` names, and then repeat the backup")
+        }
         if !hasQuorum { notes.append("\(id) has no quorum, so it may have missed changes; see `triad status`") }
         return Self.response(effective.text, notes: notes)
     }
