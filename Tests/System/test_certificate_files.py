@@ -72,6 +72,7 @@ def test_a_standbys_bad_files_block_neither_apply_nor_rollback(cluster, issuer):
     standby.write("clients.pem", "")
     wait("the log", lambda: all(name in standby.process.output for name in ("shop.pem", "lacks blog.example", "clients.pem")))
     standby.triad("reload").expect("shop.pem", code=1)
+    standby.triad("show", "--effective").expect("a backup of its files lacks")
 
     warning = f"{standby}: the last good certificate stays in use"
     (cluster.folder / "desk/sites/wiki.pem").write_text(issuer.site("wiki", host="wiki.example"))
@@ -154,7 +155,8 @@ def test_revoked_clients_are_locked_out(cluster, issuer, tmp_path):
         issuer.issue(name, signer, f"{name}.example")
     (node,) = cluster.add_nodes(1)
     node.write("shop.pem", issuer.site("shop"))
-    node.write("clients.pem", issuer.root + branch + issuer.revocation_list())
+    first = issuer.revocation_list("-crl_lastupdate 20190101000000Z -crl_nextupdate 20990101000000Z")
+    node.write("clients.pem", issuer.root + branch + first)
     cluster.start(vip=None, frontends=[HTTPS | {"tls": {"clientCA": "clients.pem"}}], certificates=[{"file": "shop.pem"}])
     assert all(map(is_admitted, ["lost", "kept", "remote"]))
     connect("-cert", issuer.folder / "lost.crt", "-key", issuer.folder / "lost.key", "-sess_out", tmp_path / "session")
@@ -175,3 +177,11 @@ def test_revoked_clients_are_locked_out(cluster, issuer, tmp_path):
     assert is_admitted("kept") and not is_admitted("lost")
     node.triad("reload").expect()
     assert is_admitted("lost")
+
+    # A rollback brings back a list from before the revocation.
+    for revocations in (first, issuer.revocation_list()):
+        (cluster.folder / "desk/clients.pem").write_text(issuer.root + branch + revocations)
+        node.apply("--with-files", "--yes").expect()
+    node.triad("rollback").expect()
+    wait("the older list", lambda: node.reports("older than the one in use"))
+    assert is_admitted("kept") and not is_admitted("lost")

@@ -220,6 +220,7 @@ typedef struct stack_st_GENERAL_NAME GENERAL_NAMES;
     F(crypto, int, i2d_X509_CRL, (const X509_CRL *list, unsigned char **into), (list, into)) \
     F(crypto, void, X509_CRL_free, (X509_CRL *list), (list)) \
     F(crypto, X509_NAME *, X509_CRL_get_issuer, (const X509_CRL *list), (list)) \
+    F(crypto, const ASN1_TIME *, X509_CRL_get0_lastUpdate, (const X509_CRL *list), (list)) \
     F(crypto, const ASN1_TIME *, X509_CRL_get0_nextUpdate, (const X509_CRL *list), (list)) \
     F(crypto, int, X509_CRL_digest, \
       (const X509_CRL *list, const EVP_MD *digest, unsigned char *bytes, unsigned int *length), \

@@ -52,13 +52,15 @@ public struct CABundle: Sendable, Equatable {
         return [damage].compactMap(\.self) + expired.sorted()
     }
 
-    /// Adds the revocation lists that `former` has and this bundle has lost, unless their CA is gone too.
+    /// Adds the revocation lists of `former` that this bundle has lost or replaced with older ones, unless their CA is gone.
     /// - Returns: the names of the CAs whose lists were added.
     public mutating func keepRevocationLists(of former: CABundle) -> [String] {
         if former.revocationLists.isEmpty { return [] }
         let removed = Set(former.certificates.map(\.subject)).subtracting(certificates.map(\.subject))
-        let settled = removed.union(revocationLists.map(\.issuerName))
-        let lost = former.revocationLists.filter { !settled.contains($0.issuerName) }
+        let latest = Dictionary(revocationLists.map { ($0.issuerName, $0.issuedAt) }, uniquingKeysWith: max)
+        let lost = former.revocationLists.filter { list in
+            !removed.contains(list.issuerName) && list.issuedAt > latest[list.issuerName] ?? .min
+        }
         revocationLists += lost
         return Set(lost.map(\.issuerName)).sorted()
     }

@@ -10,7 +10,8 @@ final class RevocationList: @unchecked Sendable {
     private let pointer: OpaquePointer
     /// In the format of `X509Certificate.subject`.
     let issuerName: String
-    /// When the CA will have issued the next list, in seconds since 1970.
+    /// When the CA issued this list, and when it will have issued the next one, in seconds since 1970.
+    let issuedAt: Int
     let validUntil: Int
     /// The SHA-256 of the whole list, in hexadecimal.
     let fingerprint: String
@@ -19,6 +20,7 @@ final class RevocationList: @unchecked Sendable {
     init(owning pointer: OpaquePointer) {
         self.pointer = pointer
         issuerName = X509Certificate.text(X509_CRL_get_issuer(pointer))
+        issuedAt = X509_CRL_get0_lastUpdate(pointer).map { X509Certificate.seconds($0) } ?? 0
         validUntil = X509_CRL_get0_nextUpdate(pointer).map { X509Certificate.seconds($0) } ?? .max
         fingerprint = X509Certificate.digest { X509_CRL_digest(pointer, EVP_sha256(), $0, $1) }
     }

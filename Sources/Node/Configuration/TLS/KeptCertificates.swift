@@ -21,8 +21,6 @@ package struct FilesAwaitingConsent: Sendable {
     var certificates: [String: String] = [:]
     /// The fingerprints of certificates with a `TLSCertificate.Doubt`.
     var doubted: Set<String> = []
-    /// The `clientCA` files that have lost a revocation list.
-    var caFiles: Set<String> = []
 
     package init() {}
 }
@@ -181,27 +179,23 @@ extension Configuration {
         return served
     }
 
-    /// Keeps the revocation lists that `clientCA` files have lost, as after a failed download, and returns the reasons.
+    /// Keeps the revocation lists that `clientCA` files have lost, as after a failed download or a rollback.
+    /// - Returns: the reasons.
     private mutating func keepRevocationLists(of used: Configuration, cause: CertificateReading) -> [String] {
+        if case .reload = cause { return [] }
         var reasons: Set<String> = []
         let bundles = used.frontends.compactMap { $0.tlsOptions?.clientCABundle }
         for index in frontends.indices {
             guard let options = frontends[index].tlsOptions, var fresh = options.clientCABundle,
                 let former = bundles.first(where: { $0.file == fresh.file })
             else { continue }
-            switch cause {
-            case .reload: continue
-            case .revision(let files) where !files.caFiles.contains(fresh.file): continue
-            case .revision, .renewal: break
-            }
             let issuers = fresh.keepRevocationLists(of: former)
             if issuers.isEmpty { continue }
             frontends[index].tlsOptions?.clientCABundle = fresh
             frontends[index].settings.tls?.clientCertificates = options.clientCertificates(from: fresh)
-            source.awaitingConsent.caFiles.insert(fresh.file)
             reasons.insert(
-                "\(fresh.file): the revocation list of \(issuers.listed) is missing; restore it, "
-                    + "or run `triad reload` to admit the revoked clients")
+                "\(fresh.file): the revocation list of \(issuers.listed) is missing, or older than the one in use; "
+                    + "install the current list, or run `triad reload` to admit the revoked clients")
         }
         return reasons.sorted()
     }

@@ -62,6 +62,7 @@ private struct Hierarchy: Sendable {
         openssl ec -in shop.key -aes128 -passout pass:secret -out locked.key
         : >index
         signer="-config own.cnf -cert i1.pem -keyfile i1.key"
+        openssl ca $signer -gencrl -crl_lastupdate 20200101000000Z -crldays 1 -out older.crl
         openssl ca $signer -gencrl -crldays 1 -out first.crl
         openssl ca $signer -revoke client.pem
         openssl ca $signer -gencrl -crldays 9 -out second.crl
@@ -256,7 +257,10 @@ private struct Hierarchy: Sendable {
 
     @Test func aLostListIsKeptUnlessItsCAIsGone() throws {
         let former = try CABundle("ca", pem: files.bytes("root i1 first.crl"))
-        for (names, kept) in [("root i1", ["CN=i1"]), ("root i1 second.crl", []), ("root i2", [])] {
+        for (names, kept) in [
+            ("root i1", ["CN=i1"]), ("root i1 older.crl", ["CN=i1"]), ("root i1 first.crl", []),
+            ("root i1 second.crl", []), ("root i2", []),
+        ] {
             var fresh = try CABundle("ca", pem: files.bytes(names))
             #expect(fresh.keepRevocationLists(of: former) == kept)
         }
