@@ -214,8 +214,8 @@ def measure(bench: Bench) -> Figures:
     with _on_load_cores(bench):
         for proxy in all_three:
             proxy.start()
-        # The first health checks.
-        time.sleep(SECONDS)
+        # The first health checks, of which Triad starts 500 a second.
+        time.sleep(BACKENDS / 500 + SECONDS)
         for _ in range(bench.given.rounds):
             for proxy in all_three:
                 rounds[proxy.name]["checkMs"].append(proxy.check_ms())
