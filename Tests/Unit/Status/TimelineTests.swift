@@ -142,6 +142,14 @@ import Testing
         #expect(Timeline(events).rows(sinceMs: 100_010, untilMs: 100_020).map(\.to) == ["n2"])
     }
 
+    @Test(arguments: [("n1", Reason.unknown), ("n2", .unreachable)])
+    func anEarlierVersionThatItsSuccessorNeverHeardIsNotCalledUnreachable(recorder: String, reason: Reason) {
+        var arrivals = [event(.vipAcquired, "n2", at: 10, on: recorder), event(.vipAcquired, "n3", at: 11, on: "n3")]
+        arrivals[1].term = 1
+        arrivals[1].former = "n1"
+        #expect(Timeline(arrivals).lastMove?.reason == reason)
+    }
+
     @Test func termsOrderTheOwnersWhenClocksDisagree() {
         var arrivals = [event(.vipAcquired, "n1", at: 100), event(.vipAcquired, "n2", at: 40, on: "n2")]
         arrivals[1].term = 2

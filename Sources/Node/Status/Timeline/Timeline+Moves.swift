@@ -36,7 +36,8 @@ extension Timeline {
                 $0 >= start && $0 <= arrival.atMs
             }
             let estimateMs = (departure?.atMs ?? lastSign.max()).map { max(0, arrival.atMs - $0) }
-            return move(arrival, from: from, departure, gapMs: arrival.former == from ? arrival.gapMs : estimateMs)
+            let gapMs = arrival.former == from ? arrival.gapMs : estimateMs
+            return move(arrival, from: from, departure, guess: guess(arrival, from: from, previous), gapMs: gapMs)
         }
     }
 
@@ -49,11 +50,21 @@ extension Timeline {
         return isAdjacent || isUnseen ? previous.subject : arrival.former
     }
 
-    private static func move(_ arrival: KeptEvent, from: String, _ departure: KeptEvent?, gapMs: Int64?) -> Row {
-        let guess = arrival.former == from && arrival.reason != .forced ? arrival.reason : nil
+    /// The reason for as long as the former owner hasn't given its own.
+    private static func guess(_ arrival: KeptEvent, from: String, _ previous: KeptEvent?) -> Reason {
+        if arrival.reason == .forced { return .unreachable }
+        if arrival.former == from { return arrival.reason ?? .unreachable }
+        // Other nodes record the arrival of an earlier version, which never gives a reason.
+        let isEarlierVersion = previous?.node != from
+        return isEarlierVersion ? .unknown : .unreachable
+    }
+
+    private static func move(
+        _ arrival: KeptEvent, from: String, _ departure: KeptEvent?, guess: Reason, gapMs: Int64?
+    ) -> Row {
         // A fence that reported the end of its main process shows that the machine kept running.
         let known = departure.flatMap { $0.reason == .died && guess == .killed ? nil : $0 }
-        let reason = known?.reason ?? guess ?? .unreachable
+        let reason = known?.reason ?? guess
         var why = "\(from) \(known?.text ?? reason.predicate)"
         if known == nil, reason == .unreachable { why += "; only \(from) can tell why" }
         if arrival.reason == .forced { why += "; \(arrival.subject) \(Reason.forced.predicate)" }
