@@ -27,18 +27,21 @@ let compact = SwiftSetting.unsafeFlags(["-Osize"], .when(configuration: .release
 // `triad import` and `triad demo` never run in a node. Without optimization they compile in a fifth of the time.
 let tool = SwiftSetting.unsafeFlags(["-Onone", "-assert-config", "Release"], .when(configuration: .release))
 
-/// The Markdown files in a folder. SwiftPM warns of files that it doesn't know, and takes no patterns.
+/// The Markdown files in a folder, and the status page's script and style. SwiftPM warns of files that it doesn't know,
+/// and takes no patterns.
 func pages(in folder: String) -> [String] {
     let files = try? FileManager.default.subpathsOfDirectory(atPath: "\(Context.packageDirectory)/\(folder)")
-    return (files ?? []).filter { $0.hasSuffix(".md") }.sorted()
+    return (files ?? []).filter { [".md", ".js", ".css"].contains(where: $0.hasSuffix) }.sorted()
 }
 
 /// The module in a folder of Sources/Node. It may import the modules that it names, and those that they import.
-func node(_ folder: String, on modules: [Target.Dependency], level: SwiftSetting = compact) -> Target {
+func node(
+    _ folder: String, on modules: [Target.Dependency], level: SwiftSetting = compact, plugins: [Target.PluginUsage] = []
+) -> Target {
     let path = "Sources/Node/\(folder)"
     return .target(
         name: "Node\(folder)", dependencies: modules, path: path, exclude: pages(in: path),
-        swiftSettings: strict + [level])
+        swiftSettings: strict + [level], plugins: plugins)
 }
 
 // A release build starts a module when all that it imports is compiled, so every new dependency can lengthen the build.
@@ -57,10 +60,13 @@ let nodeModules = [
     node("Rollout", on: ["NodeAdminAPI", "NodeFence", "NodeScout"]),
     node("Status", on: ["NodeCertificates"]),
     node("Platform", on: ["NodeStatus"]),
-    node("AdminServer", on: ["NodeAdminAPI", "NodeStatus"]),
+    node("Alerts", on: ["NodeStatus"]),
+    node("AdminServer", on: ["NodeAdminAPI", "NodeStatus"], plugins: ["PageFiles"]),
     node("Containers", on: ["NodeAdminAPI", "NodeStatus"]),
-    node("Daemon", on: ["NodeAdminServer", "NodeContainers", "NodeFirewall", "NodePlatform", "NodeRollout"]),
-    node("Commands", on: ["NodeFirewall", "NodePlatform", "NodeRollout"]),
+    node(
+        "Daemon",
+        on: ["NodeAdminServer", "NodeAlerts", "NodeContainers", "NodeFirewall", "NodePlatform", "NodeRollout"]),
+    node("Commands", on: ["NodeAlerts", "NodeFirewall", "NodePlatform", "NodeRollout"]),
     node("DockerAgent", on: ["NodeCommands", "NodeContainers"]),
     node("Import", on: ["NodeConfiguration"], level: tool),
     node("Demo", on: ["NodeStatus"], level: tool),
@@ -103,6 +109,7 @@ let unitTests = [
     tests("Rollout", on: ["NodeRollout", "StatusTestSupport"]),
     tests("Status", on: ["NodeStatus", "ConfigurationTestSupport"]),
     tests("Platform", on: ["NodePlatform"]),
+    tests("Alerts", on: ["NodeAlerts", "ConfigurationTestSupport"]),
     tests("AdminServer", on: ["NodeAdminServer", "NodeCommands", "StatusTestSupport"]),
     tests(
         "Daemon", on: ["NodeDaemon", "NodeDemo", "FenceTestSupport", "StatusTestSupport"],
@@ -130,6 +137,7 @@ let package = Package(
             name: "Proxy", dependencies: ["COpenSSL", "ProxySystem"], exclude: ["System"] + pages(in: "Sources/Proxy"),
             swiftSettings: strict),
         .plugin(name: "Commits", capability: .buildTool(), path: "Sources/Commits"),
+        .plugin(name: "PageFiles", capability: .buildTool(), path: "Sources/PageFiles", exclude: ["embed"]),
         .executableTarget(
             name: "Triad", dependencies: ["NodeCommands", "NodeDaemon", "NodeDemo", "NodeDockerAgent", "NodeImport"],
             swiftSettings: strict + [compact], plugins: ["Commits"]),

@@ -76,19 +76,19 @@ services:
 
   n1:
     <<: *node
-    environment: { TRIAD_CONFIG: /etc/triad/triad.json5, TRIAD_NODE: n1 }
+    environment: { TRIAD_CONFIG: /etc/triad/triad.json5, TRIAD_NODE: n1, TRIAD_WORKERS: "${TRIAD_WORKERS:-}" }
     volumes: ["./cluster:/etc/triad:ro", "keys:/keys:ro", "n1:/var/lib/triad"]
     networks: { lan: { ipv4_address: 10.99.84.11 } }
     ports: ["${TRIAD_PUBLISH:-127.0.0.1}:8084:8084"]
   n2:
     <<: *node
-    environment: { TRIAD_CONFIG: /etc/triad/triad.json5, TRIAD_NODE: n2 }
+    environment: { TRIAD_CONFIG: /etc/triad/triad.json5, TRIAD_NODE: n2, TRIAD_WORKERS: "${TRIAD_WORKERS:-}" }
     volumes: ["./cluster:/etc/triad:ro", "keys:/keys:ro", "n2:/var/lib/triad"]
     networks: { lan: { ipv4_address: 10.99.84.12 } }
     ports: ["${TRIAD_PUBLISH:-127.0.0.1}:8085:8084"]
   n3:
     <<: *node
-    environment: { TRIAD_CONFIG: /etc/triad/triad.json5, TRIAD_NODE: n3 }
+    environment: { TRIAD_CONFIG: /etc/triad/triad.json5, TRIAD_NODE: n3, TRIAD_WORKERS: "${TRIAD_WORKERS:-}" }
     volumes: ["./cluster:/etc/triad:ro", "keys:/keys:ro", "n3:/var/lib/triad"]
     networks: { lan: { ipv4_address: 10.99.84.13 } }
     ports: ["${TRIAD_PUBLISH:-127.0.0.1}:8086:8084"]
@@ -101,7 +101,7 @@ services:
     user: triad
     cap_drop: [ALL]
     logging: { driver: local }
-    command: [load, "http://10.99.84.100/", --rate, "20"]
+    command: [load, "http://10.99.84.100/", --rate, "20", --timeout, 10s]
     depends_on: [n1, n2, n3]
     networks: { lan: { ipv4_address: 10.99.84.30 } }
 

@@ -120,6 +120,14 @@ pid_t clinux_spawn(const char *path, char *const arguments[], char *const enviro
     _exit(127);
 }
 
+void clinux_disable_huge_pages(void) { prctl(PR_SET_THP_DISABLE, 1L, 0L, 0L, 0L); }
+
+int clinux_allowed_processors(void) {
+    // Room for the 8,192 CPUs that a kernel can have.
+    cpu_set_t sets[8];
+    return sched_getaffinity(0, sizeof sets, sets) == 0 ? CPU_COUNT_S(sizeof sets, sets) : 0;
+}
+
 void clinux_precede_workers(void) {
     sched_setscheduler(0, SCHED_OTHER | SCHED_RESET_ON_FORK, &(struct sched_param){0});
     setpriority(PRIO_PROCESS, 0, -10);

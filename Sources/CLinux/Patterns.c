@@ -122,12 +122,14 @@ bool clinux_matcher_run(clinux_matcher *matcher, const clinux_pattern *pattern, 
 
 bool clinux_matcher_is_exhausted(const clinux_matcher *matcher) { return matcher->steps < 0; }
 
-const uint8_t *clinux_matcher_group(const clinux_matcher *matcher, int number, size_t *length) {
+size_t clinux_matcher_group(const clinux_matcher *matcher, int number, size_t *length) {
     *length = 0;
-    if (number < 0 || number >= matcher->pairs) return NULL;
+    if (number < 0 || number >= matcher->pairs) return 0;
     const size_t *pair = pcre2.get_ovector_pointer(matcher->data) + 2 * number;
     // Both offsets of an unset group are SIZE_MAX.
-    if (pair[0] == SIZE_MAX || pair[0] > pair[1]) return NULL;
+    if (pair[0] == SIZE_MAX || pair[0] > pair[1]) return 0;
     *length = pair[1] - pair[0];
-    return matcher->subject + pair[0];
+    return pair[0];
 }
+
+const uint8_t *clinux_matcher_subject(const clinux_matcher *matcher) { return matcher->subject; }

@@ -165,6 +165,8 @@ public struct LogEvent: Equatable, Sendable {
     public let atMs: Int64
     /// The index of the log entry that the event reports, which is the same on all members.
     public internal(set) var entry: UInt64?
+    /// The proposal that made the entry.
+    public internal(set) var request: RequestID?
 
     public init(kind: Kind, text: String, about subject: EventSubject? = nil, atMs: Int64 = 0) {
         (self.kind, self.text, self.subject, self.atMs) = (kind, text, subject, atMs)

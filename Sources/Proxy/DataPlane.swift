@@ -20,9 +20,11 @@ public final class DataPlane: Sendable {
     private let counters: [Counters]
     private let suspicions: SuspicionBox
     private let notices: NoticeBox
+    private let reports: ConnectionReports
     private let budget: DescriptorBudget
     private let log: AccessLog
     private let concurrency: ConcurrencyTable
+    private let balancing: BalancingTable
     let adaptive = AdaptiveTables()
     private let sample = SampleStore()
     private let histories: [HistoryStore]
@@ -37,6 +39,8 @@ public final class DataPlane: Sendable {
         var listenerWatch = ListenerWatch()
         /// The most recently published table.
         var table: ServerTable?
+        /// As in `Mail`.
+        var tableVersion = 0
         var isRunning = false
         var bans = AddressSet.empty
         var forwarded = ForwardedTraffic()
@@ -61,14 +65,18 @@ public final class DataPlane: Sendable {
         do throws(SystemError) {
             suspicions = try SuspicionBox()
             notices = NoticeBox(wake: suspicions.descriptor)
+            reports = ConnectionReports(workers: workers, wake: suspicions.descriptor)
             log = try AccessLog(workers: workers)
             concurrency = ConcurrencyTable(workers: workers)
+            balancing = BalancingTable(concurrency)
             var mailboxes: [Mailbox] = []
             for _ in 0..<workers { mailboxes.append(try Mailbox()) }
             let shares = WorkerShares(
-                suspicions: suspicions, notices: notices, sources: SourceTable(), hash: SourceHash(), log: log,
-                concurrency: concurrency, adaptive: adaptive, passwords: Passwords(),
-                sample: sample, histories: histories,
+                suspicions: suspicions, notices: notices, reports: reports, sources: SourceTable(), hash: SourceHash(),
+                log: log, concurrency: concurrency, balancing: balancing,
+                idleLinks: IdleLinkTable(workers: workers, linksMax: settings.limits.linkSlots),
+                bodyMemory: BodyMemoryTable(bytesMax: settings.limits.bodyMemoryBytes / 4 * max(workers, 4)),
+                adaptive: adaptive, passwords: Passwords(), sample: sample, histories: histories,
                 wakes: mailboxes.map(\.descriptor))
             var counters: [Counters] = []
             var threads: [WorkerThread] = []
@@ -131,11 +139,21 @@ public final class DataPlane: Sendable {
             }
             log.setNames(shared.names)
             log.set(settings.accessLog)
-            for (mailbox, fresh) in zip(mailboxes, shared.slots.settings(forWorkers: mailboxes.count)) {
-                mailbox.post {
-                    $0.replace(fresh)
-                    $0.replace(backends)
-                }
+            let fresh = shared.slots.settings(forWorkers: mailboxes.count)
+            postTables(&shared) { mail, worker in
+                mail.replace(fresh[worker])
+                mail.replace(backends)
+            }
+        }
+    }
+
+    /// Sends new settings or servers to every worker.
+    private func postTables(_ shared: inout Shared, _ change: (inout Mail, _ worker: Int) -> Void) {
+        shared.tableVersion += 1
+        for (worker, mailbox) in mailboxes.enumerated() {
+            mailbox.post {
+                change(&$0, worker)
+                $0.tableVersion = shared.tableVersion
             }
         }
     }
@@ -163,6 +181,8 @@ public final class DataPlane: Sendable {
             shared.reassignments.backends[slot] = System.bootNanoseconds() / 1_000_000
             for block in counters { block.reset(backend: slot) }
             adaptive.handle.reset(backend: slot)
+            balancing.shared.reset(backend: slot)
+            concurrency.limits.forgetSchemeMistakes(backend: slot)
         }
         if !slots.reassignedBackends.isEmpty { sample.table.forget(backends: Set(slots.reassignedBackends)) }
     }
@@ -170,7 +190,9 @@ public final class DataPlane: Sendable {
     /// Gives each server of the current table a slot, and resets the slots that former servers had.
     private func assignServers(_ shared: inout Shared) -> [BackendSlots] {
         let usage = ServerUsage(drainingBackends: shared.slots.drainingBackends(usage)) { [counters] slot in
-            counters.contains { $0.read(.sessions, slot: slot) > 0 || $0.read(.connections, slot: slot) > 0 }
+            // One worker may open a connection and another close it, so only the sum of their gauges means anything.
+            counters.contains { $0.read(.sessions, slot: slot) > 0 }
+                || counters.reduce(0) { $0 + $1.read(.connections, slot: slot) } > 0
         }
         let table = shared.table ?? ServerTable(version: 0, backends: [])
         let backends = shared.servers.entries(of: table, backends: shared.slots.backendSlots, usage: usage)
@@ -231,13 +253,13 @@ public final class DataPlane: Sendable {
             if let last, let changes = shared.servers.changes(from: last, to: table, slotOf: { slots[$0] }) {
                 guard !changes.isEmpty else { return }
                 limitConcurrency(changes.map(\.entry))
-                for mailbox in mailboxes { mailbox.post { $0.add(changes) } }
+                postTables(&shared) { mail, _ in mail.add(changes) }
                 return
             }
             let backends = assignServers(&shared)
             for backend in backends { limitConcurrency(backend.servers) }
             log.setNames(shared.names)
-            for mailbox in mailboxes { mailbox.post { $0.replace(backends) } }
+            postTables(&shared) { mail, _ in mail.replace(backends) }
         }
     }
 
@@ -399,6 +421,8 @@ public final class DataPlane: Sendable {
             block.add(to: &metrics.counted, slot: slot)
             block.add(to: &metrics.latency, slot: slot)
         }
+        // The worker that opened a connection may have been read before it did, and another after closing it.
+        metrics.counted[.connections] = max(metrics.counted[.connections], 0)
         metrics.errorsInRow = concurrency.limits.failures(server: slot)
         metrics.avoidance = adaptive.handle.reportedAvoidance(of: slot, nowMs: nowMs)
         metrics.servesAsLastResort = adaptive.handle.ratings.servesAsLastResort(slot, nowMs: nowMs)
@@ -517,6 +541,15 @@ public final class DataPlane: Sendable {
             }
         }
     }
+
+    /// Makes the workers report the client connections that they accept from now on, except for short ones.
+    public func setReportingConnections(_ isReporting: Bool) {
+        for mailbox in mailboxes { mailbox.post { $0.reportsConnections = isReporting } }
+    }
+
+    /// The oldest reports; call it again until there are none. Then `suspicionDescriptor` becomes readable with the
+    /// next open connection. Reports may be missing, especially of ends. Only one thread may call this.
+    public func drainConnectionReports(limit: Int) -> [ConnectionReport] { reports.drain(limit: limit) }
 
     /// Reopens the access log file by name, after log rotation.
     public func reopenLog() { log.reopen() }

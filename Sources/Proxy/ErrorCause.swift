@@ -159,7 +159,9 @@ public enum ErrorCause: Int, CaseIterable, Sendable, BitwiseCopyable {
         case .connectFailed: "check that it runs and listens on the configured address"
         case .connectTimeout: "check its load and the firewall, or raise timeouts.connect"
         case .serverHandshake: "check its certificate; the node's log has the details"
-        case .serverClosed, .serverAborted: "look for a crash or restart in the server's log"
+        case .serverClosed:
+            "look for a crash or restart in the server's log; if it closes every connection, it may expect HTTPS (`tls` on the backend)"
+        case .serverAborted: "look for a crash or restart in the server's log"
         case .serverTimeout: "find out why it is slow, or raise timeouts.server"
         case .serverDown: "run triad status to see why"
         case .invalidResponse:

@@ -228,8 +228,10 @@ public struct BackendRules: Sendable, Equatable, BitwiseCopyable {
     /// Equal for backends that are configured with the same servers and no rules, so that a request reaches the same
     /// resource through either. nil for a backend with rules.
     public var serversHash: UInt64?
+    /// nil unless another backend reaches one of this backend's servers through guards that this one lacks, or the reverse.
+    public var sharedServers: SharedServers?
 
-    /// Such a body and its head fit into half of `ProxyLimits.workerBodyMemoryBytesMin`.
+    /// Several such bodies fit into the part of `ProxyLimits.bodyMemoryBytes` that is kept for completing bodies.
     public static let bufferedBytesLimit = 16 << 20
 
     public init() {}
@@ -370,9 +372,11 @@ public struct ProxyLimits: Sendable, Equatable {
     var workerPipesMax = ProxyLimits.pipesMax
     /// The interval at which non-empty queues are polled in case a wake-up was lost, in milliseconds.
     var queueTickMs = 20
-    /// The memory for the collected and replayable bodies of all workers. Fixed at startup.
+    /// The memory for the collected and replayable bodies of up to four workers. Each further worker adds a quarter.
+    /// Fixed at startup.
     var bodyMemoryBytes = 256 << 20
-    var workerBodyMemoryBytesMin = 64 << 20
+    /// A client that takes longer for the next `bodyStepBytes` of a collected body may lose its memory to another.
+    var slowBodyMs: UInt64 = 10_000
 
     public init() {}
 
@@ -381,6 +385,9 @@ public struct ProxyLimits: Sendable, Equatable {
 
     /// The most client connections that a worker started with these limits can ever hold.
     public var connectionSlots: Int { min(max(connectionsMax, Self.connectionSlotsMin), 1 << 22) }
+
+    /// One active link per exchange, and as many idle links.
+    var linkSlots: Int { 2 * connectionSlots }
 
     /// Interim responses (1xx) per request. Beyond it: 502. Some servers send 102 every few seconds while they work.
     static let interimsMax = 1_000
@@ -407,13 +414,15 @@ public struct ProxyLimits: Sendable, Equatable {
     /// The hard limit on attempts per request, regardless of `retriesMax`, because an exchange stores the servers that
     /// it tried.
     static let attemptsMax = 8
+    /// A worker reuses a link that has been idle for less than this without looking at the other workers' links.
+    static let recentLinkMs: UInt64 = 100
     /// Large buffers per worker, for bodies that exceed `bufferBytes`. Small buffers are used when none is free.
     static let largeBuffersMax = 32
     static let largeBufferBytes = 256 << 10
-    /// A client that takes longer than `slowBodyMs` for the next `bodyStepBytes` of a collected body may lose its memory
-    /// to another request.
+    /// See `slowBodyMs`.
     static let bodyStepBytes: UInt64 = 64 << 10
-    static let slowBodyMs: UInt64 = 2_000
+    /// A request waits for body memory for this many times `ProxyTimeouts.clientMs`, because other uploads must end first.
+    static let bodyMemoryTimeouts: UInt64 = 10
     /// The interval at which a request that waits for body memory tries again.
     static let bodyMemoryPollMs: UInt64 = 50
     /// Pipes per worker, of `pipeBytes` each, for splicing long streams. A stream is copied when no pipe is free.
@@ -454,6 +463,12 @@ public struct ProxyLimits: Sendable, Equatable {
     static let unwatchedMs: UInt64 = 100
     /// The most unregistered clients; further ones are registered at once. Enough for 80,000 new clients a second.
     static let unwatchedMax = 16_384
+    /// How often a worker reports the new client connections that have been open for at least as long.
+    static let reportTickMs: UInt64 = 20
+    /// The most connections that wait for that; further ones aren't reported. Enough for 400,000 new clients a second.
+    static let youngMax = 16_384
+    /// The most reports of one worker that wait for the control thread.
+    static let reportsMax = 2_048
     /// A lingering close ends when the client closes or has been silent for this long, in milliseconds (RFC 9112, 9.6).
     static let lingerMs: UInt64 = 1_000
     /// Replaces `lingerMs` for a client in the middle of a body, which may read the response only after sending

@@ -16,9 +16,12 @@ enum Commands {
     struct Group {
         let title: String
         let commands: [Subcommand]
+        /// Commands of another group that `triad help` lists first here too.
+        let repeated: [Subcommand]
 
-        init(_ title: String, _ commands: [Subcommand]) {
+        init(_ title: String, repeating repeated: [Subcommand] = [], _ commands: [Subcommand]) {
             self.title = title
+            self.repeated = repeated
             self.commands = commands
         }
     }
@@ -49,7 +52,9 @@ enum Commands {
         Group(
             "Reboot and upgrade machines",
             EvacuateCommands.all + [AdminCommands.handover, RestartCommand.command, DataCheck.command]),
-        Group("Handle an incident", [WatchCommand.command, AdminCommands.retry, AdminCommands.forceLeader]),
+        Group(
+            "Handle an incident", repeating: [EventsCommand.command, RequestsCommand.command],
+            [WatchCommand.command, AdminCommands.retry, AdminCommands.forceLeader]),
         Group("Try Triad out", [Demo.command, Load.command, API.command]),
         Group(
             "Get help",

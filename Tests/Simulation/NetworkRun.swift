@@ -15,7 +15,7 @@ final class NetworkRun {
     }
 
     static let backends = ["api", "pay", "shop"]
-    static let abilities: [Ability] = [.ipv4Route, .ports, .names(bucket: 7)]
+    static let abilities: [Ability] = [.ipv4Route, .ports, .names(bucket: 7), .ipv6Route]
     /// The first backend has most servers, so that the share of servers and the set of backends can disagree.
     static let servers = zip(backends, [5, 1, 2]).flatMap { backend, count in
         (1...count).map { ServerID(backend: backend, server: "\(backend)_\($0)") }
@@ -105,7 +105,7 @@ final class NetworkRun {
         let spared = UInt64(1) << random.below(3)
         func draw(_ chance: UInt64) -> Faults {
             let backends = random.happens(chance) ? random.below(8) & ~spared : 0
-            let abilities = random.happens(chance) ? random.below(8) << 3 : 0
+            let abilities = random.happens(chance) ? random.below(16) << 3 : 0
             return Faults(missed: backends | abilities, isLossy: random.happens(chance))
         }
         faults = faults.map { _ in draw(400) }
@@ -158,10 +158,14 @@ final class NetworkRun {
         guard let leader = world.leader, let member = world.nodes[leader].member else { return nil }
         let own = faults[leader]
         func isAllowed(_ fault: NetworkFault) -> Bool { member.pause(for: fault) == nil }
+        let names: UInt64 = 32
+        let hasIPv4Route = faults.indices.contains { actualFaults(of: $0).missed & 8 == 0 }
+        let ipv6Route: UInt64 = hasIPv4Route ? 64 : 0
+        // The faults that are outages, and then those that clients feel at all.
+        let severities = [~(names | ipv6Route), ~names]
         return faults.indices.first { node in
             let other = faults[node]
-            let names: UInt64 = 32
-            let deciding = own.missed & ~other.missed & ~names != 0 ? ~names : .max
+            let deciding = severities.first { own.missed & ~other.missed & $0 != 0 } ?? .max
             if other.missed & ~own.missed & deciding != 0 { return false }
             let gained = own.missed & ~other.missed & deciding
             if gained & 7 != 0, isAllowed(.missedBackend) { return true }

@@ -41,6 +41,12 @@ int clinux_raise_priority(void);
 /// then each thread's arena keeps the memory of the largest upload that it has parsed.
 void clinux_return_large_blocks(void);
 
+/// Turns transparent huge pages off for this process and its children (PR_SET_THP_DISABLE).
+void clinux_disable_huge_pages(void);
+
+/// The number of CPUs on which this thread may run; 0 if that is unknown.
+int clinux_allowed_processors(void);
+
 /// Sends this process `signal` when the thread that made it ends (PR_SET_PDEATHSIG).
 int clinux_die_with_parent(int signal);
 

@@ -35,7 +35,9 @@ void clinux_matcher_allow(clinux_matcher *matcher, int64_t steps);
 bool clinux_matcher_run(clinux_matcher *matcher, const clinux_pattern *pattern, const void *subject, size_t length);
 /// Whether a match was abandoned since `clinux_matcher_allow`, because it hit a limit or its subject was invalid.
 bool clinux_matcher_is_exhausted(const clinux_matcher *matcher);
-/// A group of the last successful match, as a part of its subject. The length is 0 for a group that took no part.
-const uint8_t *clinux_matcher_group(const clinux_matcher *matcher, int number, size_t *length);
+/// The offset of a group in the subject of the last successful match. Offset and length are 0 for a group that took no part.
+size_t clinux_matcher_group(const clinux_matcher *matcher, int number, size_t *length);
+/// The bytes of the last subject.
+const uint8_t *clinux_matcher_subject(const clinux_matcher *matcher);
 
 #endif

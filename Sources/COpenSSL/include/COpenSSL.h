@@ -22,6 +22,7 @@ typedef struct bio_method_st BIO_METHOD;
 typedef struct x509_st X509;
 typedef struct X509_crl_st X509_CRL;
 typedef struct x509_revoked_st X509_REVOKED;
+typedef struct X509_extension_st X509_EXTENSION;
 typedef struct CMS_ContentInfo_st CMS_ContentInfo;
 typedef struct PKCS12_st PKCS12;
 typedef struct X509_name_st X509_NAME;
@@ -180,7 +181,6 @@ typedef struct stack_st_GENERAL_NAME GENERAL_NAMES;
     F(crypto, EVP_PKEY *, X509_get0_pubkey, (const X509 *certificate), (certificate)) \
     F(crypto, uint32_t, X509_get_key_usage, (X509 *certificate), (certificate)) \
     F(crypto, uint32_t, X509_get_extended_key_usage, (X509 *certificate), (certificate)) \
-    F(crypto, int, X509_get_ext_by_NID, (const X509 *certificate, int kind, int after), (certificate, kind, after)) \
     F(crypto, void *, X509_get_ext_d2i, (const X509 *certificate, int kind, int *is_critical, int *index), \
       (certificate, kind, is_critical, index)) \
     F(crypto, void *, GENERAL_NAME_get0_value, (const GENERAL_NAME *name, int *kind), (name, kind)) \
@@ -222,6 +222,10 @@ typedef struct stack_st_GENERAL_NAME GENERAL_NAMES;
     F(crypto, X509_NAME *, X509_CRL_get_issuer, (const X509_CRL *list), (list)) \
     F(crypto, const ASN1_TIME *, X509_CRL_get0_lastUpdate, (const X509_CRL *list), (list)) \
     F(crypto, const ASN1_TIME *, X509_CRL_get0_nextUpdate, (const X509_CRL *list), (list)) \
+    F(crypto, int, X509_CRL_verify, (X509_CRL *list, EVP_PKEY *key), (list, key)) \
+    F(crypto, int, X509_CRL_get_ext_by_NID, (const X509_CRL *list, int kind, int after), (list, kind, after)) \
+    F(crypto, X509_EXTENSION *, X509_CRL_get_ext, (const X509_CRL *list, int index), (list, index)) \
+    F(crypto, ASN1_STRING *, X509_EXTENSION_get_data, (X509_EXTENSION *extension), (extension)) \
     F(crypto, int, X509_CRL_digest, \
       (const X509_CRL *list, const EVP_MD *digest, unsigned char *bytes, unsigned int *length), \
       (list, digest, bytes, length)) \
@@ -335,7 +339,8 @@ typedef struct stack_st_GENERAL_NAME GENERAL_NAMES;
     C(SSL_R_NO_SUITABLE_SIGNATURE_ALGORITHM, 118) C(SSL_R_NO_SUITABLE_GROUPS, 295) \
     C(BIO_FLAGS_READ, 1) C(BIO_FLAGS_SHOULD_RETRY, 8) C(BIO_TYPE_SOURCE_SINK, 0x400) \
     C(BIO_CTRL_FLUSH, 11) \
-    C(NID_commonName, 13) C(NID_subject_alt_name, 85) C(NID_info_access, 177) C(GEN_DNS, 2) C(GEN_IPADD, 7) \
+    C(NID_commonName, 13) C(NID_subject_alt_name, 85) C(NID_authority_key_identifier, 90) C(GEN_DNS, 2) \
+    C(GEN_IPADD, 7) \
     C(EVP_PKEY_RSA, 6) C(EVP_PKEY_EC, 408) C(EVP_PKEY_ED25519, 1087) C(EVP_PKEY_X25519, 1034) \
     C(EVP_CTRL_AEAD_GET_TAG, 0x10) C(EVP_CTRL_AEAD_SET_TAG, 0x11) \
     C(KU_DIGITAL_SIGNATURE, 0x80) C(XKU_SSL_SERVER, 1) C(XKU_SSL_CLIENT, 2) C(XKU_SGC, 0x10) C(XKU_ANYEKU, 0x100) \

@@ -30,9 +30,6 @@ enum Need: Comparable, Sendable {
         case .backend: .missedBackend
         }
     }
-
-    /// Clients don't suffer yet: a member that can't resolve host names keeps using their last addresses.
-    var isMinor: Bool { if case .ability(.names) = self { true } else { false } }
 }
 
 struct Gaps: Sendable {
@@ -50,6 +47,15 @@ struct Gaps: Sendable {
         init(isMet: Bool?) { self = isMet == nil ? .unknown : isMet == true ? .met : .missed }
     }
 
+    /// How much clients suffer if the owner misses a need.
+    private enum Severity: Comparable {
+        /// Not yet: a member that can't resolve host names keeps using their last addresses.
+        case latent
+        /// Clients behind a router can't connect over IPv6, but can fall back to IPv4.
+        case partial
+        case outage
+    }
+
     private struct Gap: Sendable {
         let need: Need
         let result: Result
@@ -59,6 +65,9 @@ struct Gaps: Sendable {
 
     /// By member index, each sorted by need.
     private var gaps = [[Gap]](repeating: [], count: Limits.memberSlotsMax)
+
+    /// Some member has a route to clients for an IPv4 VIP.
+    var hasIPv4Route = false
 
     /// Adds a need. Call it in the order of the needs.
     /// - Parameters:
@@ -93,12 +102,12 @@ struct Gaps: Sendable {
         missed(by: member, now: now).filter { gap(of: other, $0) == nil }
     }
 
-    /// The gaps that decide whether a member should replace `leader`. Its minor ones don't, if it would end a major one.
+    /// The gaps that decide whether a member should replace `leader`. Its lesser ones don't, if it would end a more severe one.
     func deciding(for member: MemberID, against leader: MemberID, now: Instant) -> Gaps {
-        if missed(by: leader, unlike: member, now: now).allSatisfy(\.isMinor) { return self }
+        guard let worst = missed(by: leader, unlike: member, now: now).map(severity).max() else { return self }
         var rest = self
-        rest.gaps[member.index].removeAll(where: \.need.isMinor)
-        rest.gaps[leader.index].removeAll { $0.need.isMinor && gap(of: member, $0.need) != nil }
+        rest.gaps[member.index].removeAll { severity(of: $0.need) < worst }
+        rest.gaps[leader.index].removeAll { severity(of: $0.need) < worst && gap(of: member, $0.need) != nil }
         return rest
     }
 
@@ -113,6 +122,14 @@ struct Gaps: Sendable {
     /// Clients would lose nothing if the member took over from `other`.
     func canReplace(_ other: MemberID, with member: MemberID) -> Bool {
         gaps[member.index].allSatisfy { $0.result == .unknown || gap(of: other, $0.need) != nil }
+    }
+
+    private func severity(of need: Need) -> Severity {
+        switch need {
+        case .ability(.names): .latent
+        case .ability(.ipv6Route), .ability(.ipv6NextHop): hasIPv4Route ? .partial : .outage
+        default: .outage
+        }
     }
 
     private func gap(of member: MemberID, _ need: Need) -> Gap? {

@@ -11,7 +11,7 @@
 // Better owners. A member can't serve clients if its fence or interface fails, it is off the VIP's link, or it is a
 // witness. Such a member campaigns only if no member that can serve clients is elected within `deference`.
 // A member that fails its leadership checks or can't use the agreed revision waits likewise. One that lacks some of the
-// kernel's flows waits one election timeout for an equally good member that has more.
+// kernel's flows, a route or a backend waits one election timeout for an equally good member that has more.
 
 extension Member {
     /// How long a member that can't serve clients waits for a better one to be elected.
@@ -150,9 +150,15 @@ extension Member {
                 return nil
             }
             if ownerGrade(of: peer) > mine { return Self.deference }
-            let knowsMore = ownerGrade(of: peer) == mine && fitness.informed.better.contains(peer)
-            return knowsMore ? timing.electionTimeoutMax : nil
+            let isAhead = fitness.informed.better.contains(peer) || hasFewerGaps(peer, now: now)
+            return isAhead && ownerGrade(of: peer) == mine ? timing.electionTimeoutMax : nil
         }.max()
+    }
+
+    /// The peer can do all that this member can, and more. The kernel's flows matter more, because a handover can't restore them.
+    private func hasFewerGaps(_ peer: MemberID, now: Instant) -> Bool {
+        !fitness.gaps.missed(by: me, unlike: peer, now: now).isEmpty && fitness.gaps.canReplace(me, with: peer)
+            && !fitness.informed.worse.contains(peer)
     }
 }
 

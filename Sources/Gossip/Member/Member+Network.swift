@@ -11,7 +11,7 @@ extension Member {
     }
 
     /// The abilities that this member lacks, and that `other` has, or any other member if it is nil. Sorted, and with at most
-    /// one of the buckets of names. Those are omitted if `other` lacks something more important.
+    /// one of the buckets of names. An ability is omitted if `other` lacks something more important.
     public func missingAbilities(of member: MemberID, unlike other: MemberID? = nil, now: Instant) -> [Ability] {
         let gaps = other.map { fitness.gaps.deciding(for: member, against: $0, now: now) } ?? fitness.gaps
         let needs = other.map { gaps.missed(by: member, unlike: $0, now: now) } ?? gaps.missed(by: member, now: now)
@@ -48,6 +48,7 @@ extension Member {
         }
         let members = places.map { survey.members[$0] }
         var gaps = Gaps()
+        gaps.hasIPv4Route = members.contains { fitness.abilities[$0.index][.ipv4Route] == true }
         for ability in Ability.all where members.contains(where: { fitness.abilities[$0.index][ability] == false }) {
             let results = members.map { Gaps.Result(isMet: fitness.abilities[$0.index][ability]) }
             let confirmAt = now.advanced(by: ability.skew)

@@ -333,6 +333,7 @@ public struct Member: Sendable {
     mutating func logEntry(_ kind: LogEvent.Kind, _ text: String, about subject: EventSubject? = nil, atMs: Int64 = 0) {
         var event = LogEvent(kind: kind, text: text, about: subject, atMs: atMs)
         event.entry = appliedIndex
+        event.request = log[appliedIndex]?.request
         emit(.log(event))
     }
 

@@ -9,6 +9,8 @@ package struct RequestOrigin: Sendable, Equatable {
     package let isTLS: Bool
     /// A header shows that the request came through a proxy.
     package var isForwarded = false
+    /// The name that the client gives itself; may be empty.
+    package var user = ""
 
     package init(client: SocketAddress, server: SocketAddress?, isTLS: Bool) {
         (self.client, self.server, self.isTLS) = (client, server, isTLS)
@@ -16,4 +18,11 @@ package struct RequestOrigin: Sendable, Equatable {
 
     /// The source address is this machine's. That proves little, since a frontend or a NAT rule may have passed the request on.
     package var hasMachineAddress: Bool { client.isLoopback || server?.hasSameHost(as: client) == true }
+
+    package var author: String { Self.author(user, at: hasMachineAddress ? "" : client.host) }
+
+    /// For example `anna (10.0.0.9)`. The address of a local request is empty.
+    package static func author(_ user: String, at address: String) -> String {
+        address.isEmpty ? user : "\(user.isEmpty ? "an operator" : user) (\(address))"
+    }
 }

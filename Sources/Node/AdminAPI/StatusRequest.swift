@@ -29,6 +29,8 @@ package struct StatusRequest: Sendable, Equatable {
     package var isForwarded = false
     /// A web page may have caused the request.
     package var isBrowser = false
+    /// The From field.
+    package var user = ""
 
     package enum Outcome: Equatable {
         /// The head isn't whole.
@@ -110,6 +112,7 @@ private struct Head {
     var expectsContinue = false
     var query = ""
     var userAgent = ""
+    var user = ""
     /// The names of all fields, in lower case.
     var names: Set<String> = []
 
@@ -151,6 +154,7 @@ private struct Head {
         names.insert(name)
         switch name {
         case "user-agent": userAgent = value
+        case "from": user = value
         case "host":
             if host != nil { return StatusRequest.malformed("two Host fields") }
             host = value
@@ -195,7 +199,7 @@ private struct Head {
             body: isLong ? [] : Array(bytes.part(bodyStart, count: length)), uploadBytes: isLong ? length : 0,
             expectsContinue: expectsContinue, query: query,
             isForwarded: names.contains { $0.hasPrefix("x-forwarded-") || Self.forwardingFields.contains($0) },
-            isBrowser: isBrowser)
+            isBrowser: isBrowser, user: user)
         return .request(request, bytes: whole)
     }
 

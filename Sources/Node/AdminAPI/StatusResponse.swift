@@ -9,9 +9,11 @@ package struct AdminTicket: Hashable, Sendable {
     package let generation: UInt32
     /// The limits of the request's token; nil for the admin token.
     package let scope: TokenScope?
+    /// Empty if it is unknown.
+    package let author: String
 
-    package init(slot: Int, generation: UInt32, scope: TokenScope? = nil) {
-        (self.slot, self.generation, self.scope) = (slot, generation, scope)
+    package init(slot: Int, generation: UInt32, scope: TokenScope? = nil, author: String = "") {
+        (self.slot, self.generation, self.scope, self.author) = (slot, generation, scope, author)
     }
 }
 

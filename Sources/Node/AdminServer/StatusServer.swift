@@ -447,6 +447,7 @@ package final class StatusServer {
             return prepare(slot, StatusResponse(200, challenges.issue(now: now)), now: now)
         }
         connections[slot].origin?.isForwarded = request.isForwarded
+        connections[slot].origin?.user = String(request.user.cut(toBytes: 64))
         connections[slot].caller = caller
         if request.uploadBytes == 0 { return route(slot, request, SHA256.digest(request.body), now: now) }
         if case .reply(let response) = StatusRoute(request, access, caller: caller) {
@@ -520,7 +521,9 @@ package final class StatusServer {
     }
 
     private func ticket(_ slot: Int) -> AdminTicket {
-        AdminTicket(slot: slot, generation: connections[slot].generation, scope: connections[slot].caller.scope)
+        AdminTicket(
+            slot: slot, generation: connections[slot].generation, scope: connections[slot].caller.scope,
+            author: connections[slot].origin?.author ?? "")
     }
 
     private func refuse(_ slot: Int, status: Int, text: String, now: UInt64) {

@@ -38,19 +38,11 @@ package enum CertificateOperation: Sendable, Equatable {
         } catch { return Edit(status: 503, text: error.description) }
     }
 
-    /// Why `certificate` must not take over from the one that serves its names; nil if it may.
+    /// The certificate that serves the names of `certificate` now.
     /// - Parameter served: in the order in which clients get them.
-    private static func flaw(of certificate: TLSCertificate, replacing served: [TLSCertificate], now: Int) -> String? {
-        let former =
-            served.first { $0.names.contains(where: certificate.names.contains) }
+    private static func predecessor(of certificate: TLSCertificate, in served: [TLSCertificate]) -> TLSCertificate? {
+        served.first { $0.names.contains(where: certificate.names.contains) }
             ?? served.first { former in certificate.names.contains { KeptCertificates.has($0, Set(former.names)) } }
-        guard let former else { return nil }
-        if let flaw = certificate.regression(from: former, now: now) { return flaw }
-        // The command is the consent to a self-signed certificate, for which the operator has no other remedy.
-        guard let doubt = certificate.doubt(replacing: former, now: now), case .unknownIssuer = doubt else {
-            return nil
-        }
-        return doubt.description
     }
 
     private static func add(
@@ -62,7 +54,8 @@ package enum CertificateOperation: Sendable, Equatable {
         } catch { return Edit(status: 409, text: error.description) }
         let now = Int(wallMs / 1_000)
         if let objection = certificate.objection(now: now) { return Edit(status: 409, text: objection) }
-        if let flaw = flaw(of: certificate, replacing: state.certificates.map(\.certificate) + files, now: now) {
+        let former = predecessor(of: certificate, in: state.certificates.map(\.certificate) + files)
+        if let former, let flaw = certificate.regression(from: former, now: now) {
             return Edit(status: 409, text: "\(certificate.file): \(flaw)")
         }
         // The ID includes the key type, so that RSA and ECDSA certificates for the same names can coexist.
@@ -73,7 +66,11 @@ package enum CertificateOperation: Sendable, Equatable {
         }
         let agreed = AgreedCertificate(names: certificate.names, directory: "", pem: certificate.pem)
         let (name, names) = (AgreedCertificate.name(of: id), certificate.names.joined(separator: ", "))
-        let subject = "the certificate for \(names), valid until \(certificate.lastDay)"
+        var subject = "the certificate for \(names), valid until \(certificate.lastDay)"
+        // The command itself is the operator's consent.
+        if let former, let doubt = certificate.doubt(replacing: former, now: now), case .unknownIssuer = doubt {
+            subject += "\nwarning: \(doubt), unless clients trust it directly"
+        }
         return Edit(
             changes: [try DocumentChange(name, agreed.bytes, replacing: state.revisions[name] ?? 0, sealedBy: vault)],
             text: "done: all live nodes have \(subject)",

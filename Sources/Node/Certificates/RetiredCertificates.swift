@@ -1,6 +1,6 @@
 // RetiredCertificates: the certificates that may expire without a warning. An ACME certificate that the configuration no
 // longer orders is served until it expires, which matters only if a frontend still routes one of its names. No
-// certificate's expiry matters for the names that a wildcard certificate takes over. Pure.
+// certificate's expiry matters for the names that another certificate takes over. Pure.
 
 package import NodeConfiguration
 import Proxy
@@ -41,16 +41,13 @@ package struct RetiredCertificates {
                 (own.certificates + configuration.agreedCertificates).contains(where: { $0.isDue(now: now) })
             else { continue }
             let presented = options.settings(own, with: configuration.agreedCertificates).certificates
-            let wildcards = WildcardCertificates(presented)
+            let schedule = CertificateSchedule(presented)
             for certificate in presented where certificate.isDue(now: now) && !certificate.names.isEmpty {
                 let expiry = certificate.validUntil
                 // Clients get the certificate until it expires, even if they reject it.
                 let isRejected = now < expiry && certificate.objection(now: now) != nil
                 exposed[certificate.fingerprint, default: []] += certificate.names.filter { name in
-                    guard !isRejected, let successor = wildcards.successor(for: name, after: expiry) else {
-                        return true
-                    }
-                    return successor.from > max(now, expiry)
+                    isRejected || !certificate.hasSuccessor(for: name, in: schedule, at: max(now, expiry))
                 }
             }
         }
@@ -65,5 +62,15 @@ package struct RetiredCertificates {
         for route in frontend.routes { hosts.append(route.sni ?? route.host ?? "*") }
         if !frontend.backendName.isEmpty { hosts.append("*") }
         return hosts
+    }
+}
+
+extension TLSCertificate {
+    /// - Parameter time: when this certificate has expired.
+    fileprivate func hasSuccessor(for name: String, in schedule: CertificateSchedule, at time: Int) -> Bool {
+        let served = schedule.served(for: name, at: time)
+        guard served.allSatisfy({ $0.objection(now: time) == nil }) else { return false }
+        // A companion with another key type leaves out the clients that need this one.
+        return served.contains { $0.keyKind == keyKind || !$0.names.contains(name) }
     }
 }

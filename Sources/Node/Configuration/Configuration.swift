@@ -45,6 +45,7 @@ package struct Configuration: Sendable, Equatable {
     package var log = LogSection()
     /// The command to run on events; nil if there is none.
     package var notify: [NotifySection] = []
+    package var alerts: AlertsSection?
     /// 16 hex digits of a SHA-256 over the content, equal on nodes with the same configuration. Comments, spacing, key
     /// order, secrets and per-machine values (`data`, `workers`) don't count.
     package var digest = ""
@@ -134,7 +135,7 @@ extension Configuration {
             "When the leader hands over to a healthier or preferred node.", onChange: .trial)
         Key(
             "workers", optional: \.workers, .number(1...ConfigurationReader.Bound.workers, "a number of threads"),
-            "The number of threads that forward traffic. By default one per core. `TRIAD_WORKERS` overrides it.",
+            "The number of threads that forward traffic. By default one per core that the node's CPU affinity and quota allow. `TRIAD_WORKERS` overrides it.",
             onChange: .harmless
         ).ownToNode.afterRestart
         Key("timeouts", object: \.timeouts, Timeouts.keyTable, "Timeouts for clients and servers.", onChange: .canary)
@@ -147,6 +148,10 @@ extension Configuration {
             "notify", \.notify, .notifications,
             "A command to run on events such as a failover, or a list of commands for different events.",
             onChange: .trial)
+        Key(
+            "alerts", optionalObject: \.alerts, AlertsSection.keyTable,
+            "Sends a message by mail or chat when a problem begins or ends. Off by default.", onChange: .untested,
+            read: { $1.alerts($0) }, digested: AlertsSection.digested)
         Key(
             ConfigurationSchema.key, elsewhere: "URL",
             "Tells your editor where the JSON Schema of this file is, such as `\"/usr/share/triad/schema.json\"`. Triad ignores the value.",
@@ -197,6 +202,10 @@ package struct ConfigurationProblems: Error, Sendable, Equatable, CustomStringCo
     }
 }
 
+extension ConfigurationProblems {
+    package init(_ errors: [ConfigurationError]) { self.init(all: errors) }
+}
+
 /// The text and files that a configuration was read from. All values compare equal: the source isn't part of its
 /// meaning.
 package struct ConfigurationSource: Sendable, Equatable {
@@ -207,8 +216,8 @@ package struct ConfigurationSource: Sendable, Equatable {
     package var readPath: String?
     /// The files and directories that contain certificates, keys and CAs.
     package var files: [FileState] = []
-    /// The paths of each certificate and its key, or of a directory of certificates, as the keys pair them.
-    var certificateEntries: Set<[String]> = []
+    /// The certificates and CAs that the settings use.
+    package internal(set) var certificates = CertificateSet()
     /// Every file that a key names.
     package var namedFiles: [NamedFile] = []
     package var addressFiles: [AddressFile] = []
@@ -216,9 +225,8 @@ package struct ConfigurationSource: Sendable, Equatable {
     package var hiddenPaths: [String: [String]] = [:]
     /// The named files that `FileGuard` warns about.
     var misplacedFiles: [NamedFile] = []
-    /// Why some certificates in these files were rejected (`KeptCertificates`); nil if all are in use.
-    package var certificateProblem: String?
-    package internal(set) var awaitingConsent = FilesAwaitingConsent()
+    /// The files whose content isn't among `certificates`.
+    package var heldBack = HeldBackCertificates()
 
     package static func == (left: ConfigurationSource, right: ConfigurationSource) -> Bool { true }
 }

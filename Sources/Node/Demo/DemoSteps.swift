@@ -26,10 +26,15 @@ final class DemoSteps {
     private let isRoot: Bool
     private var fresh: LabLoad?
     private var kept: LabLoad?
+    private var clientsStartedAt: UInt64 = 0
+    /// The results of the clients that have been stopped.
+    private var finished: [LoadResult] = []
     private var connection: DemoConnection?
 
     private static let freshRate = 200
     private static let keptRate = 50
+    /// The clients wait as a visitor would, so that TCP can retransmit.
+    private static let timeout = "10s"
 
     private var lab: Lab { cluster.lab }
 
@@ -59,12 +64,31 @@ final class DemoSteps {
 
     func run() throws {
         try begin()
+        try startClients()
         for step in scenario { try perform(step()) }
-        guard let fresh, let kept else { return }
-        let new = try cluster.stop(fresh)
-        let ended = try cluster.stop(kept)
         try freezeAPI()
-        try end(new: new, kept: ended)
+        try end()
+    }
+
+    // MARK: the clients
+
+    private func startClients() throws {
+        let timeout = ["--timeout", Self.timeout]
+        clientsStartedAt = System.bootNanoseconds()
+        fresh = try cluster.startLoad("new", rate: Self.freshRate, newConnections: true, more: timeout)
+        kept = try cluster.startLoad("kept", rate: Self.keptRate, newConnections: false, more: timeout)
+        try lab.wait("the clients receive their first responses") { [fresh, kept] in
+            [fresh, kept].allSatisfy { ($0?.results().count ?? 0) >= Self.keptRate / 4 }
+        }
+    }
+
+    /// Each step has its own clients, because only a client's end shows that none of its requests still hangs.
+    private func stopClients(replacing: Bool) throws -> (fresh: [LoadResult], kept: [LoadResult]) {
+        guard let fresh, let kept else { return ([], []) }
+        if replacing { try startClients() }
+        let results = (fresh: try cluster.stop(fresh), kept: try cluster.stop(kept))
+        finished += results.fresh + results.kept
+        return results
     }
 
     // MARK: the steps
@@ -76,7 +100,8 @@ final class DemoSteps {
             \(bold("Triad demo"))  three nodes, one virtual IP, five of nine APIs, all on this machine
               nodes        \(nodes)
               VIP          \(lab.network.vip), fencing \(cluster.options.fencing)
-              clients      \(Self.freshRate) requests/s on new connections, \(Self.keptRate)/s on 8 keep-alive connections; timeout 250ms
+              clients      \(Self.freshRate) requests/s on new connections, \(Self.keptRate)/s on 8 keep-alive connections
+              a request    is delayed if it takes over 250ms, and lost if it fails or takes over \(Self.timeout)
 
 
             """)
@@ -86,8 +111,6 @@ final class DemoSteps {
         let owned = Double(System.bootNanoseconds() - start) / 1e6
         try cluster.waitUntilSettled()
         let settled = Double(System.bootNanoseconds() - start) / 1e6
-        fresh = try cluster.startLoad("new", rate: Self.freshRate, newConnections: true)
-        kept = try cluster.startLoad("kept", rate: Self.keptRate, newConnections: false)
         say("start of all nodes")
         line("VIP", "\(owner) acquired it after \(DemoWindow.ms(owned))")
         if cluster.options.mayBeGated {
@@ -113,14 +136,12 @@ final class DemoSteps {
         }
         line("state", "agreed on all nodes after \(DemoWindow.ms(settled)): API 1 to 5 up, 6 to 9 down")
         LabSystem.say("\n")
-        let fresh = fresh
-        try lab.wait("the client receives its first responses") { (fresh?.results().count ?? 0) >= Self.freshRate / 2 }
     }
 
     private func killLeader() throws -> Step {
         let leader = try cluster.waitForOwner()
         return Step(
-            title: "kill -9 of the leader's main process (\(leader))", usually: "an outage of 10ms",
+            title: "kill -9 of the leader's main process (\(leader))", usually: "10ms without a VIP owner",
             allowance: .init(outageMs: 50, keptMayFail: true)
         ) { [cluster] in
             try cluster.killMain(leader)
@@ -140,7 +161,7 @@ final class DemoSteps {
         let isSoon = trusts || cluster.isGated
         return Step(
             title: "crash of the leader (\(leader)): all its processes killed, its link down",
-            usually: isSoon ? "an outage of 250ms" : "an outage of 1.3s",
+            usually: "\(isSoon ? "250ms" : "1.3s") without a VIP owner; TCP repeats a connection attempt after 1s",
             // In `trust` mode the crashed node keeps the VIP until its one-second lifetime expires in the kernel.
             allowance: .init(outageMs: isSoon ? 350 : 1500, keptMayFail: true, overlapMs: trusts ? 1100 : 0)
         ) { [cluster] in
@@ -208,49 +229,43 @@ final class DemoSteps {
         }
     }
 
-    /// This step has a client of its own, because a hang can't be told from a slow response within 250ms.
+    /// Requests may be delayed in this step, because a hang can't be told from a slow response at once.
     private func freezeAPI() throws {
         let title = "API 2 freezes, and its port stays open"
         let from = System.bootNanoseconds()
-        let client = try cluster.startLoad(
-            "patient", rate: Self.freshRate, newConnections: true, more: ["--timeout", "5000"])
-        try lab.wait("the client receives its first responses") { client.results().count >= Self.freshRate / 2 }
         try cluster.signalAPI(2, SIGSTOP)
         let took = try cluster.waitForAgreement("API 2 down") { $0.health("api_2") == "down" }
-        // The client's log has a request that still hangs only after its timeout.
-        let end = System.bootNanoseconds() + 5_000_000_000
-        try lab.wait("the last requests have ended") { System.bootNanoseconds() >= end }
-        let results = try cluster.stop(client)
+        let results = try stopClients(replacing: false)
         try cluster.signalAPI(2, SIGCONT)
-        let failed = results.count { !$0.outcome.isSuccess }
-        let times = results.map { Double($0.end - $0.start) / 1e6 }
+        let new = results.fresh.filter { $0.end >= from }
+        let reused = results.kept.filter { $0.end >= from && $0.outcome != .dropped }
+        let lost = (new + reused).filter { !$0.outcome.isSuccess }
+        failures.append((number, lost))
         say(title)
-        line("client", "\(failed) of \(results.count) requests failed, with a timeout of 5s")
-        line("delayed", "\(times.count { $0 > 250 }) took over 250ms, the slowest \(DemoWindow.ms(times.max() ?? 0))")
+        line("client", DemoWindow.describe(new))
+        line("keep-alive", DemoWindow.describe(reused))
         line("state", "the health checks agree that API 2 is down after \(DemoWindow.ms(took))")
         line("typical", "adaptive balancing avoids the server after 100ms, and moves the requests that wait for it")
         LabSystem.say("\n")
         var verdict = DemoWindow.Verdict()
         verdict.add(
-            missed: failed == 0 ? [] : ["\(DemoWindow.counted(failed, "request")) failed"],
-            isBusy: HiccupMeter.shared.wasBusy(from: from, to: System.bootNanoseconds()))
-        promises.append(("\(title): no request fails", verdict))
+            missed: lost.isEmpty ? [] : ["\(DemoWindow.counted(lost.count, "request")) got lost"],
+            isBusy: HiccupMeter.shared.wasBusy(from: clientsStartedAt, to: System.bootNanoseconds()))
+        promises.append(("\(title): no request is lost", verdict))
     }
 
-    private func end(new: [LoadResult], kept ended: [LoadResult]) throws {
-        let old = ended.filter { $0.outcome != .dropped }
-        let failed = (new + old).filter { !$0.outcome.isSuccess }
+    private func end() throws {
+        let requests = finished.filter { $0.outcome != .dropped }
+        let failed = requests.filter { !$0.outcome.isSuccess }
         let record = try lab.ownership()
         LabSystem.say(bold("summary") + "\n")
-        line(
-            "requests",
-            "\(new.count + old.count): \(new.count) on new connections, \(old.count) on keep-alive connections")
+        line("clients", DemoWindow.describe(requests))
         let parts = failures.filter { !$0.requests.isEmpty }.map { "\($0.requests.count) in step \($0.step)" }
         let outside = failed.filter { request in !failures.contains { $0.requests.contains(request) } }
         let list = (parts + (outside.isEmpty ? [] : ["\(outside.count) outside the steps"])).listed
-        line("failed", "\(failed.count)\(list.isEmpty ? "" : ": \(list)")")
-        if ended.count > old.count {
-            let closed = DemoWindow.counted(ended.count - old.count, "idle keep-alive connection")
+        if !failed.isEmpty { line("lost", list) }
+        if finished.count > requests.count {
+            let closed = DemoWindow.counted(finished.count - requests.count, "idle keep-alive connection")
             line("reopened", "\(closed) that ended with a killed node; no request was lost there")
         }
         line("VIP", "moved in step \(moves.map(String.init).listed)")
@@ -260,8 +275,8 @@ final class DemoSteps {
             ? [] : ["violated \(DemoWindow.counted(record.overlaps.count, "time"))"]
         promises.append(("two nodes never own the VIP at the same time", DemoWindow.Verdict(broken: overlaps)))
         let causes = Set(outside.map(\.outcome.name)).sorted().listed
-        let unexplained = "\(DemoWindow.counted(outside.count, "request")) failed (\(causes))"
-        self.record("no request fails outside the steps", missed: outside.isEmpty ? [] : [unexplained])
+        let unexplained = "\(DemoWindow.counted(outside.count, "request")) got lost (\(causes))"
+        self.record("no request is lost outside the steps", missed: outside.isEmpty ? [] : [unexplained])
         for (text, verdict) in promises {
             let details = (verdict.broken + verdict.unmeasured).map { "          \($0)\n" }.joined()
             LabSystem.say("  \(sign(of: verdict))  \(text)\n\(details)")
@@ -291,6 +306,7 @@ final class DemoSteps {
     // MARK: one step
 
     private func perform(_ step: Step) throws {
+        let loadedSince = clientsStartedAt
         let from = System.bootNanoseconds()
         try step.act()
         let state = try step.recover()
@@ -298,27 +314,26 @@ final class DemoSteps {
         let end = max(from + UInt64(secondsPerStep * 1e9), System.bootNanoseconds() + 500_000_000)
         try lab.wait("the step's time is over", seconds: secondsPerStep + 5) { System.bootNanoseconds() >= end }
         let to = System.bootNanoseconds()
-        // After one client timeout, every request that started in the window has ended.
-        try lab.wait("the last requests have ended") { System.bootNanoseconds() >= to + 300_000_000 }
-        let window = DemoWindow(
-            from: from, to: to, ownership: try lab.ownership(), fresh: fresh?.results() ?? [],
-            kept: kept?.results() ?? [])
+        // The clients may take long to end, and a move in that time is not this step's.
+        let ownership = try lab.ownership()
+        let results = try stopClients(replacing: true)
+        let window = DemoWindow(from: from, to: to, ownership: ownership, fresh: results.fresh, kept: results.kept)
         let movedAt = window.takenAt.map { $0 + 50_000_000 } ?? to
         let stallMs = HiccupMeter.shared.stalledMs(from: from, to: movedAt)
         if let owner = window.ownerAfter, owner != window.ownerBefore { moves.append(number) }
         failures.append((number, (window.fresh + window.kept).filter { !$0.outcome.isSuccess }))
-        let isBusy = HiccupMeter.shared.wasBusy(from: from, to: System.bootNanoseconds())
+        let isBusy = HiccupMeter.shared.wasBusy(from: loadedSince, to: System.bootNanoseconds())
         // Long stalls would stretch the limits until any outage counts as held.
         let allowance = isBusy ? step.allowance : step.allowance.stretched(stalledMs: stallMs)
-        let verdict = window.verdict(allowance, isBusy: isBusy)
+        let verdict = window.countingDelays.verdict(allowance, isBusy: isBusy)
         say(step.title)
         line("VIP", window.moves)
         let overlapMs = window.overlaps.reduce(0) { $0 + $1.milliseconds }
         if overlapMs > 0 {
             line("", "two nodes had it for \(DemoWindow.ms(overlapMs)), until it expired in the crashed node's kernel")
         }
-        line("client", DemoWindow.describe(window.fresh, until: to))
-        line("keep-alive", DemoWindow.describe(window.kept, until: to))
+        line("client", DemoWindow.describe(window.fresh))
+        line("keep-alive", DemoWindow.describe(window.kept))
         if let connection { line("kernel", connection.describe(from: from, to: to)) }
         line("responses", window.answered)
         line("state", state)

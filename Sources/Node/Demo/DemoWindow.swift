@@ -16,6 +16,8 @@ struct DemoWindow {
     var cold: [LoadResult]
     /// Downloads and WebSockets.
     var streams: [LoadResult]
+    /// Delayed requests have been turned into failures: see `countingDelays`.
+    private var countsDelays = false
 
     init(
         from: UInt64, to: UInt64, ownership: OwnershipRecord, fresh: [LoadResult], kept: [LoadResult],
@@ -24,9 +26,10 @@ struct DemoWindow {
         self.from = from
         self.to = to
         self.ownership = ownership
-        // Also include failed requests that were in flight when the window began.
+        // Also include failed and delayed requests that were in flight when the window began.
         let isInside = { (result: LoadResult) in
-            result.start < to && (result.start >= from || (result.end >= from && !result.outcome.isSuccess))
+            result.start < to
+                && (result.start >= from || (result.end >= from && (!result.outcome.isSuccess || result.isDelayed)))
         }
         self.fresh = fresh.filter(isInside)
         let all = kept.filter(isInside)
@@ -34,6 +37,19 @@ struct DemoWindow {
         dropped = all.filter { $0.outcome == .dropped }
         self.cold = cold.filter(isInside)
         self.streams = streams.filter(isInside)
+    }
+
+    /// The window in which delayed requests count as timeouts. Patient clients would otherwise hide an outage.
+    var countingDelays: DemoWindow {
+        func strict(_ result: LoadResult) -> LoadResult {
+            result.isDelayed
+                ? LoadResult(start: result.start, end: result.end, outcome: .answerTimeout, who: nil) : result
+        }
+        var window = self
+        window.fresh = fresh.map(strict)
+        window.kept = kept.map(strict)
+        window.countsDelays = true
+        return window
     }
 
     /// The disruption that a step may cause.
@@ -58,10 +74,10 @@ struct DemoWindow {
 
         /// The promise as the user sees it, without the extra time allowed on a busy machine.
         var promise: String {
-            let clients = outageMs.map { "clients wait at most \(DemoWindow.ms($0))" }
+            let clients = outageMs.map { "new clients are served again within \(DemoWindow.ms($0))" }
             let owner = withoutOwnerMs.map { "the VIP has an owner again within \(DemoWindow.ms($0))" }
             if let clients { return [clients, owner].compactMap(\.self).joined(separator: ", ") }
-            return [owner, "no request fails"].compactMap(\.self).joined(separator: ", ")
+            return [owner, "no request is lost or delayed"].compactMap(\.self).joined(separator: ", ")
         }
 
         /// The same allowance with longer time limits, for a slow or busy machine.
@@ -186,7 +202,7 @@ struct DemoWindow {
             broken.append("\(what) \(Self.ms(measured)), longer than \(Self.ms(most))")
         }
         limit("the VIP had no owner for", withoutOwnerMs, allowance.withoutOwnerMs)
-        limit("an outage of", longestOutageMs, allowance.outageMs)
+        limit(countsDelays ? "requests were lost or delayed for" : "an outage of", longestOutageMs, allowance.outageMs)
         limit("with an empty neighbour cache, an outage of", coldOutageMs, allowance.outageMs)
         broken += failures(allowance)
         if fresh.isEmpty || kept.isEmpty { broken.append("a client sent nothing") }
@@ -196,6 +212,7 @@ struct DemoWindow {
     /// Requests that failed although the allowance forbids it.
     private func failures(_ allowance: Allowance) -> [String] {
         var broken: [String] = []
+        let failed = countsDelays ? "got lost or delayed" : "failed"
         func none(of results: [LoadResult], _ sentence: String, where isWrong: (LoadResult) -> Bool = { _ in true }) {
             let wrong = results.filter { !$0.outcome.isSuccess && isWrong($0) }
             if wrong.isEmpty { return }
@@ -206,16 +223,16 @@ struct DemoWindow {
             return broken
         }
         if allowance.outageMs == nil {
-            none(of: fresh, "failed, expected none")
+            none(of: fresh, "\(failed), expected none")
         } else if let settlingMs = allowance.settlingMs {
             // No request may fail once the neighbours have had time to learn of the new owner.
             let settled = (takenAt ?? from) + UInt64(settlingMs * 1e6)
-            none(of: fresh, "started after the VIP had moved, and failed") { $0.start > settled }
+            none(of: fresh, "started after the VIP had moved, and \(failed)") { $0.start > settled }
         }
         if allowance.onlyInFlight {
-            none(of: fresh + kept, "failed without being in flight when the VIP moved") { !wasInFlight($0) }
+            none(of: fresh + kept, "\(failed) without being in flight when the VIP moved") { !wasInFlight($0) }
         } else if !allowance.keptMayFail {
-            none(of: kept, "failed on keep-alive connections, expected none")
+            none(of: kept, "\(failed) on keep-alive connections, expected none")
         }
         return broken
     }
@@ -233,23 +250,26 @@ struct DemoWindow {
             "\(ownerBefore ?? "no owner") → \(after) after \(Self.ms(total)), no owner for \(Self.ms(withoutOwnerMs))"
     }
 
-    /// `outage 14 ms, 3 of 412 requests failed (refused 2, reset 1)`.
-    static func describe(_ results: [LoadResult], until: UInt64) -> String {
+    /// `412 requests: 40 delayed by up to 1.05 s, 3 lost (refused 2, reset 1)`.
+    static func describe(_ results: [LoadResult]) -> String {
+        let delays = results.filter(\.isDelayed).map { Double($0.end - $0.start) / 1e6 }
+        let lost = results.filter { !$0.outcome.isSuccess }
         var causes: [(name: String, count: Int)] = []
-        for result in results where !result.outcome.isSuccess { LoadMetrics.count(result.outcome.name, in: &causes) }
-        let again = results.filter { $0.outcome == .reconnected }.count
-        let suffix = again > 0 ? ", \(again) retried on a new connection" : ""
-        let failed = causes.reduce(0) { $0 + $1.count }
-        if failed == 0 { return "0 of \(results.count) requests failed\(suffix)" }
-        let longest = LoadOutages(results).all.map { $0.milliseconds(until: until) }.max() ?? 0
-        let list = causes.map { "\($0.name) \($0.count)" }.joined(separator: ", ")
-        return "outage \(ms(longest)), \(failed) of \(results.count) requests failed (\(list))\(suffix)"
+        for result in lost { LoadMetrics.count(result.outcome.name, in: &causes) }
+        let retried = results.count { $0.outcome == .reconnected }
+        var text = "\(counted(results.count, "request")): \(delays.count) delayed"
+        if let longest = delays.max() { text += " by up to \(ms(longest))" }
+        text += ", \(lost.count) lost"
+        if !lost.isEmpty { text += " (" + causes.map { "\($0.name) \($0.count)" }.joined(separator: ", ") + ")" }
+        return retried > 0 ? "\(text), \(retried) retried on a new connection" : text
     }
 
-    /// Responses per server in the window: `API #1: 40, API #2: 40`.
+    /// Responses per server in the window: `API #1: 40, API #2: 40`. All clients count, because they share the turns.
     var answered: String {
         var servers: [(name: String, count: Int)] = []
-        for result in fresh where result.outcome.isSuccess { LoadMetrics.count(result.who ?? "?", in: &servers) }
+        for result in fresh + kept + cold where result.outcome.isSuccess {
+            LoadMetrics.count(result.who ?? "?", in: &servers)
+        }
         return LoadMetrics.list(servers)
     }
 

@@ -115,6 +115,7 @@ struct HostState {
         containers.map { id, known in
             var container = known.container
             if stopping[id] != nil { container.state = .stopping }
+            if container.remark.isEmpty, let caution = known.caution { container.remark = caution }
             let hasLabelError = ![.usable, .unverified].contains(container.finding)
             if let obstacle = known.obstacle, !hasLabelError { container.remark = obstacle }
             for port in known.ports {

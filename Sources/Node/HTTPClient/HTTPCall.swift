@@ -87,6 +87,13 @@ package struct HTTPCall {
         return try read(&channel, deadline)
     }
 
+    /// Opens a connection, and closes it without a request.
+    package func canConnect(to address: SocketAddress) -> Bool {
+        let channel = try? connect(address, System.deadline(afterMs: timeoutMs))
+        channel?.close()
+        return channel != nil
+    }
+
     private func connect(_ address: SocketAddress, _ deadline: UInt64) throws(HTTPError) -> Channel {
         let channel: Channel
         do { channel = Channel(try System.socket(address.family, SOCK_STREAM.rawValue)) } catch {

@@ -21,7 +21,7 @@ package enum ImportCommand {
             "Prints triad.json5 on stdout, with a DECIDE comment wherever you must supply or review a value.",
             "Lists each directive on stderr as converted or not needed, followed by a summary of those to review:",
             "NOT CONVERTED (something that clients or security depend on is lost) and DIFFERS (it works in another way).",
-            "Exits with 1 if a file can't be read or converted. See cluster/docs/migration.md for the whole migration.",
+            "Exits with 1 if a file can't be read or converted. See `triad manual migration` for the whole migration.",
         ]
     ) { arguments in
         run(

@@ -102,7 +102,7 @@ package struct AddressWatch: ~Copyable {
     /// Makes the kernel resolve a neighbour's MAC address (RTM_NEWNEIGH with NTF_USE). A later call to `hardware`
     /// returns the result.
     package mutating func seek(_ neighbour: SocketAddress, on interface: UInt32) {
-        sequence += 1
+        sequence &+= 1
         var body: [UInt8] = [UInt8(truncatingIfNeeded: neighbour.family), 0, 0, 0]
         Netlink.append(interface, to: &body)
         // State 2, flags 1, type 1; NDA_DST.
@@ -117,7 +117,7 @@ package struct AddressWatch: ~Copyable {
     /// Enables `promote_secondaries` on the interface. Without it, removing a primary IPv4 address removes all its
     /// secondary addresses, which may include the machine's own.
     package mutating func promoteSecondaries(on interface: UInt32) {
-        sequence += 1
+        sequence &+= 1
         // ifinfomsg: family 1, padding 1, type 2, index 4, flags 4, change 4.
         var body: [UInt8] = [0, 0, 0, 0]
         Netlink.append(interface, to: &body)
@@ -134,7 +134,7 @@ package struct AddressWatch: ~Copyable {
     /// Whether the kernel lets this process change addresses here (CAP_NET_ADMIN in the namespace that owns the network).
     /// Tries to remove an address from an interface that can't exist: the kernel checks the permission (EPERM) first.
     package mutating func mayChangeAddresses() -> Bool {
-        sequence += 1
+        sequence &+= 1
         var body: [UInt8] = [UInt8(AF_INET), 0, 0, 0]
         Netlink.append(Int32.max, to: &body)
         let request = NetlinkMessage.request(
@@ -162,7 +162,7 @@ package struct AddressWatch: ~Copyable {
     private static let lastingSeconds: UInt32 = 10
 
     private mutating func dump(_ kind: UInt16, body: [UInt8]) throws(SystemError) -> [NetlinkMessage] {
-        sequence += 1
+        sequence &+= 1
         return try NetlinkMessage.dump(kind, body: body, sequence: sequence, on: question, limit: .max)
     }
 

@@ -26,6 +26,16 @@ package struct LinkCheck: ~Copyable {
         /// The source address that the kernel would use.
         package var source: SocketAddress?
         package var router: SocketAddress?
+
+        package init(
+            interface: UInt32, isDirect: Bool, isLocal: Bool, source: SocketAddress?, router: SocketAddress? = nil
+        ) {
+            self.interface = interface
+            self.isDirect = isDirect
+            self.isLocal = isLocal
+            self.source = source
+            self.router = router
+        }
     }
 
     /// Whether a host is a neighbour on the link of that interface.
@@ -33,13 +43,29 @@ package struct LinkCheck: ~Copyable {
         route(to: host).map { $0.isDirect && $0.interface == interface } ?? false
     }
 
+    /// The route to distant hosts; nil if there is none. Only the routing tables are queried, and no packet is sent.
+    package mutating func defaultRoute(isIPv6: Bool, from source: SocketAddress?) -> Route? {
+        // The first address is reserved for documentation, so it has no route of its own, unless a bogon filter drops it.
+        for text in isIPv6 ? ["2001:db8:ffff::1", "2a00::1"] : ["198.51.100.1", "128.0.0.1"] {
+            guard let host = SocketAddress(address: text, port: 0) else { continue }
+            if let found = route(to: host, from: source) { return found }
+        }
+        return nil
+    }
+
     /// Sends RTM_GETROUTE without an interface: given one, the kernel would assume that every host is on its link.
+    /// - Parameter source: for IPv4, it must be one of this machine's addresses.
     /// - Returns: nil if there is no route.
-    package mutating func route(to host: SocketAddress) -> Route? {
-        sequence += 1
+    package mutating func route(to host: SocketAddress, from source: SocketAddress? = nil) -> Route? {
+        sequence &+= 1
         // rtmsg: family 1, bits of destination 1 and source 1, then tos, table, protocol, scope, type, flags 4; RTA_DST.
         var body: [UInt8] = [UInt8(host.isIPv6 ? AF_INET6 : AF_INET), UInt8(host.hostBytes.count * 8)]
         body += [UInt8](repeating: 0, count: 10) + Netlink.attribute(1, host.hostBytes)
+        if let source {
+            // RTA_SRC.
+            body[2] = body[1]
+            body += Netlink.attribute(2, source.hostBytes)
+        }
         let request = NetlinkMessage.request(
             kind: Self.getRoute, flags: NetlinkMessage.flagRequest, sequence: sequence, body: body)
         _ = Subprocess.write(question, request)

@@ -47,6 +47,8 @@ package protocol MachineInspector: Sendable {
     /// Probes the network for other machines that have one of these addresses.
     /// - Throws: why this process can't probe the network.
     func conflict(of vips: [FenceAddress], members: [SocketAddress]) throws -> String?
+    /// Whether one of these servers accepts a TCP connection.
+    func reachesAny(of servers: [SocketAddress]) -> Bool
     /// Throws unless the installed binary can read the data directory, and the configuration file if one is given.
     func checkBinary(file: String?, data: String) throws(PeerRequestError)
 }

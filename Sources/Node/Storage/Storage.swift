@@ -127,8 +127,8 @@ private final class StorageChannel: Sendable {
         var lacksRoom: Bool
     }
 
-    /// How long a slow write is remembered.
-    private static let slownessKept: UInt64 = 30_000_000_000
+    /// How long a slow write is remembered. A single one must not last long enough for an alert.
+    private static let slownessKept: UInt64 = 10_000_000_000
 
     private let directory: String
     private let state: SignaledState<State>

@@ -303,7 +303,8 @@ package struct StorageFile {
                     "\(directory)/log is damaged at byte \(error.offset): \(error.text); this node may have lost "
                     + "votes or changes, so it doesn't start: move \(directory) away, and the node rejoins empty "
                     + "and gets everything from its peers "
-                    + "(one node at a time, while a majority of the others is running)")
+                    + "(one node at a time, while a majority of the others is running; "
+                    + "a single node has no peers, so restore its backup instead)")
         }
     }
 

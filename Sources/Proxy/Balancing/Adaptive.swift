@@ -101,7 +101,7 @@ struct Adaptive {
     private func filter(for request: Request, nowMs: UInt64) -> Balancer.RatingFilter {
         Balancer.RatingFilter(
             ratings: ratings, nowMs: nowMs, writeRatings: request.path == nil ? writeRatings : nil,
-            failsOpen: request.failsOpen)
+            lastResortSilenceMs: request.failsOpen ? request.serverTimeoutMs : nil)
     }
 
     /// Whether the latest good response for a GET or HEAD request's path was quick, so that it has no work to repeat.
@@ -111,11 +111,11 @@ struct Adaptive {
 
     /// Whether an unpinned request should get another attempt instead of this 5xx response.
     /// - Parameter asksForPause: the response has `Retry-After`. The server sheds load, which a retry would defeat.
-    func retriesError(of watch: AttemptWatch, asksForPause: Bool, _ yield: RetryYield, nowMs: UInt64) -> Bool {
+    func retriesError(of watch: AttemptWatch, asksForPause: Bool, backend: Int, nowMs: UInt64) -> Bool {
         guard watch.path != nil else { return false }
         let wasQuick = nowMs < watch.sentMs + Self.quickMs
         if isAvoided(Int(watch.server), nowMs: nowMs) { return wasQuick || isQuick(watch.path) }
-        return wasQuick && !asksForPause && yield.isWorthTrying(nowMs: nowMs)
+        return wasQuick && !asksForPause && ratings.retryYield(of: backend).isWorthTrying(nowMs: nowMs)
     }
 
     /// Whether an unpinned request that has stalled should leave its server.

@@ -23,7 +23,7 @@ struct FailedAttempt: BitwiseCopyable {
 
 struct Attempts: BitwiseCopyable {
     enum Failure: Equatable {
-        /// Nothing was sent.
+        /// Nothing was sent, or with `waitForServer`, the server hasn't read a repeatable request.
         case notConnected(hasTimedOut: Bool)
         /// A pooled connection turned out to be closed, or had no room for the stream.
         case staleConnection(isRepeatable: Bool)

@@ -1,4 +1,4 @@
-// Balancer+Choices: the balancing methods that need no heap (random, hash, first), and the fallback to backup servers.
+// Balancer+Choices: the balancing methods that take no turns (random, hash, first), and the fallback to backup servers.
 //
 // random uses the power of two choices (Mitzenmacher, 2001). It is nearly as even as leastConnections, and nodes that
 // don't know of each other's requests don't all pick the same server.
@@ -62,17 +62,18 @@ extension Balancer {
 
     // MARK: hash
 
-    /// The load bound applies only from this many requests per server and worker, so keys don't move under light load.
-    static let boundFloor = 16
+    /// More than the parallel requests of a browser.
+    static var boundFloorPerWorker: Int { 16 }
 
     /// The first server at or after the key on the ring that is eligible and has room.
-    func ownerOf(_ key: UInt64, _ closed: Closed) -> Int? {
+    mutating func ownerOf(_ key: UInt64, _ closed: Closed) -> Int? {
         guard ring.count > 0 else { return nil }
         var position = ring.position(of: key)
         var open: Int?
+        var total: Int?
         for _ in 0..<ring.count {
             if let index = index(of: Int(ring.slot(position))), isOpen(index, closed) {
-                if hasRoom(index) { return index }
+                if hasRoom(index, total: &total) { return index }
                 if open == nil { open = index }
             }
             position += 1
@@ -81,13 +82,25 @@ extension Balancer {
         return open
     }
 
-    private func hasRoom(_ index: Int) -> Bool {
+    /// - Parameter total: the load of all servers; counted when it is first needed.
+    private mutating func hasRoom(_ index: Int, total: inout Int?) -> Bool {
         if boundPercent == 0 { return true }
         let candidate = candidates[index]
+        let load = load(index)
         // In slow start the floor grows as the weight does.
-        let floor = Self.boundFloor * Int(candidate.share)
-        if Int(candidate.inFlight) * Int(candidate.weight) * 100 < floor { return true }
-        return Int(candidate.inFlight) * 100 * shareSum < (inFlightSum + 1) * boundPercent * Int(candidate.share)
+        if load * Int(candidate.weight) * 100 < boundFloor * Int(candidate.share) { return true }
+        let all = total ?? countTotalLoad()
+        total = all
+        return load * 100 * shareSum < (all + 1) * boundPercent * Int(candidate.share)
+    }
+
+    /// A busy worker counts once a millisecond.
+    private mutating func countTotalLoad() -> Int {
+        if claims.isBusy, totalLoad.countedMs == nowMs { return totalLoad.requests }
+        var requests = 0
+        for index in candidates.indices where isInUse(index) { requests += load(index) }
+        totalLoad = (requests, nowMs)
+        return requests
     }
 
     // MARK: first, and the rest
@@ -104,12 +117,17 @@ extension Balancer {
         leastLoaded(closed, inUse: false)
     }
 
-    private func leastLoaded(_ closed: Closed, inUse: Bool) -> Int? {
+    /// The least loaded of the first `count` eligible servers, from the candidate `start` on.
+    func leastLoaded(_ closed: Closed, inUse: Bool, from start: Int = 0, among count: Int = .max) -> Int? {
         var best: Int?
-        for index in candidates.indices
-        where isInUse(index) == inUse && isOpen(index, closed) {
-            if let found = best, !isLessLoaded(index, than: found) { continue }
-            best = index
+        var left = count
+        for position in start..<start + candidates.count {
+            let index = position < candidates.count ? position : position - candidates.count
+            guard isInUse(index) == inUse, isOpen(index, closed) else { continue }
+            if load(index) == 0 { return index }
+            if best.map({ isLessLoaded(index, than: $0) }) ?? true { best = index }
+            left -= 1
+            if left == 0 { break }
         }
         return best
     }

@@ -9,12 +9,16 @@ extension Balancer {
         /// For a request other than GET and HEAD: the ratings by such requests alone.
         var writeRatings: Ratings?
         var admitsWriteProbes = true
-        /// All servers fail their health check, so only those that respond admit requests.
-        var failsOpen = false
+        /// Set if all servers fail their health check: the length of the silence after which a server admits no requests.
+        var lastResortSilenceMs: UInt64?
 
         @inline(never) func admits(_ candidate: Candidate) -> Bool {
             let server = Int(candidate.slot)
-            if failsOpen, !ratings.lastResort(server).admits(nowMs: nowMs) { return false }
+            if let silenceMs = lastResortSilenceMs,
+                !ratings.lastResort(server).admits(silenceMs: silenceMs, nowMs: nowMs)
+            {
+                return false
+            }
             // A deploy needs enough requests to judge its servers.
             if candidate.cohort == .new { return true }
             guard ratings.restriction(of: server).admits(demand, nowMs: nowMs) else { return false }

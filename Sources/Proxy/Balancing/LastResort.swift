@@ -5,15 +5,15 @@
 struct LastResort: BitwiseCopyable {
     /// A connection attempt that fails later has met a timeout, or a machine that is gone.
     static var promptUs: UInt64 { 500_000 }
-    private static var silenceMs: UInt64 { 2_000 }
     private static var pauseMsMax: UInt64 { 10_000 }
 
     /// When the server got its first request since its last response, and its latest; 0 if it owes no response.
     var firstSentMs: UInt64 = 0
     var lastSentMs: UInt64 = 0
 
-    func admits(nowMs: UInt64) -> Bool {
-        guard firstSentMs != 0, nowMs >= firstSentMs + Self.silenceMs else { return true }
+    /// - Parameter silenceMs: the backend's `timeouts.server`. A server that is silent for less may only be busy.
+    func admits(silenceMs: UInt64, nowMs: UInt64) -> Bool {
+        guard firstSentMs != 0, nowMs >= firstSentMs + silenceMs else { return true }
         let pauseMs = min(lastSentMs - min(firstSentMs, lastSentMs), Self.pauseMsMax)
         return nowMs >= lastSentMs + pauseMs
     }

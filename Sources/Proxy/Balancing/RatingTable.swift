@@ -30,6 +30,9 @@ private struct BackendCell: ~Copyable {
     let restrictedUntilMs: Atomic<UInt64>
     let repeatableUntilMs: Atomic<UInt64>
     let reversedUntilMs: Atomic<UInt64>
+    /// As in `RetryYield`.
+    let retriedMs: Atomic<UInt64>
+    let futileRetries: Atomic<Int>
     let keepsAlive: Atomic<Bool>
     var baseline: BackendBaseline
     var queueOrder: QueueOrder
@@ -192,6 +195,7 @@ struct Ratings {
         own.pointee.queueOrder = QueueOrder()
         own.pointee.medianMs.store(0, ordering: .relaxed)
         own.pointee.keepsAlive.store(false, ordering: .relaxed)
+        updateRetryYield(of: backend) { $0 = RetryYield() }
     }
 
     @inline(__always) func medianMs(of backend: Int) -> UInt64 {
@@ -221,6 +225,21 @@ struct Ratings {
 
     func isKnownToKeepAlive(_ backend: Int) -> Bool {
         cell(backend: backend).pointee.keepsAlive.load(ordering: .relaxed)
+    }
+
+    func retryYield(of backend: Int) -> RetryYield {
+        let own = cell(backend: backend)
+        return RetryYield(
+            futile: own.pointee.futileRetries.load(ordering: .relaxed),
+            triedMs: own.pointee.retriedMs.load(ordering: .relaxed))
+    }
+
+    /// An update that races with another may be lost, which costs one retry.
+    func updateRetryYield(of backend: Int, _ change: (inout RetryYield) -> Void) {
+        var yield = retryYield(of: backend)
+        change(&yield)
+        cell(backend: backend).pointee.futileRetries.store(yield.futile, ordering: .relaxed)
+        cell(backend: backend).pointee.retriedMs.store(yield.triedMs, ordering: .relaxed)
     }
 
     // MARK: queues

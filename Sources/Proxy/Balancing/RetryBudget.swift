@@ -52,8 +52,8 @@ struct RetryYield: BitwiseCopyable {
     private static var pauseMs: UInt64 { 5_000 }
 
     /// Grows with each retry that fails too, and is halved by one that succeeds.
-    private var futile = 0
-    private var triedMs: UInt64 = 0
+    var futile = 0
+    var triedMs: UInt64 = 0
 
     func isWorthTrying(nowMs: UInt64) -> Bool { futile < Self.futileMax || nowMs >= triedMs + Self.pauseMs }
 

@@ -119,6 +119,19 @@ struct BodyFramer: BitwiseCopyable, Equatable {
         }
     }
 
+    /// The number of this body's content bytes in `bytes`, which come next. The framer doesn't advance.
+    func contentBytes(in bytes: Span<UInt8>) -> UInt64 {
+        var framer = self
+        var at = 0
+        var count: UInt64 = 0
+        while at < bytes.count, !framer.isDone, !framer.isBroken {
+            let piece = framer.step(bytes, from: at)
+            if piece.kind == .data { count = count +| UInt64(clamping: piece.end &- at) }
+            at = piece.end
+        }
+        return count
+    }
+
     /// The number of content bytes known to follow without any framing.
     var plainBytes: UInt64 {
         kind == .length || kind == .chunked && state == .data && chunks == .asTheyCame ? remaining : 0

@@ -3,7 +3,8 @@
 // Servers interpret paths differently (cluster/docs/paths.md lists how). The usual form decodes percent-escapes once,
 // resolves `.` and `..`, merges repeated slashes, treats a backslash as a slash, and drops path parameters
 // (`/admin;v=1`). For an ambiguous path, rules and routes are also evaluated against every other interpretation. Paths
-// that no ordinary client sends (`/x/..;/y`, `/x/%2e%2e/y`) are rejected. Requests are forwarded unchanged.
+// that no ordinary client sends (`/x/..;/y`, `/x/%2e%2e/y`) are rejected. A request is forwarded unchanged, unless only
+// its plain spelling (`writePlain`) has one backend.
 
 /// The ways in which servers differ when they interpret a path.
 struct PathHabits: OptionSet, BitwiseCopyable {
@@ -23,6 +24,8 @@ struct PathHabits: OptionSet, BitwiseCopyable {
     static let parameters = PathHabits(rawValue: 32)
 
     static let usual: PathHabits = [.dots, .slashes, .backslashes]
+    /// The ambiguities that `RequestPath.writePlain` can remove.
+    static let avoidable: PathHabits = [.dots, .hosts]
 
     /// The most ambiguities allowed in one path, because every combination is evaluated.
     static let countMax = 4
@@ -161,6 +164,8 @@ public enum RequestPath {
         // A trailing slash of the prefix belongs to the remainder.
         let count = start.count > 0 && start[start.count - 1] == slash ? start.count - 1 : start.count
         var at = 0
+        // A base URL with a final slash leaves two at the start.
+        while count > 0, bytes[at] == slash, bytes[at + 1] == slash { at += 1 }
         for position in 0..<count {
             guard at < bytes.count else { return nil }
             let byte = next(bytes, &at, decodes: 1)
@@ -235,6 +240,36 @@ public enum RequestPath {
             let byte = next(bytes, &at, decodes: 1)
             writer.append(pool, byte: isEscape && byte == slash ? nameSlash : byte)
         }
+    }
+
+    /// Writes a path without `.` segments, and with one slash at its start. That keeps its usual reading.
+    /// - Parameter mergesSlashes: merge all other slashes too, which some servers keep in the names of objects.
+    static func writePlain(
+        _ bytes: Span<UInt8>, mergesSlashes: Bool = false, _ pool: borrowing BufferPool, into writer: inout HeadWriter
+    ) {
+        let start = writer.at
+        var at = 0
+        while at < bytes.count {
+            if bytes[at] == slash, bytes[at + 1] == dot, bytes[at + 2] == slash {
+                at += 2
+                continue
+            }
+            let isSpare = bytes[at] == slash && bytes[at + 1] == slash && (mergesSlashes || writer.at == start)
+            if !isSpare { writer.append(pool, byte: bytes[at]) }
+            at += 1
+        }
+    }
+
+    /// The offset of the last segment's parameters. It is the path's length if there are none, or if a server could find
+    /// another segment in them.
+    static func parametersStart(_ bytes: Span<UInt8>) -> Int {
+        var start = bytes.count
+        var at = bytes.count - 1
+        while at >= 0, bytes[at] != slash, bytes[at] != backslash, bytes[at] != percent {
+            if bytes[at] == semicolon { start = at }
+            at -= 1
+        }
+        return start
     }
 
     /// The offset in a path that corresponds to an offset in the result of `writeDecoded`.

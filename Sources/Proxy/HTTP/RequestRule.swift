@@ -30,9 +30,11 @@ public struct RequestRule: Sendable, Equatable {
 
     public init() {}
 
-    /// Whether the rule restricts access. Some servers treat `/Admin` and `/admin/` like `/admin`, so its paths match
-    /// in any case, and exact paths also match with a trailing slash.
+    /// Whether the rule restricts access. Some servers treat `/admin/` like `/admin`, so its exact paths also match with a
+    /// trailing slash.
     var keepsOut: Bool { isGate || answer == .status(403) }
+    /// Whether the rule restricts or hides its paths. They match in any case, as they do on some servers.
+    var ignoresCase: Bool { keepsOut || answer == .status(404) }
     /// Whether a request must pass a check of this rule before later rules count.
     public var isGate: Bool { rateLimit != nil || users != nil || forwardAuth != nil }
     /// Whether the rule keeps requests from servers: it is a gate, or responds with an error.

@@ -1,5 +1,4 @@
-// RouteTable+Readings: checks that every reading of a path leads to the backend that gets the request. Pure except for
-// buffers.
+// RouteTable+Readings: finds the backend to which every reading of a path leads. Pure except for buffers.
 //
 // Otherwise `/api/../admin` would take the route `/api`, and its server would serve `/admin`, which has no route or
 // belongs to another backend.
@@ -14,43 +13,102 @@ struct BackendChoice {
     let attention: RuleTable.Attention
 }
 
+/// What the comparison of readings needs to know about a backend.
+struct BackendTraits {
+    /// See `RuleList.protectsServers`.
+    let isProtected: Bool
+    let serversHash: UInt64?
+    let sharedServers: SharedServers?
+
+    init(_ rules: BackendRules, _ list: RuleList) {
+        isProtected = list.protectsServers
+        serversHash = rules.serversHash
+        sharedServers = rules.sharedServers
+    }
+}
+
+/// Where a request goes after all readings of its path have been compared.
+struct Destination {
+    var backend: Int32
+    /// The server must get the path as `RequestPath.writePlain` spells it, which has fewer readings.
+    var needsPlainSpelling = false
+}
+
 extension RouteTable {
-    /// Whether every reading of the request's path leads to the chosen backend, or to the same servers.
+    /// The destination of a request; nil if the readings of its path disagree, even in its plain spelling.
     /// - Parameters:
     ///   - ruled: returns the backend that the frontend's rules choose for a reading; -1: none.
     ///   - routed: returns the backend for the result of a route lookup, which may be the default one; nil: none.
-    ///   - isProtected: returns a backend's `RuleList.protectsServers`.
-    ///   - serversHash: returns a backend's `BackendRules.serversHash`.
-    func allReadings(
-        of request: RuleRequest, leadTo choice: BackendChoice, _ pool: borrowing BufferPool,
-        ruled: (RuleRequest) -> Int32, routed: (Int32?) -> Int32?, isProtected: (Int32) -> Bool,
-        serversHash: (Int32) -> UInt64?
-    ) -> Bool {
+    func destination(
+        of request: RuleRequest, _ choice: BackendChoice, _ pool: borrowing BufferPool, ruled: (RuleRequest) -> Int32,
+        routed: (Int32?) -> Int32?, traits: (Int32) -> BackendTraits
+    ) -> Destination? {
+        var destination = Destination(backend: choice.backend)
         // A rule that doesn't examine the path chooses its backend for all readings.
-        if choice.isByRule, choice.attention == .none { return true }
-        guard let ambiguities = RuleTable.ambiguities(of: request, under: choice.attention, pool) else {
-            return choice.attention == .none && staysOnOneRoute(request, of: choice.routes, pool)
+        if choice.isByRule, choice.attention == .none { return destination }
+        let isOdd = request.hasOddPath(pool)
+        guard var ambiguities = isOdd ? RuleTable.ambiguities(of: request, under: choice.attention, pool) : PathHabits()
+        else {
+            let caseMatters = traits(choice.backend).sharedServers != nil
+            let stays = staysOnOneRoute(request, of: choice.routes, inAnyCase: caseMatters, pool)
+            return stays && choice.attention == .none ? destination : nil
         }
         let buffer = pool.acquire()
         defer { pool.release(buffer) }
-        var reading = request
-        // The rules have already judged the usual reading.
-        var number = choice.isByRule ? 1 : 0
-        while let habits = ambiguities.reading(number) {
+        func backend(
+            by habits: PathHabits, among ambiguities: PathHabits, ignoresCase: Bool = false,
+            _ pool: borrowing BufferPool
+        ) -> Int32? {
+            if habits == .usual, choice.isByRule, !ignoresCase { return choice.backend }
+            var reading = request
+            reading.ignoresCase = ignoresCase
             RuleTable.read(&reading, habits, buffer, pool)
-            let byRule = number > 0 && choice.attention != .none ? ruled(reading) : -1
-            let found =
-                byRule >= 0
-                ? byRule : routed(route(of: reading, hasDots: ambiguities.contains(.dots), choice.routes, pool))
-            guard let found else { return false }
-            // `/a.css;jsessionid=1` follows a rule for `.css`, unless that could take it past a backend's rules.
-            let mayDiffer =
-                habits.contains(.parameters) && choice.isByRule && !isProtected(found) && !isProtected(choice.backend)
-            let hasSameServers = serversHash(found).map { $0 == serversHash(choice.backend) } ?? false
-            guard found == choice.backend || hasSameServers || mayDiffer else { return false }
-            number += 1
+            let byRule = choice.attention == .none ? -1 : ruled(reading)
+            if byRule >= 0 { return byRule }
+            return routed(route(of: reading, hasDots: ambiguities.contains(.dots), choice.routes, pool))
         }
-        return true
+        func allReadings(of ambiguities: PathHabits, leadTo wanted: Int32, _ pool: borrowing BufferPool) -> Bool {
+            var number = 0
+            while let habits = ambiguities.reading(number) {
+                guard let found = backend(by: habits, among: ambiguities, pool) else { return false }
+                // `/a.css;jsessionid=1` follows a rule for `.css`, unless that could take it past a backend's rules.
+                let isUnprotected = !traits(found).isProtected && !traits(wanted).isProtected
+                let mayDiffer = habits.contains(.parameters) && choice.isByRule && isUnprotected
+                let hasSameServers = traits(found).serversHash.map { $0 == traits(wanted).serversHash } ?? false
+                guard found == wanted || hasSameServers || mayDiffer else { return false }
+                number += 1
+            }
+            return true
+        }
+        if isOdd, !allReadings(of: ambiguities, leadTo: choice.backend, pool) {
+            guard Self.hasPlainSpelling(request, scratch: buffer, pool) else { return nil }
+            ambiguities.subtract(.avoidable)
+            guard let usual = backend(by: .usual, among: ambiguities, pool),
+                allReadings(of: ambiguities, leadTo: usual, pool)
+            else { return nil }
+            destination = Destination(backend: usual, needsPlainSpelling: true)
+        }
+        guard let own = traits(destination.backend).sharedServers else { return destination }
+        // A server that ignores case would serve `/Admin` without the guards of the backend for `/admin`.
+        var number = 0
+        while let habits = ambiguities.reading(number) {
+            number += 1
+            guard let found = backend(by: habits, among: ambiguities, ignoresCase: true, pool),
+                found != destination.backend,
+                let other = traits(found).sharedServers, own.evades(other)
+            else { continue }
+            // A request can't pass the guards of two backends, and another reading may not belong to the other one.
+            guard !own.isGuarded, ambiguities.isEmpty else { return nil }
+            destination.backend = found
+        }
+        return destination
+    }
+
+    /// Whether the path's plain spelling has none of the avoidable ambiguities.
+    private static func hasPlainSpelling(_ request: RuleRequest, scratch: Int32, _ pool: borrowing BufferPool) -> Bool {
+        var plain = HeadWriter(pool, scratch)
+        pool.bytes(request.head.part(request.target)) { RequestPath.writePlain($0, pool, into: &plain) }
+        return pool.bytes(plain.written(), RequestPath.ambiguities)?.isDisjoint(with: .avoidable) ?? false
     }
 
     private func route(of reading: RuleRequest, hasDots: Bool, _ routes: Range<Int>, _ pool: borrowing BufferPool)
@@ -58,17 +116,39 @@ extension RouteTable {
     {
         pool.bytes(reading.head) { head in
             pool.bytes(reading.path.part(0..<reading.pathNameEnd)) { path in
-                backend(head, host: reading.host, normalPath: path, sent: hasDots ? nil : reading.target, of: routes)
+                backend(
+                    head, host: reading.host, normalPath: path, sent: hasDots ? nil : reading.target,
+                    ignoresCase: reading.ignoresCase, of: routes)
             }
         }
     }
 
     /// For a path such as `/bucket/a/..%2Fb`, whose readings can't be listed: whether one route has all that it can mean.
-    private func staysOnOneRoute(_ request: RuleRequest, of routes: Range<Int>, _ pool: borrowing BufferPool) -> Bool {
+    /// - Parameter inAnyCase: only the root directory is the same in every case.
+    private func staysOnOneRoute(
+        _ request: RuleRequest, of routes: Range<Int>, inAnyCase: Bool, _ pool: borrowing BufferPool
+    ) -> Bool {
         let target = request.head.part(request.target)
-        let directory = target.part(0..<pool.bytes(target, RequestPath.stableEnd))
+        let directory = target.part(0..<(inAnyCase ? 1 : pool.bytes(target, RequestPath.stableEnd)))
         return pool.bytes(request.head) { head in
             pool.bytes(directory) { !splits(directory: $0, head, host: request.host, of: routes) }
         }
+    }
+}
+
+extension IncomingRequest {
+    /// Replaces the path to forward by its plain spelling, unless a rule has rewritten it.
+    /// - Parameter scratch: the buffer that the rules were given. The spelling follows `asked.path` in it.
+    mutating func spellPlainly(_ asked: RuleRequest, scratch: Int32, _ pool: borrowing BufferPool) throws(Refusal) {
+        guard pathStart.isEmpty, head.path.lowerBound == asked.target.lowerBound else { return }
+        let first = asked.path.buffer == scratch ? asked.path.count : 0
+        var writer = HeadWriter(pool, scratch, at: first)
+        pool.bytes(from.part(asked.target)) { RequestPath.writePlain($0, pool, into: &writer) }
+        guard !writer.overflowed else { throw .targetLength }
+        // The log and login services still get the path that the client sent.
+        self.asked = asked
+        pathStart = writer.written(from: first)
+        head.path = asked.target.upperBound..<head.path.upperBound
+        isPathReplaced = true
     }
 }

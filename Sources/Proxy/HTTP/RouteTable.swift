@@ -111,12 +111,15 @@ struct RouteTable {
     /// The same for a path that `RequestPath` has normalized.
     /// - Parameter sent: the path as it stands in `bytes`, for literal routes; nil if `..` may lead out of them.
     func backend(
-        _ bytes: Span<UInt8>, host: Range<Int>, normalPath path: Span<UInt8>, sent: Range<Int>?, of rules: Range<Int>
+        _ bytes: Span<UInt8>, host: Range<Int>, normalPath path: Span<UInt8>, sent: Range<Int>?, ignoresCase: Bool,
+        of rules: Range<Int>
     ) -> Int32? {
         backend(bytes, host: host, of: rules) { entry in
-            guard entry.isLiteral else { return fitsPath(path, 0..<path.count, entry, isNormal: true) }
+            guard entry.isLiteral else {
+                return fitsPath(path, 0..<path.count, entry, isNormal: true, ignoresCase: ignoresCase)
+            }
             guard let sent else { return false }
-            return fitsPath(bytes, sent, entry, isNormal: false)
+            return fitsPath(bytes, sent, entry, isNormal: false, ignoresCase: ignoresCase)
         }
     }
 
@@ -224,7 +227,9 @@ struct RouteTable {
         return true
     }
 
-    private func fitsPath(_ bytes: Span<UInt8>, _ path: Range<Int>, _ entry: Entry, isNormal: Bool) -> Bool {
+    private func fitsPath(
+        _ bytes: Span<UInt8>, _ path: Range<Int>, _ entry: Entry, isNormal: Bool, ignoresCase: Bool = false
+    ) -> Bool {
         let from = Int(truncatingIfNeeded: entry.start &+ entry.hostCount &+ (isNormal ? entry.pathCount : 0))
         let count = Int(truncatingIfNeeded: isNormal ? entry.normalPathCount : entry.pathCount)
         // An absolute target may have no path, or only a query: that is the root (RFC 9110, 4.2.3).
@@ -232,7 +237,11 @@ struct RouteTable {
             return count == 1 && text[from] == UInt8(ascii: "/")
         }
         guard path.count >= count else { return false }
-        for offset in 0..<count where bytes[path.lowerBound &+ offset] != text[from &+ offset] { return false }
+        for offset in 0..<count where bytes[path.lowerBound &+ offset] != text[from &+ offset] {
+            guard ignoresCase,
+                Bytes.lowercased(bytes[path.lowerBound &+ offset]) == Bytes.lowercased(text[from &+ offset])
+            else { return false }
+        }
         if path.count == count || entry.fit == .beginning { return true }
         let next = bytes[path.lowerBound &+ count]
         if next == UInt8(ascii: "?") { return true }

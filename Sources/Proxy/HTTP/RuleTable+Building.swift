@@ -15,7 +15,9 @@ extension RuleTable {
             var entry = Rule(backend: Int32(clamping: rule.backend.map(slots) ?? -1))
             entry.conditions = append(rule.conditions, &texts, pool)
             entry.guarded =
-                rule.keepsOut ? append(rule.conditions, &texts, pool, pathsInAnyCase: true) : entry.conditions
+                rule.ignoresCase
+                ? append(rule.conditions, &texts, pool, pathsInAnyCase: true, addsSlash: rule.keepsOut)
+                : entry.conditions
             for (index, condition) in zip(entry.guarded, rule.conditions) where rule.isGuard {
                 conditions[index].guardsEnd = Self.examinesEnd(condition)
             }
@@ -157,7 +159,8 @@ extension RuleTable {
     // MARK: conditions
 
     private mutating func append(
-        _ added: [RuleCondition], _ texts: inout TextStore, _ pool: borrowing BufferPool, pathsInAnyCase: Bool = false
+        _ added: [RuleCondition], _ texts: inout TextStore, _ pool: borrowing BufferPool, pathsInAnyCase: Bool = false,
+        addsSlash: Bool = false
     ) -> Range<Int> {
         let first = conditions.count
         for condition in added {
@@ -180,8 +183,8 @@ extension RuleTable {
                 entry.hasGet = choices.contains(TextPattern("GET"))
                 let first = patterns.count
                 for pattern in choices {
-                    patterns.append(Pattern(text: texts.store(pattern.text, pool), fit: pattern.fit))
-                    if part == .path, pathsInAnyCase, pattern.fit == .exact {
+                    patterns.append(Pattern(text: texts.store(compared: pattern.text.utf8, pool), fit: pattern.fit))
+                    if part == .path, addsSlash, pattern.fit == .exact {
                         patterns.append(Pattern(text: texts.store("\(pattern.text)/", pool), fit: .exact))
                     } else if entry.part == .parameter, pattern.text.contains(where: "%+".contains) {
                         // The value may be written as it stands in a URL.
@@ -204,8 +207,9 @@ extension RuleTable {
         case .path: Condition(part: .path)
         case .method: Condition(part: .method, name: texts.store("_method", pool))
         case .field(let name) where name.lowercased() == "host": Condition(part: .authority, ignoresCase: true)
-        case .field(let name): Condition(part: .field, name: texts.store(name, pool), ignoresCase: true)
-        case .parameter(let name): Condition(part: .parameter, name: texts.store(FormText.decoded(name), pool))
+        case .field(let name): Condition(part: .field, name: texts.store(compared: name.utf8, pool), ignoresCase: true)
+        case .parameter(let name):
+            Condition(part: .parameter, name: texts.store(compared: FormText.decoded(name), pool))
         }
     }
 

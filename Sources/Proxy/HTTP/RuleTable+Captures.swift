@@ -20,7 +20,8 @@ extension RuleTable {
         _ capture: Capture, _ request: RuleRequest, _ fields: FieldTable, _ pool: borrowing BufferPool,
         into writer: inout HeadWriter
     ) {
-        if capture.keepsSpelling, let group = sentGroup(capture, request, after: writer, pool) {
+        if capture.keepsSpelling, let group = spelledGroup(capture, in: request.sentPath, request, after: writer, pool)
+        {
             return pool.bytes(group) { capture.urlPart.write(sent: $0, pool, into: &writer) }
         }
         let condition = conditions[Int(truncatingIfNeeded: capture.condition)]
@@ -31,13 +32,12 @@ extension RuleTable {
         }
     }
 
-    /// A group of the path as the client sent it; nil if the expression matches only a normalized path.
+    /// A group of a spelling of the request's path; nil if the expression doesn't match that spelling.
     /// - Parameter writer: holds the text that precedes the group.
-    private func sentGroup(
-        _ capture: Capture, _ request: RuleRequest, after writer: HeadWriter, _ pool: borrowing BufferPool
+    private func spelledGroup(
+        _ capture: Capture, in path: BufferRange, _ request: RuleRequest, after writer: HeadWriter,
+        _ pool: borrowing BufferPool
     ) -> BufferRange? {
-        // An absolute target may have no path, which counts as `/`.
-        let path = request.target.isEmpty ? request.path : request.head.part(request.target)
         guard let group = offsets(of: capture, in: path, isPlain: request.hasPlainPath, pool) else { return nil }
         let slash = UInt8(ascii: "/")
         // `/files/{1}` means the same whether or not the group includes its slash.
@@ -90,6 +90,8 @@ extension RuleTable {
     ) throws(Refusal) -> (start: BufferRange, rest: Int) {
         let pathEnd = request.target.upperBound
         let target = request.head.part(request.target)
+        let first = request.path.buffer == scratch ? request.path.count : 0
+        if edit.isPlainSpelling { return (try plainSpelling(of: target, in: scratch, at: first, pool), pathEnd) }
         // The prefix may be there only after normalizing, as in `/x/../app`. Servers disagree on what follows it then.
         guard let offset = edit.replacesAll ? target.count : end(of: edit, in: target, pool) else {
             throw .pathReadings
@@ -104,7 +106,6 @@ extension RuleTable {
             let lacksSlash = pool.bytes(target) { offset < $0.count && $0[offset] != slash }
             return (lacksSlash ? edit.from.part(0..<1) : edit.to, rest)
         }
-        let first = request.path.buffer == scratch ? request.path.count : 0
         var writer = HeadWriter(pool, scratch, at: first)
         try writePath(edit.template, request, fields, pool, into: &writer)
         guard !writer.overflowed else { throw .targetLength }
@@ -125,17 +126,63 @@ extension RuleTable {
         return (writer.written(from: first), rest)
     }
 
-    /// Writes the template of a new path. The groups of the client's path are copied byte for byte.
+    private func plainSpelling(of path: BufferRange, in scratch: Int32, at first: Int, _ pool: borrowing BufferPool)
+        throws(Refusal) -> BufferRange
+    {
+        var writer = HeadWriter(pool, scratch, at: first)
+        pool.bytes(path) { RequestPath.writePlain($0, pool, into: &writer) }
+        guard !writer.overflowed else { throw .targetLength }
+        let plain = writer.written(from: first)
+        // `//\x/admin` still begins with two separators.
+        guard pool.bytes(plain, RequestPath.ambiguities)?.contains(.hosts) == false else { throw .pathReadings }
+        return plain
+    }
+
+    /// Writes a new path. Its groups come from the spelling that is closest to the client's and fits the template.
     private func writePath(
         _ template: Range<Int>, _ request: RuleRequest, _ fields: FieldTable, _ pool: borrowing BufferPool,
         into writer: inout HeadWriter
     ) throws(Refusal) {
+        let sent = request.sentPath
+        guard request.hasOddPath(pool) else {
+            if fill(template, from: sent, request, fields, pool, into: &writer) { return }
+            throw .pathReadings
+        }
+        let start = writer.at
+        var spelling = HeadWriter(pool, pool.acquire())
+        defer { pool.release(spelling.buffer) }
+        pool.bytes(sent) { RequestPath.writePlain($0, pool, into: &spelling) }
+        if fill(template, from: spelling.written(), request, fields, pool, into: &writer) { return }
+
+        // `^/u/([0-9]+)$` matches `/u/42;jsessionid=1` only without the parameter, which then ends the new path.
+        let nameEnd = pool.bytes(sent, RequestPath.parametersStart)
+        writer.rewind(to: start)
+        spelling.rewind(to: 0)
+        pool.bytes(sent.part(0..<nameEnd)) { RequestPath.writePlain($0, mergesSlashes: true, pool, into: &spelling) }
+        guard fill(template, from: spelling.written(), request, fields, pool, into: &writer) else {
+            throw .pathReadings
+        }
+        // `writer` shares its buffer with `request.path`, so the new target is copied aside to insert the parameters.
+        spelling.rewind(to: 0)
+        spelling.append(pool, writer.written(from: start))
+        let target = spelling.written()
+        let pathEnd = pool.bytes(target) { Bytes.find(UInt8(ascii: "?"), $0, 0..<$0.count) } ?? target.count
+        writer.rewind(to: start +| pathEnd)
+        writer.append(pool, sent, nameEnd..<sent.count)
+        writer.append(pool, target, pathEnd..<target.count)
+    }
+
+    /// Writes a template with the groups of `path`, which are copied byte for byte. Returns false if they don't fit it.
+    private func fill(
+        _ template: Range<Int>, from path: BufferRange, _ request: RuleRequest, _ fields: FieldTable,
+        _ pool: borrowing BufferPool, into writer: inout HeadWriter
+    ) -> Bool {
         var isInParameters = false
         for index in template {
             let start = writer.at
             var copied = BufferRange()
             if case .capture(let capture) = pieces[index], capture.keepsSpelling {
-                guard let group = sentGroup(capture, request, after: writer, pool) else { throw .pathReadings }
+                guard let group = spelledGroup(capture, in: path, request, after: writer, pool) else { return false }
                 if capture.urlPart == .path {
                     writer.append(pool, group)
                     copied = group
@@ -148,8 +195,14 @@ extension RuleTable {
             guard writer.at > start else { continue }
             // With `/files/{1}.png`, the group `key.txt;` would turn the suffix into a parameter, which servers drop.
             let first = pool.byte(writer.buffer, start)
-            if isInParameters, first != UInt8(ascii: "/"), first != UInt8(ascii: "?") { throw .pathReadings }
+            if isInParameters, first != UInt8(ascii: "/"), first != UInt8(ascii: "?") { return false }
             isInParameters = !copied.isEmpty && pool.bytes(copied, RequestPath.endsInParameters)
         }
+        return true
     }
+}
+
+extension RuleRequest {
+    /// The path as the client sent it. An absolute target may have none, which counts as `/`.
+    fileprivate var sentPath: BufferRange { target.isEmpty ? path : head.part(target) }
 }

@@ -86,7 +86,10 @@ extension RuleTable {
         case .source:
             for index in condition.choices where networks[index].contains(request.source) { return true }
             return false
-        case .path: return holds(path: condition, by: readers, request, pool)
+        case .path:
+            var condition = condition
+            if request.ignoresCase { condition.ignoresCase = true }
+            return holds(path: condition, by: readers, request, pool)
         case .method: return holds(method: condition, by: readers, request, fields, pool)
         case .host:
             return isChosen(condition, request.head.part(request.host), pool)
@@ -120,9 +123,19 @@ extension RuleTable {
             return true
         }
         if condition.guardsEnd, readers == .any, endsBeforeSlash(condition, request.path, pool) { return true }
-        // PHP and Node give applications the path undecoded.
         return condition.isExpression && readers == .any && request.path.buffer != request.head.buffer
-            && isChosen(condition, request.head.part(request.target), pool)
+            && isChosen(condition, asSent: request.head.part(request.target), pool)
+    }
+
+    /// PHP and Node give applications the path undecoded. Others decode it, but keep the parameters of all segments.
+    private func isChosen(_ condition: Condition, asSent path: BufferRange, _ pool: borrowing BufferPool) -> Bool {
+        if isChosen(condition, path, pool) { return true }
+        guard pool.bytes(path, { Bytes.find(UInt8(ascii: ";"), $0, 0..<$0.count) != nil }) else { return false }
+        var decoded = HeadWriter(pool, pool.acquire())
+        defer { pool.release(decoded.buffer) }
+        pool.bytes(path) { RequestPath.writeDecoded($0, pool, into: &decoded) }
+        return decoded.overflowed
+            || decoded.written().count < path.count && isChosen(condition, decoded.written(), pool)
     }
 
     /// Whether the path matches both in its current reading and with its parameters. `/a.css;.php` ends with `.css` only

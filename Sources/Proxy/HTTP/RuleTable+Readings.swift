@@ -84,26 +84,40 @@ extension RuleTable {
         let buffer = pool.acquire()
         defer { pool.release(buffer) }
         var (other, number) = (request, 1)
+        var needsPlainSpelling = false
         while !verdict.isExhausted, let habits = ambiguities.reading(number) {
             Self.read(&other, habits, buffer, pool)
             let theirs = evaluate(list, other, fields, admitted: admitted, pool)
             guard verdict.merge(theirs) else { return nil }
             let isForwarded = verdict.asking < 0 && verdict.answer == nil && !verdict.isExhausted
-            // The server would find a path that a rule rewrites, and that it therefore never gets in its plain spelling.
-            if isForwarded, verdict.path == nil, theirs.path != nil { return nil }
-            if isForwarded, list.changesRequests {
-                for index in list.rules.range
-                where rules[index].attention != .none && !rules[index].requestChanges.isEmpty {
-                    let rule = rules[index]
-                    let needed = reach(of: rule, other, fields, pool)
-                    let isMissed =
-                        needed != .nothing && needed.rawValue > reach(of: rule, request, fields, pool).rawValue
-                    if isMissed || expressions.isExhausted { return nil }
+            if isForwarded {
+                // The server would find a path that a rule rewrites, and that it therefore never gets in its plain spelling.
+                let missesRewrite = verdict.path == nil && theirs.path != nil
+                if missesRewrite || missesHeaders(list, request, readAs: other, fields, pool) {
+                    // With one slash at its start, `//v1/api` can't be read as `/api` on the host `v1`.
+                    guard habits.contains(.hosts), verdict.path == nil, !expressions.isExhausted else { return nil }
+                    needsPlainSpelling = true
                 }
             }
             number += 1
         }
+        if needsPlainSpelling { verdict.path = .plainSpelling }
         return verdict
+    }
+
+    /// Whether a rule may change request headers only in the other reading.
+    private func missesHeaders(
+        _ list: RuleList, _ request: RuleRequest, readAs other: RuleRequest, _ fields: FieldTable,
+        _ pool: borrowing BufferPool
+    ) -> Bool {
+        guard list.changesRequests else { return false }
+        for index in list.rules.range where rules[index].attention != .none && !rules[index].requestChanges.isEmpty {
+            let rule = rules[index]
+            let needed = reach(of: rule, other, fields, pool)
+            let isMissed = needed != .nothing && needed.rawValue > reach(of: rule, request, fields, pool).rawValue
+            if isMissed || expressions.isExhausted { return true }
+        }
+        return false
     }
 
     /// The rules whose conditions hold for the usual reading of the path, counted within the list. Allocates.

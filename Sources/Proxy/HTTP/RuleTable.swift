@@ -60,7 +60,7 @@ struct RuleTable {
     struct Rule {
         /// A range in `conditions`.
         var conditions = 0..<0
-        /// The same conditions for `Readers.any`, with the wider paths of `RequestRule.keepsOut`.
+        /// The same conditions for `Readers.any`, with the wider paths of `RequestRule.ignoresCase` and `keepsOut`.
         var guarded = 0..<0
         /// A range in `exceptions`.
         var exceptions = 0..<0
@@ -110,6 +110,12 @@ struct RuleTable {
         var ignoresCase = false
         /// See `PathChange`. Empty: redirects aren't rewritten.
         var locationPrefix = BufferRange()
+        /// No rule rewrites the path, but the server must get it as `RequestPath.writePlain` spells it.
+        var isPlainSpelling = false
+
+        static var plainSpelling: PathEdit {
+            PathEdit(from: BufferRange(), to: BufferRange(), replacesAll: true, isPlainSpelling: true)
+        }
     }
 
     struct Limit {
@@ -250,6 +256,8 @@ struct RuleRequest {
     /// The path as normalized by `RequestPath`, and the offset of its last segment's parameters, if they are kept.
     var path = BufferRange()
     var pathNameEnd = Int.max
+    /// The path is read by a server that ignores case. Regular expressions say themselves whether they do.
+    var ignoresCase = false
     var client: SocketAddress
     /// The connection's address, if rules test it in place of the client's.
     var peer: SocketAddress?

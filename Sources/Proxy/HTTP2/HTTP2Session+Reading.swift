@@ -355,6 +355,7 @@ extension HTTP2Session {
             skip(bytes, &at)
             if state.pointee.left < 0, frame.has(FrameFlags.endStream) {
                 state.pointee.streams.find(frame.stream)?.free()
+                wakePeer()
             }
             return .none
         }
@@ -373,6 +374,15 @@ extension HTTP2Session {
             }
         }
         return count > 0 ? .readable(stream) : .none
+    }
+
+    /// Sends a PING. curl 7.88 notices only with the next incoming frame that its own last frame has closed a stream.
+    private func wakePeer() {
+        begin(FrameHeader(length: 8, kind: .ping, stream: 0))
+        append(UInt32(0))
+        append(UInt32(0))
+        // The acknowledgement must not count against the peer.
+        state.pointee.controlFrames = min(state.pointee.controlFrames &+ 1_000, HTTP2Limits.controlFramesMax &* 1_000)
     }
 
     /// Reads the pad length; false if it hasn't arrived yet.

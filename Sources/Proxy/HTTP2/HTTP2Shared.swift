@@ -9,7 +9,7 @@ struct HTTP2Shared: BitwiseCopyable {
         /// The fields of the header block that is being decoded.
         var list: HeaderList
         /// The size limit of a head in HTTP/1.1 form. At four times this size the connection is terminated.
-        let headBytesMax: Int
+        var headBytesMax: Int
         var firstUnsent: HTTP2Session?
         /// Makes WebSocket keys repeatable, for tests; nil: they are random.
         let nonce: UInt64?
@@ -23,6 +23,14 @@ struct HTTP2Shared: BitwiseCopyable {
             to: State(
                 list: HeaderList(capacity: 4 * headBytesMax), headBytesMax: headBytesMax,
                 nonce: nonce))
+    }
+
+    /// Changes the size limit of heads for all sessions. Call it between events, when no block is being decoded.
+    func limitHeads(to bytes: Int) {
+        guard bytes != state.pointee.headBytesMax else { return }
+        state.pointee.list.free()
+        state.pointee.list = HeaderList(capacity: 4 * bytes)
+        state.pointee.headBytesMax = bytes
     }
 
     func free() {

@@ -1,14 +1,16 @@
 // PathSecrets: shortens the parts of a path that look like secrets, such as the token of a password reset link. Pure.
 //
-// Only readers of the history call it, so requests cost no more. A segment looks random if it is long and isn't made of
-// words. `/reset/cf3k9x-8b1e44d07a5c92f6` becomes `/reset/cf3k...`, and `/blog/triad-on-debian-12` stays.
+// Only readers of the history call it, so requests cost no more. Names consist of short parts, each in one case or made
+// of words. `/reset/cf3k9x-8b1e44d07a5c92f6` becomes `/reset/cf3k...`, and `/photos/IMG_20261230_101112.JPG` stays.
 
 public enum PathSecrets {
     private static let secretBytesMin = 16
     private static let keptBytes = 4
     /// No word is this long.
-    private static let lowercaseRunMin = 24
-    private static let digitChangesMin = 4
+    private static let letterRunMin = 24
+    /// As many syllables that are no words make a segment random. `iPhone15ProMax256GB` has three.
+    private static let fragmentsMin = 4
+    private static let uuidLengths = [8, 4, 4, 4, 12]
 
     public static func shortened(_ path: String) -> String {
         String(decoding: shortened(Array(path.utf8)), as: UTF8.self)
@@ -35,15 +37,37 @@ public enum PathSecrets {
     private static func looksRandom(_ segment: ArraySlice<UInt8>) -> Bool {
         guard segment.count >= secretBytesMin else { return false }
         let words = words(of: segment)
-        let digitChanges = words.reduce(0) { sum, word in
-            sum + zip(word, word.dropFirst()).count { isDigit($0) != isDigit($1) }
-        }
-        let capitals = words.joined().count(where: isCapital)
-        let hasLongWord = words.contains { word in
-            word.count >= secretBytesMin && word.contains(where: isDigit)
-                || word.count >= lowercaseRunMin && !word.contains(where: isCapital)
-        }
-        return digitChanges >= digitChangesMin || capitals * 4 >= segment.count || hasLongWord
+        // The groups of a license key mix letters and digits.
+        let mixedCount = words.count { digitChanges(in: $0) > 0 }
+        let isKey = words.count >= 4 && words.allSatisfy { $0.count >= 4 } && mixedCount > words.count / 2
+        return isKey || words.map(\.count) == uuidLengths || words.contains(where: isToken)
+            || words.filter(hasBothCases).flatMap(syllables).count(where: isFragment) >= fragmentsMin
+    }
+
+    /// Whether a word is too long for a name, or for a name with a number.
+    private static func isToken(_ word: ArraySlice<UInt8>) -> Bool {
+        guard word.count >= secretBytesMin else { return false }
+        if hasBothCases(word) { return digitChanges(in: word) > 4 }
+        return word.count >= letterRunMin || digitChanges(in: word) > 1 || word.allSatisfy(isDigit)
+    }
+
+    private static func digitChanges(in word: ArraySlice<UInt8>) -> Int {
+        zip(word, word.dropFirst()).count { isDigit($0) != isDigit($1) }
+    }
+
+    private static func hasBothCases(_ word: ArraySlice<UInt8>) -> Bool {
+        word.contains(where: isCapital) && word.contains { !isCapital($0) && !isDigit($0) }
+    }
+
+    /// The letters of a word, split at digits and before capitals.
+    private static func syllables(of word: ArraySlice<UInt8>) -> [[UInt8]] {
+        let separator = UInt8(ascii: "0")
+        let marked: [UInt8] = word.flatMap { isCapital($0) ? [separator, Bytes.lowercased($0)] : [$0] }
+        return marked.split(whereSeparator: isDigit).map { Array($0) }
+    }
+
+    private static func isFragment(_ syllable: [UInt8]) -> Bool {
+        syllable.count < 3 || !syllable.contains { "aeiouy".utf8.contains($0) }
     }
 
     /// The runs of letters and digits. A percent-encoded byte separates them.

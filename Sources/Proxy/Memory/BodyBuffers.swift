@@ -1,18 +1,22 @@
 // BodyBuffers: the part of a `BufferPool` whose buffers hold a request with its whole body. One thread only.
 //
-// A buffer has room for a head and for a body of 64 KiB, 128 KiB, and so on. Its memory is mapped rather than
-// allocated, so that the system gets it back and `bytesMax` bounds what the process really uses. A released buffer keeps
-// its memory for the next body of its size, until that memory is needed or has been idle for a second.
+// A buffer maps addresses for a head and for a body of 64 KiB, 128 KiB, and so on. Its size is the part of them that
+// the node has granted (`BodyMemory`). The rest is never touched, and so takes no memory. A released buffer may keep its
+// memory for the next body of its order, until it has been idle for a second.
 // Unsafe code is allowed in this file (see TidyTests).
 
 import Glibc
 
 struct BodyBuffers: ~Copyable {
-    private static let bodyBytesMin = 64 << 10
+    /// The smallest body that a buffer holds, and the step in which buffers grow.
+    private static let stepBytes = 64 << 10
 
     private struct Entry: BitwiseCopyable {
         /// The next buffer in the same list; -1 for the last.
-        var next: Int32
+        var next: Int32 = -1
+        /// The slot of the backend whose request has the buffer.
+        var backend: Int32 = -1
+        var order: UInt8 = 0
         /// The buffer has been idle since the last `trim`.
         var isStale = false
     }
@@ -24,11 +28,10 @@ struct BodyBuffers: ~Copyable {
         var vacant: Int32 = -1
         var unused: Int32
         var takenCount = 0
-        var takenBytes = 0
-        var mappedBytes = 0
     }
 
-    private let bytesMax: Int
+    /// nil: there are no such buffers.
+    let shared: BodyMemory?
     private let headBytes: Int
     private let numbers: Range<Int32>
     /// The pool's tables, by buffer number.
@@ -39,10 +42,10 @@ struct BodyBuffers: ~Copyable {
 
     /// - Parameter numbers: the entries of `memory` and `sizes` that belong to these buffers.
     init(
-        bytesMax: Int, headBytes: Int, numbers: Range<Int32>, memory: UnsafeMutablePointer<UnsafeMutableRawPointer?>,
-        sizes: UnsafeMutablePointer<Int32>
+        _ shared: BodyMemory?, headBytes: Int, numbers: Range<Int32>,
+        memory: UnsafeMutablePointer<UnsafeMutableRawPointer?>, sizes: UnsafeMutablePointer<Int32>
     ) {
-        self.bytesMax = bytesMax
+        self.shared = shared
         self.headBytes = headBytes
         self.numbers = numbers
         self.memory = memory
@@ -61,33 +64,52 @@ struct BodyBuffers: ~Copyable {
 
     @inline(__always) func contains(_ buffer: Int32) -> Bool { numbers.contains(buffer) }
 
-    /// Whether a body of this size can get a buffer.
-    func hasRoom(for bodyBytes: Int) -> Bool {
-        lists.pointee.takenBytes + size(order: Self.order(bodyBytes)) <= bytesMax
-    }
-
-    /// Whether half of the memory is free, and would still be with a buffer for a body of this size.
-    func isAmple(with bodyBytes: Int? = nil) -> Bool {
-        lists.pointee.takenBytes + (bodyBytes.map { size(order: Self.order($0)) } ?? 0) <= bytesMax / 2
-    }
-
-    /// A buffer for a head and a body of this size; nil if there is no room.
-    /// - Precondition: the size is at most `BackendRules.bufferedBytesLimit`.
-    func acquire(for bodyBytes: Int) -> Int32? {
-        let order = Self.order(bodyBytes)
-        guard hasRoom(for: bodyBytes), let buffer = pop(order) ?? map(size(order: order)) else { return nil }
+    /// A buffer for a head and a body of `bodyBytes`; nil if the claim is refused.
+    /// - Parameter expectedBytes: the size up to which the buffer can grow, at most `BackendRules.bufferedBytesLimit`.
+    func acquire(for bodyBytes: Int, upTo expectedBytes: Int, _ claim: BodyMemory.Claim, backend: Int) -> Int32? {
+        guard let shared else { return nil }
+        let order = Self.order(max(bodyBytes, expectedBytes))
+        var size = size(for: bodyBytes)
+        guard shared.take(size, for: claim, backend: backend) else { return nil }
+        var found = popIdle(order)
+        if let idle = found, Int(sizes[Int(idle)]) > size {
+            if shared.take(Int(sizes[Int(idle)]) - size, for: .replay, backend: backend) {
+                size = Int(sizes[Int(idle)])
+            } else {
+                unmap(idle)
+                found = nil
+            }
+        }
+        guard let buffer = found ?? map(order) else {
+            shared.give(size, backend: backend)
+            return nil
+        }
+        sizes[Int(buffer)] = Int32(size)
+        entries[Int(buffer)].backend = Int32(backend)
         lists.pointee.takenCount += 1
-        lists.pointee.takenBytes += size(order: order)
         return buffer
+    }
+
+    /// Whether this is one of these buffers, and has addresses for a body of this size.
+    func canGrow(_ buffer: Int32, to bodyBytes: Int) -> Bool {
+        contains(buffer) && Self.order(bodyBytes) <= entries[Int(buffer)].order
+    }
+
+    /// Returns false if the claim is refused.
+    /// - Precondition: `canGrow`.
+    func grow(_ buffer: Int32, to bodyBytes: Int, _ claim: BodyMemory.Claim) -> Bool {
+        precondition(canGrow(buffer, to: bodyBytes))
+        let added = max(size(for: bodyBytes) - Int(sizes[Int(buffer)]), 0)
+        guard shared?.take(added, for: claim, backend: Int(entries[Int(buffer)].backend)) == true else { return false }
+        sizes[Int(buffer)] += Int32(added)
+        return true
     }
 
     func release(_ buffer: Int32) {
         let size = Int(sizes[Int(buffer)])
-        let order = Self.order(size - headBytes)
         lists.pointee.takenCount -= 1
-        lists.pointee.takenBytes -= size
-        entries[Int(buffer)] = Entry(next: lists.pointee.idle[order])
-        lists.pointee.idle[order] = buffer
+        shared?.give(size, backend: Int(entries[Int(buffer)].backend))
+        if shared?.cache(size) == true { pushIdle(buffer, isStale: false) } else { unmap(buffer) }
     }
 
     /// Frees the buffers that have been idle since the last call.
@@ -98,41 +120,51 @@ struct BodyBuffers: ~Copyable {
             while buffer >= 0 {
                 let entry = entries[Int(buffer)]
                 if entry.isStale {
+                    shared?.uncache(Int(sizes[Int(buffer)]))
                     unmap(buffer)
                 } else {
-                    entries[Int(buffer)] = Entry(next: lists.pointee.idle[order], isStale: true)
-                    lists.pointee.idle[order] = buffer
+                    pushIdle(buffer, isStale: true)
                 }
                 buffer = entry.next
             }
         }
     }
 
-    /// Frees all buffers, before the pool frees its tables.
+    /// Frees all buffers, before the pool frees its tables. `shared` may be gone by then.
     func unmapAll() {
         for buffer in numbers.lowerBound..<lists.pointee.unused where memory[Int(buffer)] != nil { unmap(buffer) }
     }
 
     private static func order(_ bodyBytes: Int) -> Int {
-        Int.bitWidth - (max(bodyBytes - 1, 0) / bodyBytesMin).leadingZeroBitCount
+        Int.bitWidth - (max(bodyBytes - 1, 0) / stepBytes).leadingZeroBitCount
     }
 
-    private func size(order: Int) -> Int { headBytes + Self.bodyBytesMin << order }
+    private func size(for bodyBytes: Int) -> Int {
+        headBytes + (max(bodyBytes - 1, 0) / Self.stepBytes + 1) * Self.stepBytes
+    }
 
-    private func pop(_ order: Int) -> Int32? {
+    private func mappedBytes(order: Int) -> Int { headBytes + Self.stepBytes << order }
+
+    private func pushIdle(_ buffer: Int32, isStale: Bool) {
+        let order = Int(entries[Int(buffer)].order)
+        entries[Int(buffer)].next = lists.pointee.idle[order]
+        entries[Int(buffer)].isStale = isStale
+        lists.pointee.idle[order] = buffer
+    }
+
+    private func popIdle(_ order: Int) -> Int32? {
         let buffer = lists.pointee.idle[order]
         guard buffer >= 0 else { return nil }
         lists.pointee.idle[order] = entries[Int(buffer)].next
+        shared?.uncache(Int(sizes[Int(buffer)]))
         return buffer
     }
 
-    private func map(_ size: Int) -> Int32? {
-        for order in lists.pointee.idle.indices {
-            while lists.pointee.mappedBytes + size > bytesMax, let idle = pop(order) { unmap(idle) }
-        }
+    private func map(_ order: Int) -> Int32? {
         let buffer = lists.pointee.vacant >= 0 ? lists.pointee.vacant : lists.pointee.unused
+        let flags = MAP_PRIVATE | MAP_ANONYMOUS | MAP_NORESERVE
         guard numbers.contains(buffer),
-            let start = mmap(nil, size, PROT_READ | PROT_WRITE, MAP_PRIVATE | MAP_ANONYMOUS, -1, 0), start != MAP_FAILED
+            let start = mmap(nil, mappedBytes(order: order), PROT_READ | PROT_WRITE, flags, -1, 0), start != MAP_FAILED
         else { return nil }
         if buffer == lists.pointee.vacant {
             lists.pointee.vacant = entries[Int(buffer)].next
@@ -140,16 +172,13 @@ struct BodyBuffers: ~Copyable {
             lists.pointee.unused += 1
         }
         memory[Int(buffer)] = start
-        sizes[Int(buffer)] = Int32(size)
-        lists.pointee.mappedBytes += size
+        entries[Int(buffer)] = Entry(order: UInt8(order))
         return buffer
     }
 
     private func unmap(_ buffer: Int32) {
-        let size = Int(sizes[Int(buffer)])
-        munmap(memory[Int(buffer)], size)
+        munmap(memory[Int(buffer)], mappedBytes(order: Int(entries[Int(buffer)].order)))
         memory[Int(buffer)] = nil
-        lists.pointee.mappedBytes -= size
         entries[Int(buffer)] = Entry(next: lists.pointee.vacant)
         lists.pointee.vacant = buffer
     }

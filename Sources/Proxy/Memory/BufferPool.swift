@@ -56,13 +56,13 @@ struct BufferPool: ~Copyable {
     private static let countsBytes = 128
     /// Free small buffers that always keep their memory.
     private static let keptMin = 64
-    /// Leaves enough numbers for all body memory in the smallest buffers. A power of two.
+    /// Leaves numbers for 256 MiB of bodies in the smallest buffers. A power of two.
     private static let firstSmall = 4_096
 
     /// - Parameters:
     ///   - smallMax: an upper bound on the small buffers in use at one time.
-    ///   - bodyMemoryBytes: the limit on all of `bodies`.
-    init(smallBytes: Int, smallMax: Int, bodyMemoryBytes: Int = 0) {
+    ///   - bodyMemory: grants the memory of `bodies`.
+    init(smallBytes: Int, smallMax: Int, bodyMemory: BodyMemory? = nil) {
         precondition(ProxyLimits.largeBuffersMax < 64)
         self.smallBytes = smallBytes
         capacity = smallMax + Self.firstSmall
@@ -76,7 +76,7 @@ struct BufferPool: ~Copyable {
         memory.initialize(repeating: nil, count: Self.firstSmall)
         sizes.initialize(repeating: Int32(ProxyLimits.largeBufferBytes), count: Self.firstSmall)
         bodies = BodyBuffers(
-            bytesMax: bodyMemoryBytes, headBytes: smallBytes,
+            bodyMemory, headBytes: smallBytes,
             numbers: Int32(ProxyLimits.largeBuffersMax)..<Int32(Self.firstSmall), memory: memory, sizes: sizes)
     }
 

@@ -21,4 +21,10 @@ struct TextStore {
     mutating func store(_ text: String, _ pool: borrowing BufferPool) -> BufferRange {
         store(ContiguousArray(text.utf8), pool)
     }
+
+    /// Stores a text that is only compared with parts of requests. A request's head fits into a buffer, so none of its
+    /// parts equals a text that fills one, and the rest of such a text can be omitted.
+    mutating func store(compared text: some Sequence<UInt8>, _ pool: borrowing BufferPool) -> BufferRange {
+        store(ContiguousArray(text.prefix(pool.smallBytes)), pool)
+    }
 }

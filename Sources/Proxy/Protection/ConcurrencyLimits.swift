@@ -2,7 +2,8 @@
 // and tracks which workers are waiting for a free slot.
 //
 // All workers share the counters. A limit divided among workers would refuse requests in one worker while others have
-// room. Updates use compare-and-swap and never block. Servers and frontends without a limit aren't counted.
+// room. Updates use compare-and-swap and never block. Frontends without a limit aren't counted, nor are the requests
+// of servers whose limit and balancing method don't need the count.
 //
 // Waiters are in a *line* (a queue): one per backend, for requests that found all servers full, and one per frontend,
 // for listeners that stopped accepting. Each worker publishes since when its oldest waiter has waited, so that a worker
@@ -10,7 +11,8 @@
 // the slot and then looks for waiters. These steps are sequentially consistent, so at least one side sees the other. A
 // wakeup can still be lost if the waiter has just given up, which costs one tick (`queueTickMs`).
 //
-// The table also holds each server's consecutive errors, for outlier detection (Worker+Outliers).
+// The table also holds each server's open connections (Worker+Pools) and consecutive errors (Worker+Outliers), and each
+// backend's consecutive scheme mistakes (Worker+Schemes).
 // Unsafe code is allowed in this file (see TidyTests).
 
 import Glibc
@@ -54,11 +56,14 @@ struct ConcurrencyLimits {
 
     private static let owners = ProxyLimits.serversMax + ProxyLimits.frontendsMax
     private static let runsAt = 2 * owners
-    fileprivate static let linesAt = runsAt + ProxyLimits.serversMax
+    private static let connectionsAt = runsAt + ProxyLimits.serversMax
+    private static let mistakesAt = connectionsAt + ProxyLimits.serversMax
+    fileprivate static let linesAt = mistakesAt + ProxyLimits.backendsMax
     fileprivate static let lines = ProxyLimits.backendsMax + ProxyLimits.frontendsMax
 
-    // Layout. Per owner: the current count and the limit. Then per server: its consecutive errors. Then per line: the
-    // number of waiting workers, since when each one's oldest waiter has waited, and the same for the newest.
+    // Layout. Per owner: the current count and the limit. Then per server: its consecutive errors, and likewise its
+    // connections. Then per backend: its scheme mistakes. Then per line: the number of waiting workers, since when each
+    // one's oldest waiter has waited, and the same for the newest.
     fileprivate let words: UnsafeMutablePointer<Atomic<Int>>
     fileprivate let workers: Int
 
@@ -97,12 +102,16 @@ struct ConcurrencyLimits {
         return most > 0 && words[offset].load(ordering: .sequentiallyConsistent) >= most
     }
 
+    /// The acquired slots.
+    @inline(__always) func count(_ owner: Owner) -> Int { words[at(owner)].load(ordering: .relaxed) }
+
     /// Acquires a slot; false if none is free.
-    func acquire(_ owner: Owner) -> Bool {
-        let offset = at(owner)
+    func acquire(_ owner: Owner) -> Bool { increment(at: at(owner), upToLimitOf: owner) }
+
+    @inline(__always) private func increment(at offset: Int, upToLimitOf owner: Owner) -> Bool {
         var seen = words[offset].load(ordering: .relaxed)
         while true {
-            let most = words[offset + 1].load(ordering: .relaxed)
+            let most = words[at(owner) + 1].load(ordering: .relaxed)
             if most > 0 && seen >= most { return false }
             let (exchanged, original) = words[offset].compareExchange(
                 expected: seen, desired: seen + 1, ordering: .sequentiallyConsistent)
@@ -117,6 +126,30 @@ struct ConcurrencyLimits {
     /// Releases an acquired slot.
     func release(_ owner: Owner) { words[at(owner)].subtract(1, ordering: .sequentiallyConsistent) }
 
+    // MARK: connections
+
+    func addConnections(_ change: Int, server slot: Int) {
+        words[connections(slot)].add(change, ordering: .sequentiallyConsistent)
+    }
+
+    /// Counts a connection; false if the server has as many as its limit.
+    func addConnectionWithinLimit(server slot: Int) -> Bool {
+        increment(at: connections(slot), upToLimitOf: .server(slot))
+    }
+
+    func connectionCount(server slot: Int) -> Int { words[connections(slot)].load(ordering: .sequentiallyConsistent) }
+
+    /// The server's limit minus its connections.
+    func spareConnections(server slot: Int) -> Int {
+        let most = words[at(.server(slot)) + 1].load(ordering: .relaxed)
+        return most == 0 ? .max : most - connectionCount(server: slot)
+    }
+
+    private func connections(_ slot: Int) -> Int {
+        precondition(slot < ProxyLimits.serversMax)
+        return Self.connectionsAt + slot
+    }
+
     // MARK: consecutive errors
 
     /// Counts an error of a server, and returns its consecutive errors including this one.
@@ -130,6 +163,18 @@ struct ConcurrencyLimits {
     @inline(__always) private func run(_ slot: Int) -> Int {
         precondition(slot < ProxyLimits.serversMax)
         return Self.runsAt + slot
+    }
+
+    /// Counts a scheme mistake of a backend, and returns its consecutive ones including this one.
+    func addSchemeMistake(backend slot: Int) -> Int { words[mistakes(slot)].add(1, ordering: .relaxed).newValue }
+
+    @inline(__always) func forgetSchemeMistakes(backend slot: Int) {
+        if words[mistakes(slot)].load(ordering: .relaxed) > 0 { words[mistakes(slot)].store(0, ordering: .relaxed) }
+    }
+
+    @inline(__always) private func mistakes(_ slot: Int) -> Int {
+        precondition(slot < ProxyLimits.backendsMax)
+        return Self.mistakesAt + slot
     }
 
     // MARK: queues

@@ -254,8 +254,10 @@ public final class DryRun {
             return
         }
         if verdict.backend >= 0 { chosen = Int(verdict.backend) }
-        guard let backend = chosen else { return trace.outcome = .response(status: 404, location: nil) }
-        try checkReadings(of: asked, leadTo: backend, isByRule: verdict.backend >= 0, frontend, tables)
+        guard let chosen else { return trace.outcome = .response(status: 404, location: nil) }
+        let destination = try destination(
+            of: asked, chosen: chosen, isByRule: verdict.backend >= 0, frontend, tables, &trace)
+        let backend = Int(destination.backend)
         trace.backend = backend
         if request.head.framing.plainBytes > settings.limits.bodyBytesMax(of: settings.backends[backend].rules) {
             throw .bodySize
@@ -266,6 +268,9 @@ public final class DryRun {
             let target = try rules.rewrite(edit, asked, fields, scratch: scratch, pool)
             (request.pathStart, request.head.path) = (target.start, target.rest..<request.head.path.upperBound)
             path = self.path(target, asked)
+        } else if destination.needsPlainSpelling {
+            try request.spellPlainly(asked, scratch: scratch, pool)
+            path = text(request.pathStart)
         }
         if !backendRules[backend].isEmpty {
             var seen = try send(&request, asked, tables.rules, certificate: certificate, to: backend)
@@ -288,19 +293,26 @@ public final class DryRun {
         route.map { frontend.routes[Int($0)].backend } ?? (frontend.hasDefaultBackend ? frontend.backend : nil)
     }
 
-    private func checkReadings(
-        of asked: RuleRequest, leadTo backend: Int, isByRule: Bool, _ frontend: FrontendSettings, _ tables: Tables
-    ) throws(Refusal) {
-        guard asked.hasOddPath(pool) else { return }
+    private func destination(
+        of asked: RuleRequest, chosen: Int, isByRule: Bool, _ frontend: FrontendSettings, _ tables: Tables,
+        _ trace: inout Trace
+    ) throws(Refusal) -> Destination {
         let choice = BackendChoice(
-            backend: Int32(backend), isByRule: isByRule, routes: tables.routes,
+            backend: Int32(chosen), isByRule: isByRule, routes: tables.routes,
             attention: rules.attention(of: tables.rules, toHostOf: asked, fields, pool))
-        let agree = routes.allReadings(
-            of: asked, leadTo: choice, pool, ruled: { rules.backend(tables.rules, for: $0, fields, pool) },
-            routed: { route in Self.backend(of: route, in: frontend).map { Int32($0) } },
-            isProtected: { backendRules[Int($0)].protectsServers },
-            serversHash: { settings.backends[Int($0)].rules.serversHash })
-        if !agree { throw .pathReadings }
+        var taken: [Int] = []
+        let found = routes.destination(
+            of: asked, choice, pool, ruled: { rules.backend(tables.rules, for: $0, fields, pool) },
+            routed: { route in
+                if let route { taken.append(Int(route)) }
+                return Self.backend(of: route, in: frontend).map { Int32($0) }
+            },
+            traits: { BackendTraits(settings.backends[Int($0)].rules, backendRules[Int($0)]) })
+        guard let found else { throw .pathReadings }
+        if found.backend != chosen {
+            trace.cause = taken.last { frontend.routes[$0].backend == found.backend }.map { .route($0) } ?? .frontend
+        }
+        return found
     }
 
     /// Writes the head for the server, and returns the request as the backend's rules see it.

@@ -78,10 +78,19 @@ public struct Reactor: ~Copyable {
     }
 
     /// Unregisters a descriptor without closing it.
-    public func unregister(_ descriptor: Int32) {
-        var event = epoll_event()
-        _ = epoll_ctl(epoll, EPOLL_CTL_DEL, descriptor, &event)
+    public func unregister(_ descriptor: Int32) { remote.unregister(descriptor) }
+
+    /// Lets another thread unregister descriptors, for as long as the reactor lives.
+    public struct Remote: Sendable, BitwiseCopyable {
+        fileprivate let epoll: Int32
+
+        public func unregister(_ descriptor: Int32) {
+            var event = epoll_event()
+            _ = epoll_ctl(epoll, EPOLL_CTL_DEL, descriptor, &event)
+        }
     }
+
+    public var remote: Remote { Remote(epoll: epoll) }
 
     /// Waits for events and returns their number, or 0 on timeout or interruption. Read them with `event(at:)`.
     /// - Parameters:

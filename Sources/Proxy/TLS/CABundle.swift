@@ -10,6 +10,8 @@ public struct CABundle: Sendable, Equatable {
     public let fingerprints: [String]
     /// Names the file and the remedy if a revocation list in it can't be parsed.
     public let damage: String?
+    /// Describes the file's other content that may be meant as a revocation list.
+    private let unknownContent: [String]
 
     public init(file: String) throws(TLSError) {
         try TLSLibrary.require()
@@ -29,6 +31,7 @@ public struct CABundle: Sendable, Equatable {
         revocationLists = contents.revocationLists
         fingerprints = certificates.map(\.fingerprint)
         damage = contents.hasDamagedList ? "\(pem.path): a revocation list in it is damaged; copy the list again" : nil
+        unknownContent = contents.unknown
         // OpenSSL sorts a list at its first lookup, which must not happen in two workers at once.
         for list in revocationLists { _ = list.revokes(certificates[0].pointer) }
     }
@@ -44,22 +47,37 @@ public struct CABundle: Sendable, Equatable {
     /// Why clients that were revoked may be admitted, each reason with the file and the remedy.
     /// - Parameter now: seconds since 1970.
     public func revocationProblems(now: Int) -> [String] {
-        let expiries = Dictionary(revocationLists.map { ($0.issuerName, $0.validUntil) }, uniquingKeysWith: max)
-        let expired = expiries.filter { $0.value <= now }.map { issuer, expiry in
-            "\(file): the revocation list of \(issuer) expired on \(TLSCertificate.day(expiry)), so clients that "
-                + "were revoked since then are admitted; replace it with the CA's current list"
+        let unknown = unknownContent.map {
+            "\(file): it contains \($0), which has no effect; remove that, or replace it with a revocation list in PEM or DER"
         }
-        return [damage].compactMap(\.self) + expired.sorted()
+        return [damage].compactMap(\.self) + unknown + expiryProblems(now: now)
+    }
+
+    private func expiryProblems(now: Int) -> [String] {
+        if revocationLists.allSatisfy({ $0.validUntil > now }) { return [] }
+        let expiries = Dictionary(
+            revocationLists.map { ($0.authority(among: certificates), $0.validUntil) }, uniquingKeysWith: max)
+        return expiries.filter { $0.value <= now }.map { authority, expiry in
+            "\(file): the revocation list of \(authority.name) expired on \(TLSCertificate.day(expiry)), so clients that "
+                + "were revoked since then are admitted; replace it with the CA's current list"
+        }.sorted()
     }
 
     /// Adds the revocation lists of `former` that this bundle has lost or replaced with older ones, unless their CA is gone.
     /// - Returns: the names of the CAs whose lists were added.
     public mutating func keepRevocationLists(of former: CABundle) -> [String] {
-        if former.revocationLists.isEmpty { return [] }
-        let removed = Set(former.certificates.map(\.subject)).subtracting(certificates.map(\.subject))
-        let latest = Dictionary(revocationLists.map { ($0.issuerName, $0.issuedAt) }, uniquingKeysWith: max)
-        let lost = former.revocationLists.filter { list in
-            !removed.contains(list.issuerName) && list.issuedAt > latest[list.issuerName] ?? .min
+        let present = Set(revocationFingerprints)
+        let missing = former.revocationLists.filter { !present.contains($0.fingerprint) }
+        if missing.isEmpty { return [] }
+        let known = certificates + former.certificates
+        let trusted = Set(fingerprints)
+        let removedNames = Set(former.certificates.map(\.subject)).subtracting(certificates.map(\.subject))
+        let latest = Dictionary(
+            revocationLists.map { ($0.authority(among: known), $0.issuedAt) }, uniquingKeysWith: max)
+        let lost = missing.filter { list in
+            let authority = list.authority(among: known)
+            let isGone = authority.signer.map { !trusted.contains($0) } ?? removedNames.contains(authority.name)
+            return !isGone && list.issuedAt > latest[authority] ?? .min
         }
         revocationLists += lost
         return Set(lost.map(\.issuerName)).sorted()
@@ -67,5 +85,6 @@ public struct CABundle: Sendable, Equatable {
 
     public static func == (left: CABundle, right: CABundle) -> Bool {
         left.fingerprints == right.fingerprints && left.revocationFingerprints == right.revocationFingerprints
+            && left.unknownContent == right.unknownContent
     }
 }

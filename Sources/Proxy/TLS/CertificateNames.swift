@@ -1,13 +1,13 @@
 // CertificateNames: selects certificates by the server name (SNI) that a client sends (RFC 6066, 3; RFC 9525, 6.3).
-// Pure, apart from reading the clock for a name that a wildcard will take over.
+// Pure, apart from reading the clock for a name whose certificates change over time.
 
 struct CertificateNames: Sendable {
     /// Groups of indexes into the certificate list, with at most one certificate per key type in each group. The first
     /// group holds the default certificates and may be empty.
     private(set) var choices: [[Int]]
     private var byName: [String: Int] = [:]
-    /// By choice: the choice that replaces it from a time on, in seconds since 1970.
-    private var successors: [Int: (choice: Int, from: Int)] = [:]
+    /// By choice: the choices that replace it, each from a time on, in seconds since 1970.
+    private var successors: [Int: [(choice: Int, from: Int)]] = [:]
 
     /// - Parameter certificates: lower-case names and the key type. If two share a name and key type, the first wins.
     /// - Parameter defaults: indexes of the certificates for all other names.
@@ -29,24 +29,25 @@ struct CertificateNames: Sendable {
         if choices.count == 1, !certificates.isEmpty { choices.append([0]) }
     }
 
-    /// Lets wildcard certificates take over the names whose own certificates expire.
-    /// - Parameter certificates: the start of the certificate list, without the default certificates.
-    mutating func addSuccessors(among certificates: [TLSCertificate]) {
-        let wildcards = WildcardCertificates(certificates)
-        for (name, choice) in byName {
-            let expiries = choices[choice].filter(certificates.indices.contains).map { certificates[$0].validUntil }
-            guard let expiry = expiries.min(), let successor = wildcards.successor(for: name, after: expiry) else {
-                continue
+    /// Lets valid certificates take over from those that are outside their validity period.
+    mutating func addSuccessors(from schedule: CertificateSchedule) {
+        var candidates = byName.map { (choice: $0.value, candidates: schedule.candidates(for: $0.key)) }
+        candidates.append((0, schedule.candidates(forDefaults: choices[0])))
+        for (choice, candidates) in candidates {
+            let phases = schedule.phases(of: candidates)
+            choices[choice] = phases[0].group
+            for phase in phases.dropFirst() {
+                successors[choice, default: []].append((choices.count, phase.from))
+                choices.append(phase.group)
             }
-            successors[choice] = (choices.count, successor.from)
-            choices.append([successor.index])
         }
     }
 
-    /// The choice itself, or its successor if a certificate in it has expired.
+    /// The choice itself, or the one that replaces it now.
     func current(_ choice: Int) -> Int {
-        guard let successor = successors[choice] else { return choice }
-        return System.wallMilliseconds() / 1_000 >= successor.from ? successor.choice : choice
+        guard let successors = successors[choice] else { return choice }
+        let now = System.wallMilliseconds() / 1_000
+        return successors.last { now >= $0.from }?.choice ?? choice
     }
 
     /// Returns an index into `choices`, or nil if the client must be refused.
@@ -93,7 +94,7 @@ struct CertificateChoice: Sendable {
         var names = CertificateNames(
             certificates.map { ($0.names, $0.keyKind) },
             defaults: Array(certificates.indices.dropFirst(settings.certificates.count)))
-        names.addSuccessors(among: settings.certificates)
+        names.addSuccessors(from: CertificateSchedule(certificates))
         let first = settings.defaultCertificates.isEmpty ? settings.firstHost.flatMap { names.choice(for: $0) } : nil
         self.names = names
         unnamed = settings.refusesUnnamed ? nil : first ?? names.unnamed

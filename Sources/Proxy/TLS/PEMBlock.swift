@@ -2,6 +2,7 @@
 //
 // Files pass through mail, editors and `cat`, so a block may be indented, follow another one without a line break, or
 // be in UTF-16. A block that follows other text on its line is ignored, because operators comment out CAs that way.
+// A revocation list that is skipped would admit its clients, so all content that may be one is returned too.
 
 struct PEMBlock {
     /// Such as `CERTIFICATE`; nil for DER, which doesn't tell what it holds.
@@ -14,6 +15,8 @@ struct PEMBlock {
     var isEncrypted = false
     /// The BEGIN marker has its line to itself. Any other block may be part of a comment.
     var isStandard = false
+    /// Describes content that is neither a PEM block nor DER. Only revocation lists are taken from it.
+    var strayForm: String?
 
     private typealias Rest = ArraySlice<UInt8>
 
@@ -28,19 +31,77 @@ struct PEMBlock {
         let isUTF16 = [[0xff, 0xfe], [0xfe, 0xff]].contains(Array(file.prefix(2))) || file.prefix(2).contains(0)
         var rest = Rest(isUTF16 ? file.filter { $0 != 0 } : file)
         var blocks: [PEMBlock] = []
+        var isCommentedOut = false
         while !rest.isEmpty {
             let gap = rest.prefix(while: isBlank)
             rest = rest.dropFirst(gap.count)
+            let followsComment = isCommentedOut
+            isCommentedOut = false
             if let size = sizeOfDER(Array(rest.prefix(5))) {
                 blocks.append(PEMBlock(bytes: Array(rest.prefix(size))))
                 rest = rest.dropFirst(size)
             } else if rest.starts(with: begin) {
                 blocks.append(read(&rest, startsLine: gap.last.map(isLineBreak) ?? true))
+            } else if let text = readUTF16(&rest) {
+                blocks.append(contentsOf: strays(in: text, form: "UTF-16 text after another encoding"))
+            } else if let bytes = readBase64(&rest) {
+                let form = "Base64 text without a BEGIN line"
+                let found = strays(in: bytes, form: form)
+                if !followsComment { blocks.append(contentsOf: found.isEmpty ? [PEMBlock(strayForm: form)] : found) }
             } else {
-                rest = rest.drop { !isLineBreak($0) }
+                let line = rest.prefix { !isLineBreak($0) }
+                rest = rest.dropFirst(line.count)
+                isCommentedOut = line.contains(begin)
+                if let form = suspiciousForm(of: line) { blocks.append(PEMBlock(strayForm: form)) }
             }
         }
         return blocks
+    }
+
+    private static func strays(in bytes: [UInt8], form: String) -> [PEMBlock] {
+        all(in: bytes).map { PEMBlock(bytes: $0.bytes, strayForm: $0.strayForm ?? form) }
+    }
+
+    /// Reads the ASCII characters in UTF-16 at the start of `rest`, which begins at a character's nonzero byte.
+    private static func readUTF16(_ rest: inout Rest) -> [UInt8]? {
+        var text: [UInt8] = []
+        var after = rest
+        while let byte = after.first, byte != 0, after.dropFirst().first ?? 0 == 0 {
+            text.append(byte)
+            after = after.dropFirst(2)
+        }
+        if text.count < 2 { return nil }
+        rest = after
+        return text
+    }
+
+    /// Reads the lines of Base64 at the start of `rest`, if they encode DER or PEM.
+    private static func readBase64(_ rest: inout Rest) -> [UInt8]? {
+        let head = rest.prefix(40)
+        guard head.starts(with: "MI".utf8) || head.starts(with: "LS0tLS1C".utf8), decode(head)?.count == 30 else {
+            return nil
+        }
+        var digits: [UInt8] = []
+        while !digits.suffix(4).contains(UInt8(ascii: "=")) {
+            let line = rest.drop(while: isBlank).prefix { !isLineBreak($0) }
+            guard !line.isEmpty, decode(line) != nil else { break }
+            digits.append(contentsOf: line.filter { !isBlank($0) })
+            rest = rest.suffix(from: line.endIndex)
+        }
+        // The first line continues with other text.
+        if digits.isEmpty { rest = rest.drop { !isLineBreak($0) } }
+        return decode(Rest(digits))
+    }
+
+    /// What a line outside of all blocks is, unless it looks like a comment.
+    private static func suspiciousForm(of line: Rest) -> String? {
+        if line.contains("BEGIN ".utf8), line.contains("CRL".utf8) || line.contains("REVOCATION".utf8) {
+            return "a revocation list whose BEGIN line is altered or follows other text"
+        }
+        if line.first == UInt8(ascii: "<") || line.first == UInt8(ascii: "{") {
+            return "HTML, XML or JSON, as from a failed download"
+        }
+        return line.contains { (1...8).contains($0) } ? "binary data" : nil
     }
 
     /// The size of the DER object of at least 128 bytes that starts with `head`. No UTF-8 text starts like one.

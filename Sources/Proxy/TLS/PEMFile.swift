@@ -58,6 +58,8 @@ struct PEMFile {
         var revocationLists: [RevocationList] = []
         /// A block that may be a revocation list can't be parsed.
         var hasDamagedList = false
+        /// Describes each kind of other content that was skipped, although it may be meant as a revocation list.
+        var unknown: [String] = []
     }
 
     private static let certificateLabels = ["CERTIFICATE", "X509 CERTIFICATE"]
@@ -75,7 +77,11 @@ struct PEMFile {
             let isCertificate = block.label.map(Self.certificateLabels.contains) ?? true
             let isList = block.label == Self.listLabel || block.label == nil
             let isWanted = isCertificate || isList || Self.bundleLabels.contains(block.label ?? "")
-            if block.damage == nil, !isWanted || Self.parse(block.bytes, into: &contents) { continue }
+            if block.strayForm != nil || !isWanted && block.damage == nil {
+                Self.takeLists(from: block, into: &contents)
+                continue
+            }
+            if block.damage == nil, Self.parse(block.bytes, into: &contents) { continue }
             if block.label == nil, Self.binaryKey(block) != nil { continue }
             try refuseArchive(block)
             let subject = isCertificate ? "certificate \(contents.certificates.count + 1)" : "a block"
@@ -85,6 +91,7 @@ struct PEMFile {
             if block.isStandard, isCertificate || block.damage != nil { throw error }
             firstError = firstError ?? error
             contents.hasDamagedList = contents.hasDamagedList || isList
+            if !isCertificate, !isList { contents.addUnknown(block) }
         }
         if !contents.certificates.isEmpty { return contents }
         let isRequest = blocks.contains { $0.label?.hasSuffix("CERTIFICATE REQUEST") ?? false }
@@ -93,6 +100,14 @@ struct PEMFile {
             ? "it is a signing request (CSR), so use the certificate that the CA issued for it"
             : "specify a file in PEM (-----BEGIN CERTIFICATE-----), DER or PKCS #7"
         throw firstError ?? TLSError("\(path): there is no certificate in it; \(remedy)")
+    }
+
+    /// Reads content in an unusual form. Its certificates are skipped, because trusting a CA needs a clear statement.
+    private static func takeLists(from block: PEMBlock, into contents: inout Contents) {
+        var found = Contents()
+        _ = parse(block.bytes, into: &found)
+        contents.revocationLists.append(contentsOf: found.revocationLists)
+        if found.revocationLists.isEmpty { contents.addUnknown(block) }
     }
 
     /// Tries every kind of object, because Windows labels PKCS #7 bundles as certificates.
@@ -134,7 +149,7 @@ struct PEMFile {
     func privateKey() throws(TLSError) -> PrivateKey? {
         let keys = blocks.filter(\.holdsKey)
         guard let block = keys.first(where: \.isStandard) ?? keys.first, let label = block.label else {
-            for block in blocks where block.label == nil {
+            for block in blocks where block.label == nil && block.strayForm == nil {
                 if let key = Self.binaryKey(block) { return key }
                 try refuseArchive(block)
             }
@@ -160,6 +175,20 @@ struct PEMFile {
 
     private static func binaryKey(_ block: PEMBlock) -> PrivateKey? {
         DER.decoded(block.bytes) { d2i_AutoPrivateKey(nil, $0, $1) }.map(PrivateKey.init)
+    }
+}
+
+extension PEMFile.Contents {
+    private static let unknownMax = 5
+    private static let unrelatedLabels = ["PARAMETERS", "PUBLIC KEY", "REQUEST"]
+
+    /// The description quotes no content, which may be secret.
+    fileprivate mutating func addUnknown(_ block: PEMBlock) {
+        let label = block.label ?? ""
+        if Self.unrelatedLabels.contains(where: { label.hasSuffix($0) }) { return }
+        let shown = String(decoding: label.utf8.filter { (0x20..<0x7f).contains($0) }.prefix(40), as: UTF8.self)
+        let form = block.strayForm ?? "a block with the label \"\(shown)\""
+        if unknown.count < Self.unknownMax, !unknown.contains(form) { unknown.append(form) }
     }
 }
 

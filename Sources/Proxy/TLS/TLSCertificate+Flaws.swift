@@ -17,7 +17,7 @@ extension TLSCertificate {
         public var description: String {
             switch self {
             case .unknownIssuer(let name):
-                "the file lacks the certificate's issuer (\(name)), unlike the one in use; add the issuer's certificate"
+                "the file lacks the certificate's issuer (\(name)), which may be an intermediate CA; add the issuer's certificate"
             case .selfSigned: "the certificate is self-signed, unlike the one in use; install one from your CA"
             case .keyThatBrowsersReject:
                 "browsers reject the type of the certificate's key; order one with an ECDSA or RSA key"
@@ -29,6 +29,14 @@ extension TLSCertificate {
     private static let commonCurves = ["1.2.840.10045.3.1.7", "1.3.132.0.34", "1.3.132.0.35"].map {
         ["1.2.840.10045.2.1", $0].flatMap(DER.identifier)
     }
+
+    /// The CA/Browser Forum's policies EV, DV, OV and IV. Every publicly trusted certificate has one, and only an
+    /// intermediate CA may issue it (Baseline Requirements, 6.1.7 and 7.1.6.1).
+    private static let publicPolicies = ["2.23.140.1.1", "2.23.140.1.2.1", "2.23.140.1.2.2", "2.23.140.1.2.3"].map(
+        DER.identifier)
+
+    /// The access method `caIssuers`, which gives the URL of the issuer's certificate (RFC 5280, 4.2.2.1).
+    private static let issuerURL = DER.identifier("1.3.6.1.5.5.7.48.2")
 
     private enum Flaw {
         case expired, notYetValid, refused, nameless, wrongPurpose, expiredIssuer, brokenChain, cannotSign, rareCurve
@@ -63,15 +71,24 @@ extension TLSCertificate {
         if isServer, former.hasKeyForBrowsers, !hasKeyForBrowsers { return .keyThatBrowsersReject }
         if own.isSelfSigned { return former.own.isSelfSigned ? nil : .selfSigned }
         let hadIntermediate = former.path.contains { !$0.isSelfSigned }
-        return lacksIssuer && hadIntermediate && own.issuerName != former.rootName
-            ? .unknownIssuer(own.issuerName) : nil
+        guard lacksIssuer, own.issuerName != former.rootName else { return nil }
+        return hadIntermediate || hasIssuerURL ? .unknownIssuer(own.issuerName) : nil
     }
 
-    /// A warning if the file has a chain that doesn't belong to the certificate. That is harmless only if peers trust
-    /// the certificate's issuer directly.
+    /// A warning if the file lacks the certificate's issuer, but has other certificates or the issuer's URL. That is
+    /// harmless only if peers trust the issuer directly.
     public var chainWarning: String? {
-        lacksIssuer && !issuers.isEmpty ? "\(file): \(describe(.brokenChain, isServer: true))" : nil
+        guard lacksIssuer else { return nil }
+        if !issuers.isEmpty { return "\(file): \(describe(.brokenChain, isServer: true))" }
+        return hasIssuerURL ? "\(file): \(Doubt.unknownIssuer(own.issuerName)), unless peers trust it directly" : nil
     }
+
+    private var isPubliclyTrusted: Bool {
+        let bytes = own.bytes
+        return Self.publicPolicies.contains { bytes.firstRange(of: $0) != nil }
+    }
+
+    private var hasIssuerURL: Bool { own.bytes.firstRange(of: Self.issuerURL) != nil }
 
     private var hasKeyForBrowsers: Bool { keyKind == .rsa || keyKind == .ecdsa }
 
@@ -95,8 +112,7 @@ extension TLSCertificate {
         if names.isEmpty, isServer { flaws.append(.nameless) }
         if !own.hasPurpose(isServer: isServer) { flaws.append(.wrongPurpose) }
         if now >= issuerValidUntil ?? .max { flaws.append(.expiredIssuer) }
-        // Public CAs always issue through an intermediate.
-        if lacksIssuer, own.hasAuthorityInfoAccess { flaws.append(.brokenChain) }
+        if lacksIssuer, isPubliclyTrusted { flaws.append(.brokenChain) }
         return flaws
     }
 
@@ -104,7 +120,7 @@ extension TLSCertificate {
         guard lacksIssuer else { return false }
         let issuer = own.issuerName
         if issuer == former.rootName { return false }
-        return !issuers.isEmpty || own.hasAuthorityInfoAccess || former.path.first?.subject == issuer
+        return !issuers.isEmpty || isPubliclyTrusted || former.path.first?.subject == issuer
     }
 
     private func describe(_ flaw: Flaw, isServer: Bool) -> String {

@@ -32,7 +32,8 @@ public final class TLSClient: @unchecked Sendable {
         if !protocols.isEmpty { SSL_CTX_set_alpn_protos(template, protocols, UInt32(protocols.count)) }
         SSL_CTX_set_session_cache_mode(template, SSL_SESS_CACHE_CLIENT | SSL_SESS_CACHE_NO_INTERNAL)
         SSL_CTX_sess_set_new_cb(template) { ssl, session in
-            guard let state = TLSTransport.state(ofConnection: ssl), let client = state.pointee.client, let session
+            guard let state = TLSTransport.state(ofConnection: ssl), let client = state.pointee.client, let session,
+                !state.pointee.hasChangedThread
             else {
                 return 0
             }

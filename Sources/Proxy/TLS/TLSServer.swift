@@ -107,7 +107,7 @@ public final class TLSServer: @unchecked Sendable {
             }
             if let name, isByName { server.askedNames?.record(CertificateNames.plain(name)) }
             state.pointee.choice = choice
-            return Int32(choice == 0 ? SSL_TLSEXT_ERR_NOACK : SSL_TLSEXT_ERR_OK)
+            return Int32(isByName ? SSL_TLSEXT_ERR_OK : SSL_TLSEXT_ERR_NOACK)
         }
         // Called after the SNI callback, but not for a resumed session, which needs no certificate.
         SSL_CTX_set_cert_cb(

@@ -5,7 +5,7 @@
 //                          └── .failed ───────────────────────────────────▶ free()
 //
 // A session is a pointer to a small block, without reference counting. Its opener frees it and closes the socket. It
-// belongs to one thread. OpenSSL never touches the socket: it reads and writes through `TLSTransport`, so that a call
+// belongs to one thread at a time. OpenSSL never touches the socket: it reads and writes through `TLSTransport`, so that a call
 // makes one recv and one send.
 // Unsafe code is allowed in this file (see TidyTests).
 
@@ -33,6 +33,9 @@ public struct TLSSession: BitwiseCopyable {
         var choice: Int
         /// The peer is a CA that validates a challenge. It gets the certificate from `TLSChallenges` and nothing else.
         var isChallenge = false
+
+        /// The session has left the thread of its `client`, whose cache it must not touch.
+        var hasChangedThread = false
 
         var isEstablished = false
         /// The socket is known to be drained for the rest of the current call.
@@ -99,6 +102,9 @@ public struct TLSSession: BitwiseCopyable {
         state.pointee.client?.release()
         state.deallocate()
     }
+
+    /// Must precede the first use of an established session by another thread.
+    func changeThread() { state.pointee.hasChangedThread = true }
 
     // MARK: state
 

@@ -71,7 +71,7 @@ final class X509Certificate: @unchecked Sendable {
         return "\(Base64.urlText(Self.bytes(authority))).\(Base64.urlText(number))"
     }
 
-    private static func bytes(_ string: OpaquePointer) -> [UInt8] {
+    static func bytes(_ string: OpaquePointer) -> [UInt8] {
         Array(
             UnsafeBufferPointer(start: ASN1_STRING_get0_data(string), count: Int(clamping: ASN1_STRING_length(string))))
     }
@@ -129,9 +129,6 @@ final class X509Certificate: @unchecked Sendable {
 
     /// Whether keyUsage is absent or allows signatures, which all of Triad's ciphers need.
     var maySign: Bool { Int(clamping: X509_get_key_usage(pointer)) & KU_DIGITAL_SIGNATURE != 0 }
-
-    /// Whether the certificate has an Authority Information Access extension, as those from public CAs do.
-    var hasAuthorityInfoAccess: Bool { X509_get_ext_by_NID(pointer, Int32(clamping: NID_info_access), -1) >= 0 }
 }
 
 /// A wrapper of OpenSSL's private key object.

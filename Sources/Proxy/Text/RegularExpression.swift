@@ -152,15 +152,15 @@ struct ExpressionTable {
     func group(_ number: Int, of choices: Range<Int>, in subject: Span<UInt8>) -> Range<Int>? {
         guard matches(choices, subject) else { return nil }
         var count = 0
-        guard let start = clinux_matcher_group(matcher, Int32(clamping: number), &count) else { return 0..<0 }
-        let offset = subject.withUnsafeBytes { $0.baseAddress?.distance(to: UnsafeRawPointer(start)) ?? 0 }
+        let offset = clinux_matcher_group(matcher, Int32(clamping: number), &count)
         return offset..<offset &+ count
     }
 
     /// Calls `body` with a group of the match that has just succeeded. Its subject must be unchanged.
     @inline(__always) func withGroup(_ number: Int, _ body: (Span<UInt8>) -> Void) {
         var count = 0
-        let start = clinux_matcher_group(matcher, Int32(clamping: number), &count)
+        let offset = clinux_matcher_group(matcher, Int32(clamping: number), &count)
+        let start = clinux_matcher_subject(matcher)?.advanced(by: offset)
         body(UnsafeBufferPointer(start: start, count: count).span)
     }
 }

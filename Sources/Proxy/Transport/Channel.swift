@@ -66,7 +66,9 @@ public struct Channel: BitwiseCopyable {
 
     /// Continues the TLS handshake. When it completes, application data may already be readable.
     public mutating func shakeHands() -> TLSHandshake {
-        let outcome = tls?.handshake() ?? .complete
+        var outcome = tls?.handshake() ?? .complete
+        // The end may be behind the bytes that were just read.
+        if outcome == .pending, peerClosed { outcome = tls?.handshake() ?? .complete }
         isReadable = outcome != .pending
         return outcome
     }
@@ -99,7 +101,9 @@ public struct Channel: BitwiseCopyable {
             return transfer
         }
         guard let tls else { return .ended }
-        let transfer = tls.receive(into: memory)
+        var transfer = tls.receive(into: memory)
+        // Records without data, such as session tickets, may have hidden the end. No further event would report it.
+        if transfer == .wouldBlock, peerClosed { transfer = tls.receive(into: memory) }
         switch transfer {
         case .moved: if !tls.hasMore && !peerClosed { isReadable = false }
         case .wouldBlock: isReadable = false

@@ -78,6 +78,9 @@ struct Connection: BitwiseCopyable {
     var lingerBytes: UInt64 = 0
     var isMidBody = false
 
+    /// The control thread was told about this connection (see Worker+Reports).
+    var isReported = false
+
     /// For the traffic sample: the hour of its last request, and that request's host key. The key is 0 before the first
     /// request.
     var sampleHour: UInt16 = 0

@@ -56,7 +56,9 @@ struct Exchange: BitwiseCopyable {
     var requestFramer = BodyFramer.empty
     /// The bytes of the request body so far. Framing counts, unless it was removed during collection.
     var bodyBytes: UInt64 = 0
-    var bodyMemory = BodyMemoryUse.none
+    /// The same without any framing. The limit on bodies applies to this.
+    var contentBytes: UInt64 = 0
+    var awaitsBodyMemory = false
     /// The client holds back its body until it receives 100 Continue or times out.
     var awaitsContinue = false
     var keepsAlive = false
@@ -82,7 +84,7 @@ struct Exchange: BitwiseCopyable {
     /// The request is counted in `FrontendMetric.waiting`.
     var isWaiting = false
     var outcomeStage = OutcomeStage.none
-    /// When the request was handed to its backend. Before that: when it began to wait for body memory.
+    /// When the request was handed to its backend. Before that: when its collected body last made progress.
     var waitingSinceMs: UInt64 = 0
 
     // The response.

@@ -49,9 +49,12 @@ struct Mail: Sendable {
     var servers: [BackendSlots]?
     /// Updates to apply after `servers`, in order.
     var changes: [ServerChange] = []
+    /// Counts the settings and servers posted so far. Workers with the same number have installed the same.
+    var tableVersion = 0
     var sessionLease = SessionLease()
     var draining = false
     var isStarting = false
+    var reportsConnections = false
     /// The ACME http-01 challenges to answer.
     var challenges: [HTTPChallenge] = []
     /// The content of an address list has changed.

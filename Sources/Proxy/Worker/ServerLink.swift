@@ -13,6 +13,10 @@ struct ServerLink: BitwiseCopyable {
     var isConnected = false
     /// The attempt counts as `AttemptCounter.waiting`.
     var isWaiting = false
+    /// The attempt may be what blocks its server, and has been reported to `SharedBalancing` as waiting.
+    var isReported = false
+    /// The link counts as one of the server's connections: see Worker+Pools.
+    var isCounted = false
     /// The session of an HTTP/2 parent connection, which has no exchange of its own.
     var session: HTTP2Session?
     /// For an HTTP/2 stream: the link that carries it.
@@ -29,7 +33,7 @@ struct ServerLink: BitwiseCopyable {
     var owner = ConnectionSlot.missing
     /// The link has carried an earlier request.
     var isReused = false
-    /// Neighbours in the pool (most recently used first), or in the server's list of HTTP/2 connections.
+    /// Neighbours in the server's list of HTTP/2 connections.
     var next = LinkSlot.missing
     var previous = LinkSlot.missing
     var idleSinceMs: UInt64 = 0
@@ -70,16 +74,11 @@ struct ServerState: BitwiseCopyable {
     var cohort = Cohort.both
     /// The server has a connection limit.
     var isLimited = false
-    var inFlight: Int32 = 0
-    /// The pool of idle links: the most and the least recently used.
-    var firstIdle = LinkSlot.missing
-    var lastIdle = LinkSlot.missing
-    var idleCount: Int32 = 0
+    /// Its requests take permits, because of its limit or because the balancer needs its load.
+    var needsPermit = false
     /// The head of the list of HTTP/2 connections to the server.
     var firstParent = LinkSlot.missing
     /// The time at which a failure was last reported to the control thread, to rate-limit such reports.
     var suspectedMs: UInt64 = 0
     var pending = PendingReports()
-    /// For `leaveDownServers`: the exchange that has waited longest for a response.
-    var oldestWaiting = ExchangeSlot.missing
 }

@@ -1,24 +1,17 @@
 // Worker+Bodies: keeps a request's whole body in `request`. `bufferBody` collects it before a server is chosen, and
-// `replayBody` keeps it while it is forwarded. Both use the worker's body memory (`BodyBuffers`).
+// `replayBody` keeps it while it is forwarded. Both use the node's body memory (`BodyMemory`).
 //
 // A body that is being collected follows its head after a gap, without chunk framing. At the end, the head gets the
 // body's length and moves up to the body. If a chunked body turns out too large, the collected part becomes the beginning
 // of one chunk instead, and the rest streams.
 //
-//   free memory       a collected body                                          a body kept for retries
-//   half or more      gets a buffer for what has arrived, which doubles         gets a buffer, and keeps it
-//   less than half    needs a buffer for all that it may have                   streams, or is freed once it is sent
-//   too little        waits, and takes the memory of slow clients, who get 503
+//   body                  takes memory          when that is refused
+//   collected, length     as its bytes arrive   streams
+//   collected, no length  as its bytes arrive   needs memory for all that it may have, and waits for that
+//   kept for retries      at once               streams, or is freed once it is sent
 //
-// So unfinished bodies never wait for each other in a circle, and only a client that keeps sending keeps its memory.
-
-/// How an exchange in state `collecting` uses the body memory.
-enum BodyMemoryUse: UInt8 {
-    case none
-    /// The client is filling a buffer. The exchange is in `Worker.collectors`.
-    case filling
-    case awaited
-}
+// So unfinished bodies never wait for each other in a circle. While one waits, a client that hardly sends loses its
+// memory: its body streams, or gets 503 if it has no length.
 
 extension Worker {
     /// Room for the size line of any chunk, or for a longer Content-Length line.
@@ -79,15 +72,16 @@ extension Worker {
             // The sum may become the size of one chunk, and servers read no more than 63 bits.
             let isTooLarge = announced > min(backends[backend].bodyBytesMax, UInt64(Int64.max))
             if framer.isBroken || isTooLarge {
-                setBodyMemory(slot, .none)
                 return refuseRequestBody(slot, framer.isBroken ? framer.refusal : .bodySize)
             }
             if framer.isDone || framer.plainBytes > 0 && announced > collectedMax { return endCollecting(slot) }
             guard receiveBody(slot) else {
-                if exchanges.isCurrent(slot, generation) { startInactivityTimeout(slot) }
-                return
+                guard exchanges.isCurrent(slot, generation) else { return }
+                return isHoardingMemory(slot) ? giveUpBodyMemory(slot) : startInactivityTimeout(slot)
             }
-            guard collectPiece(slot) else { return awaitBodyMemory(slot) }
+            guard collectPiece(slot) else {
+                return framer.kind == .length ? endCollecting(slot) : awaitBodyMemory(slot)
+            }
         }
     }
 
@@ -98,10 +92,9 @@ extension Worker {
         let count = Int(min(exchanges[slot].requestFramer.plainBytes, UInt64(input.count)))
         let before = exchanges[slot].bodyBytes
         if Int(exchanges[slot].request.end) + count > buffers.size(exchanges[slot].request.buffer) {
-            let needed = Int(before) + count
-            let reserved = buffers.bodies.isAmple(with: needed) ? needed : largestBody(slot)
-            guard moveRequest(slot, toBufferFor: reserved) else { return false }
-            setBodyMemory(slot, .filling)
+            guard growCollectedBody(slot, to: Int(before) + count) else { return false }
+            exchanges[slot].awaitsBodyMemory = false
+            exchanges[slot].waitingSinceMs = nowMs
         }
         let piece = buffers.bytes(input) { exchanges[slot].requestFramer.step($0, from: 0) }
         connections[connection].input.start += Int32(piece.end)
@@ -109,9 +102,19 @@ extension Worker {
         buffers.copy(input.buffer, Int(input.start), to: request.buffer, Int(request.end), count: count)
         exchanges[slot].request.end += Int32(count)
         exchanges[slot].bodyBytes += UInt64(count)
+        exchanges[slot].contentBytes += UInt64(count)
         let hasProgressed = exchanges[slot].bodyBytes / ProxyLimits.bodyStepBytes > before / ProxyLimits.bodyStepBytes
-        if hasProgressed, exchanges[slot].bodyMemory == .filling { setBodyMemory(slot, .filling) }
+        if hasProgressed { exchanges[slot].waitingSinceMs = nowMs }
         return true
+    }
+
+    private mutating func growCollectedBody(_ slot: ExchangeSlot, to bodyBytes: Int) -> Bool {
+        let largest = largestBody(slot)
+        if exchanges[slot].requestFramer.kind == .length {
+            return growRequest(slot, to: bodyBytes, upTo: largest, .growth)
+        }
+        return growRequest(slot, to: bodyBytes, upTo: bodyBytes, .growth)
+            || growRequest(slot, to: largest, upTo: largest, .completion)
     }
 
     /// The size that the collected body may reach.
@@ -123,7 +126,6 @@ extension Worker {
 
     /// Completes the head, and finds a server.
     private mutating func endCollecting(_ slot: ExchangeSlot) {
-        setBodyMemory(slot, .none)
         let request = exchanges[slot].request
         let lineStart = Int(exchanges[slot].lineStart)
         let bodyStart = Int(request.end) - Int(exchanges[slot].bodyBytes)
@@ -146,61 +148,59 @@ extension Worker {
     }
 
     mutating func collectionTimedOut(_ slot: ExchangeSlot) {
-        if exchanges[slot].bodyMemory == .awaited { return claimBodyMemory(slot) }
+        if exchanges[slot].awaitsBodyMemory { return retryBodyMemory(slot) }
         reportClientTimeout(slot)
         guard exchanges[slot].ready == 0 else { return abort(slot, .clientTimeout) }
         counters.add(.refused)
-        refuseCollected(slot, .error(.requestTimeout, .clientTimeout))
-    }
-
-    private mutating func refuseCollected(_ slot: ExchangeSlot, _ response: LocalResponse) {
-        setBodyMemory(slot, .none)
-        answer(slot, response, keepingAlive: false)
+        answer(slot, .error(.requestTimeout, .clientTimeout), keepingAlive: false)
     }
 
     // MARK: memory
 
-    /// Setting `filling` again records progress.
-    mutating func setBodyMemory(_ slot: ExchangeSlot, _ use: BodyMemoryUse) {
-        if exchanges[slot].bodyMemory == .filling { collectorTable.remove(slot.index, from: &collectors) }
-        if use == .filling { collectorTable.append(slot.index, to: &collectors, nowUs: nowUs) }
-        exchanges[slot].bodyMemory = use
-    }
-
-    /// Returns false if there is no memory for a body of this size.
-    private mutating func moveRequest(_ slot: ExchangeSlot, toBufferFor bodyBytes: Int) -> Bool {
-        guard let larger = buffers.bodies.acquire(for: bodyBytes) else { return false }
+    /// Gives `request` room for a body of `bodyBytes`. Returns false if the claim is refused.
+    /// - Parameter expectedBytes: a new buffer can grow to this size without being copied.
+    private mutating func growRequest(
+        _ slot: ExchangeSlot, to bodyBytes: Int, upTo expectedBytes: Int, _ claim: BodyMemory.Claim
+    ) -> Bool {
         let request = exchanges[slot].request
+        if buffers.bodies.canGrow(request.buffer, to: bodyBytes) {
+            return buffers.bodies.grow(request.buffer, to: bodyBytes, claim)
+        }
+        let backend = Int(exchanges[slot].backend)
+        guard let larger = buffers.bodies.acquire(for: bodyBytes, upTo: expectedBytes, claim, backend: backend) else {
+            return false
+        }
         buffers.copy(request.buffer, Int(request.start), to: larger, Int(request.start), count: request.count)
         buffers.release(request.buffer)
         exchanges[slot].request.buffer = larger
         return true
     }
 
-    /// WHY a timer even for the first attempt: other requests can't be ended while this one's HTTP/2 session is read.
+    /// Polls, because any worker may free memory.
     private mutating func awaitBodyMemory(_ slot: ExchangeSlot) {
-        let isFirst = exchanges[slot].bodyMemory != .awaited
-        if isFirst { exchanges[slot].waitingSinceMs = nowMs }
-        setBodyMemory(slot, .awaited)
+        if !exchanges[slot].awaitsBodyMemory { exchanges[slot].waitingSinceMs = nowMs }
+        exchanges[slot].awaitsBodyMemory = true
         exchanges[slot].minimumRate.rest(nowMs: nowMs)
-        timers.set(slot.timer, deadlineMs: nowMs + (isFirst ? 1 : ProxyLimits.bodyMemoryPollMs))
+        buffers.bodies.shared?.noteWaiting(untilMs: nowMs + 4 * ProxyLimits.bodyMemoryPollMs)
+        timers.set(slot.timer, deadlineMs: nowMs + ProxyLimits.bodyMemoryPollMs)
         awaitClient(exchanges[slot].connection)
     }
 
-    /// Ends the requests of slow clients until there is room for this body, and continues to collect it.
-    private mutating func claimBodyMemory(_ slot: ExchangeSlot) {
-        let full = LocalResponse.error(.noServer, .bodyMemoryFull)
-        guard nowMs - exchanges[slot].waitingSinceMs < UInt64(clientTimeouts(slot).clientMs) else {
-            return refuseCollected(slot, full)
-        }
-        let generation = exchanges.generation(slot)
-        let needed = largestBody(slot)
-        while !buffers.bodies.hasRoom(for: needed), collectors.count > 0,
-            nowUs - collectorTable.since(collectors) >= ProxyLimits.slowBodyMs * 1_000
-        {
-            refuseCollected(ExchangeSlot(Int(collectors.first)), full)
-        }
-        if exchanges.isCurrent(slot, generation) { collect(slot) }
+    private mutating func retryBodyMemory(_ slot: ExchangeSlot) {
+        let waitMsMax = ProxyLimits.bodyMemoryTimeouts * UInt64(clientTimeouts(slot).clientMs)
+        if nowMs - exchanges[slot].waitingSinceMs < waitMsMax { collect(slot) } else { giveUpBodyMemory(slot) }
+    }
+
+    /// Whether a client that hardly sends holds memory for which another body waits.
+    private mutating func isHoardingMemory(_ slot: ExchangeSlot) -> Bool {
+        buffers.bodies.contains(exchanges[slot].request.buffer)
+            && nowMs - exchanges[slot].waitingSinceMs >= limits.slowBodyMs
+            && buffers.bodies.shared?.isWanted(from: Int(exchanges[slot].backend), nowMs: nowMs) == true
+    }
+
+    private mutating func giveUpBodyMemory(_ slot: ExchangeSlot) {
+        if exchanges[slot].requestFramer.kind == .length { return endCollecting(slot) }
+        answer(slot, .error(.noServer, .bodyMemoryFull), keepingAlive: false)
     }
 
     // MARK: retries
@@ -214,13 +214,12 @@ extension Worker {
             !buffers.bodies.contains(exchanges[slot].request.buffer), framer.plainBytes <= most
         else { return false }
         let bodyBytes = exchanges[slot].bodyBytes + framer.plainBytes
-        return bodyBytes <= most && buffers.bodies.isAmple(with: Int(bodyBytes))
-            && moveRequest(slot, toBufferFor: Int(bodyBytes))
+        return bodyBytes <= most && growRequest(slot, to: Int(bodyBytes), upTo: Int(bodyBytes), .replay)
     }
 
     /// Frees a request that has been sent, if memory is short. It can't be retried then.
     mutating func releaseSentBody(_ slot: ExchangeSlot) {
-        if buffers.bodies.isAmple() { return }
+        if buffers.bodies.shared?.isAmple == true { return }
         buffers.release(&exchanges[slot].request)
         exchanges[slot].requestSent = 0
     }

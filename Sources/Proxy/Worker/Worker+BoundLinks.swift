@@ -28,7 +28,7 @@ extension Worker {
 
     /// Counts the exchange against the server's connection limit, even if the limit has been reached.
     mutating func acquirePermitOverLimit(_ slot: ExchangeSlot, _ server: Int) {
-        guard servers[server].isLimited else { return }
+        guard servers[server].needsPermit else { return }
         concurrency.add(.server(server))
         exchanges[slot].permitServer = Int32(server)
     }
@@ -50,6 +50,7 @@ extension Worker {
     /// Keeps a link for the client's next request. A client has at most one bound link.
     mutating func keepOwn(_ slot: ConnectionSlot, _ link: LinkSlot) {
         closeOwn(slot)
+        uncount(link)
         links[link].isReused = true
         links[link].idleSinceMs = nowMs
         links[link].owner = slot

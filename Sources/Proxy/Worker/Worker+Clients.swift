@@ -101,6 +101,7 @@ extension Worker {
         counters.add(.accepted)
         counters.add(.connections)
         let token = token(slot)
+        reportIfLasting(token)
         if namesClient {
             connections[slot].state = .preface
             connections[slot].hasPreface = true
@@ -185,6 +186,7 @@ extension Worker {
             closeExchange(exchange)
         }
         if connections[slot].parent.isThere { return closeStream(slot) }
+        if connections[slot].isReported { reportEnd(of: slot) }
         if connections[slot].session != nil { closeSession(slot, cause) }
         forgetSource(slot)
         closeOwn(slot)

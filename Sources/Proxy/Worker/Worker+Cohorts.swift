@@ -18,6 +18,10 @@ extension Worker {
         links[link].isWaiting = false
         let server = Int(links[link].server)
         counters.add(attempts: .waiting, slot: server, -1)
+        if links[link].isReported {
+            links[link].isReported = false
+            balancing.withdrawWaiting(on: server, sinceUs: exchanges[slot].chosenUs)
+        }
         guard servers[server].cohort == .new else { return }
         counters.mark(client: StableHash.of(exchanges[slot].client), hasFailed: hasFailed, slot: server)
     }

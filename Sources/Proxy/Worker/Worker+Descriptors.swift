@@ -7,9 +7,8 @@ extension Worker {
         connections.count >= limits.connectionsMax || connections.isFull || lacksDescriptor && !canEvict
     }
 
-    /// Whether an idle server connection can be evicted. Idle HTTP/2 connections count in `idleLinks` but are not
-    /// evicted.
-    var canEvict: Bool { idleLinks > 0 && servers.contains { $0.idleCount > 0 } }
+    /// Whether an idle server connection can be evicted. Idle HTTP/2 connections are not.
+    var canEvict: Bool { !idleLinks.isEmpty }
 
     /// The worker's share of descriptors is used up: a new connection requires closing another.
     @inline(__always) var lacksDescriptor: Bool { connections.count + links.count >= limits.descriptorsMax }
@@ -21,16 +20,14 @@ extension Worker {
         if !evictIdle() { closeOwn(connection) }
     }
 
-    /// Closes one idle link. Returns false if there is none.
+    /// Closes one idle link, or forgets those that other workers have taken. Returns false if there is none.
     mutating func evictIdle() -> Bool {
-        guard idleLinks > 0,
-            let server = servers.indices.max(by: { servers[$0].idleCount < servers[$1].idleCount })
-        else { return false }
-        let link = servers[server].lastIdle
-        guard link.isThere else { return false }
-        unlinkIdle(link)
-        closeLink(link)
-        return true
+        while !idleLinks.isEmpty {
+            if forgetLostLinks() { return true }
+            let server = servers.indices.max { idleLinks.count(of: $0) < idleLinks.count(of: $1) }
+            if let server, closeOldestIdleLink(server) { return true }
+        }
+        return false
     }
 
     /// Closes the longest-idle client among a sample of connections. Returns false if none of them is idle.

@@ -41,7 +41,7 @@ extension Worker {
         }
         switch exchanges[slot].state {
         case .head: readRequest(connection)
-        case .collecting: if exchanges[slot].bodyMemory != .awaited { collect(slot) }
+        case .collecting: if !exchanges[slot].awaitsBodyMemory { collect(slot) }
         case .queued, .connecting: break
         case .exchanging: pump(slot)
         case .tunnel: pumpTunnel(slot)
@@ -134,12 +134,16 @@ extension Worker {
 
     /// How long the reactor may wait.
     mutating func waitMs() -> Int32 {
-        if gatherUntilUs > 0 || !pending.isEmpty || !handshakes.isEmpty || !dueQueues.isEmpty || mustResume { return 0 }
+        if gatherUntilUs > 0 || !pending.isEmpty || !handshakes.isEmpty || waiting.dueCount > 0 || mustResume {
+            return 0
+        }
         var wait = timers.waitMs(nowMs: nowMs) ?? 60_000
         if listenersPaused { wait = min(wait, Int(ProxyLimits.acceptPauseMs)) }
-        if waits.count > 0 || pausedFrontends > 0 { wait = min(wait, limits.queueTickMs) }
-        if idleLinks > 0 { wait = min(wait, 1_000) }
+        if waiting.count > 0 || pausedFrontends > 0 { wait = min(wait, limits.queueTickMs) }
+        if !idleLinks.isEmpty || idleParents > 0 { wait = min(wait, 1_000) }
         if !unwatched.isEmpty { wait = min(wait, Int(ProxyLimits.unwatchedMs)) }
+        if young.dueMs != .max { wait = min(wait, Int(young.dueMs -| nowMs)) }
+        if reviewBlockersMs != .max { wait = min(wait, Int(reviewBlockersMs -| nowMs)) }
         if nextLeaveMs != .max { wait = min(wait, Int(nextLeaveMs - min(nextLeaveMs, nowMs))) }
         if sessionLeaseEndMs != .max { wait = min(wait, Int(sessionLeaseEndMs - min(sessionLeaseEndMs, nowMs))) }
         return Int32(min(wait, 60_000))
@@ -150,9 +154,12 @@ extension Worker {
             if timer % 2 == 0 { expired(ConnectionSlot(timer / 2)) } else { expired(ExchangeSlot(timer / 2)) }
         }
         if !unwatched.isEmpty { watchLongLived() }
+        if nowMs >= young.dueMs { reportLastingConnections() }
         if listenersPaused, nowMs >= resumeAcceptMs, !isFull { resumeAccepting() }
-        if waits.count > 0 || pausedFrontends > 0, nowMs >= queueTickMs { tickQueues() }
-        if idleLinks > 0, nowMs >= purgeMs { purgeIdle() }
+        if waiting.count > 0 || pausedFrontends > 0 { tickQueues() }
+        if nowMs >= reviewBlockersMs { leaveDownServers(isReview: true) }
+        forgetLostLinks()
+        if !idleLinks.isEmpty || idleParents > 0, nowMs >= purgeMs { purgeIdle() }
         if nowMs >= nextLeaveMs { endLeaving() }
     }
 
@@ -221,6 +228,7 @@ extension Worker {
         let begins = mail.draining && !isDraining
         isDraining = mail.draining
         isStarting = mail.isStarting
+        young.areReported = mail.reportsConnections
         challenges = mail.challenges
         if begins { leaveSessions() }
         installFirst(mail.sessionLease)
@@ -230,6 +238,7 @@ extension Worker {
         if let bans = mail.bans { install(bans: bans) }
         if let servers = mail.servers { install(servers) }
         if !mail.changes.isEmpty { install(mail.changes) }
+        idleLinks.setTableVersion(mail.tableVersion)
         for server in mail.closedServers where server < servers.count { excludedServers.append(server) }
         install(mail.sessionLease)
         if mail.servers != nil || mail.changes.contains(where: { changesHealth($0.entry) }) { applyHealth() }
@@ -276,6 +285,7 @@ extension Worker {
                 closeConnection(slot, .nodeStopped)
             }
         }
+        for server in servers.indices { closeIdleLinks(server) }
         for link in links.slots where links.isOccupied(link) { closeLink(link) }
         frontends = []
         listeners = []

@@ -46,7 +46,6 @@ extension Worker {
         settleAtEnd(slot)
         if exchanges[slot].tunnel.isThere { closeTunnel(slot) }
         if exchanges[slot].state == .queued { abandonQueue(slot) }
-        if exchanges[slot].bodyMemory == .filling { setBodyMemory(slot, .none) }
         // A request that still has its link hasn't failed: its client has left.
         if exchanges[slot].wasQueued, exchanges[slot].link.isThere { endQueuedRequest(slot, isInVain: true) }
         dropLink(slot)

@@ -69,13 +69,18 @@ extension Worker {
     }
 
     /// The server closed or reset the connection before a byte of its response.
-    mutating func linkBroke(_ slot: ExchangeSlot, _ cause: ErrorCause) {
+    mutating func linkBroke(_ slot: ExchangeSlot, _ cause: ErrorCause, isReset: Bool = false) {
         let link = exchanges[slot].link
         let server = Int(links[link].server)
         let isUntouched = links[link].channel.isUntouched
         // An HTTP/2 server that keeps its connection has failed this one request.
         let isClosed = !links[link].parent.isThere || links[links[link].parent].isRetired
         let isStale = links[link].isReused && (isClosed || isUntouched)
+        // A published port of Docker closes connections unread until its application listens. A server that has read
+        // the request may have crashed because of it, and must not get it again and again.
+        let isStartingUp =
+            backends[Int(exchanges[slot].backend)].rules.serverWaitMs > 0 && isClosed && !isStale
+            && (isReset || links[link].channel.unsentBytes > 0)
         recordFailedAttempt(slot, on: server, cause)
         // Keep the exchange counted against the server's limit, in case it reconnects to the same server.
         let permitServer = exchanges[slot].permitServer
@@ -85,8 +90,9 @@ extension Worker {
         let isRepeatable =
             exchanges[slot].request.hasBuffer
             && (exchanges[slot].requestSent == 0 || exchanges[slot].isIdempotent || isUntouched)
-        let failure: Attempts.Failure =
+        var failure: Attempts.Failure =
             isStale ? .staleConnection(isRepeatable: isRepeatable) : .closed(isRepeatable: isRepeatable)
+        if isStartingUp, isRepeatable { failure = .notConnected(hasTimedOut: false) }
         let step = nextStep(slot, after: failure, on: server)
         if step != .sameServer { blame(server, for: .closed, slot) }
         take(step, slot, from: server)
@@ -152,6 +158,6 @@ extension Worker {
             queueMs: UInt64(backends[backend].timeouts.queueMs),
             waitsForServers: backends[backend].rules.waitsForServers || serverWaitMs > 0,
             isSingle: backends[backend].isSingle, serverWaitMs: serverWaitMs,
-            hasServer: !backends[backend].balancer.candidates.isEmpty)
+            hasServer: backends[backend].hasHealthyServer)
     }
 }

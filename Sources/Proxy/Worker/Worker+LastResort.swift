@@ -2,6 +2,9 @@
 // still go to those that failed last, because the check may be broken or the servers only busy.
 //
 // If these servers refuse connections or stop responding (`LastResort`), clients get 503 as if there were none.
+//
+// With `waitForServer`, the servers are first given that long to restart, because one that is starting may accept
+// requests and fail them.
 
 extension BackendSlots {
     /// A server that failed this much earlier than the last one has a fault of its own.
@@ -22,9 +25,16 @@ extension BackendSlots {
 extension Worker {
     /// Whether a request to a backend that fails open should try a server.
     @inline(never) mutating func triesLastResort(_ slot: ExchangeSlot) -> Bool {
-        if exchanges[slot].isTCP || isStarting { return false }
+        if exchanges[slot].isTCP || isStarting || mayBeRestarting(Int(exchanges[slot].backend)) { return false }
         let request = adaptiveRequest(slot, limits: nil)
         return adaptive.hasLastResort(for: request, &backends[request.backend].balancer, nowMs: nowMs)
+    }
+
+    private mutating func mayBeRestarting(_ backend: Int) -> Bool {
+        guard let sinceMs = backends[backend].failingSinceMs else { return false }
+        // Ends a little before the wait of the first request does.
+        let waitMs = UInt64(backends[backend].rules.serverWaitMs) -| UInt64(5 * limits.queueTickMs)
+        return nowMs < sinceMs + waitMs
     }
 
     /// A prompt refusal counts as a response. It costs no client a wait, so the balancer's shorter backoff is enough.

@@ -2,7 +2,7 @@
 // checks pass.
 //
 // Consecutive errors are counted across all workers of the node. From the configured threshold on, each error makes the
-// worker avoid the server for between 250 ms and 4 s (see `Balancer`). Then one request tries the server again, and a
+// node avoid the server for between 250 ms and 4 s (see `Balancer`). Then one request tries the server again, and a
 // good response ends the backoff. The worker whose error reaches the threshold tells the control thread, which asks
 // every node to check the server now. Only the nodes' agreed health removes the server for longer. For a backend
 // without `outlier`, the cost is one comparison.
@@ -59,6 +59,7 @@ extension Worker {
         {
             return
         }
-        backends[backend].balancer.connected(server)
+        // WHY not through the balancer: the compiler would copy it for each new connection.
+        balancing.endBackoff(server)
     }
 }

@@ -33,7 +33,7 @@ extension Worker {
             answerChallenge(slot, &request),
             // Apply the frontend's rules: their gates, a local response, another backend or another path.
             applyFrontendRules(slot, &request),
-            // Refuse a path that a server could read as one with another backend, or with none.
+            // Find the one backend to which all readings of the path lead, or refuse the request.
             admitRoute(slot, &request),
             // Refuse a body whose length exceeds the backend's limit.
             admitBodyLength(slot, &request),
@@ -89,28 +89,37 @@ extension Worker {
     }
 
     @inline(__always) private mutating func admitRoute(_ slot: ExchangeSlot, _ request: inout IncomingRequest) -> Bool {
-        if request.head.hasPlainPath || !request.hasBackend || allReadingsAgree(slot, request) { return true }
-        counters.ruleResponse(status: Refusal.pathReadings.status, frontend: exchanges[slot].frontend)
-        refuse(slot, .pathReadings)
-        return false
+        guard request.hasBackend else { return true }
+        if request.head.hasPlainPath, backends[Int(exchanges[slot].backend)].rules.sharedServers == nil { return true }
+        do throws(Refusal) {
+            exchanges[slot].backend = try backendOfAllReadings(slot, &request)
+            return true
+        } catch {
+            counters.ruleResponse(status: error.status, frontend: exchanges[slot].frontend)
+            refuse(slot, error)
+            return false
+        }
     }
 
-    @inline(never) private func allReadingsAgree(_ slot: ExchangeSlot, _ request: IncomingRequest) -> Bool {
+    @inline(never) private func backendOfAllReadings(_ slot: ExchangeSlot, _ request: inout IncomingRequest)
+        throws(Refusal) -> Int32
+    {
         let frontend = Int(exchanges[slot].frontend)
         let list = frontends[frontend].ruleList
-        if frontends[frontend].routeCount == 0, list.attention == .none { return true }
-        let asked = request.asked ?? RuleRequest(request, client: request.peer, fields, buffers)
-        guard asked.hasOddPath(buffers) else { return true }
+        if frontends[frontend].routeCount == 0, list.attention == .none { return exchanges[slot].backend }
+        let asked = request.asked ?? ruleRequest(slot, request)
         let first = Int(frontends[frontend].firstRoute)
         let fallback = frontends[frontend].hasDefaultBackend ? frontends[frontend].backend : nil
         let choice = BackendChoice(
             backend: exchanges[slot].backend, isByRule: request.isRoutedByRule,
             routes: first..<first + Int(frontends[frontend].routeCount),
             attention: tables.rules.attention(of: list, toHostOf: asked, fields, buffers))
-        return tables.routes.allReadings(
-            of: asked, leadTo: choice, buffers, ruled: { tables.rules.backend(list, for: $0, fields, buffers) },
-            routed: { $0 ?? fallback }, isProtected: { backends[Int($0)].ruleList.protectsServers },
-            serversHash: { backends[Int($0)].rules.serversHash })
+        let destination = tables.routes.destination(
+            of: asked, choice, buffers, ruled: { tables.rules.backend(list, for: $0, fields, buffers) },
+            routed: { $0 ?? fallback }, traits: { BackendTraits(backends[Int($0)].rules, backends[Int($0)].ruleList) })
+        guard let destination else { throw .pathReadings }
+        if destination.needsPlainSpelling { try request.spellPlainly(asked, scratch: scratch, buffers) }
+        return destination.backend
     }
 
     // MARK: the client

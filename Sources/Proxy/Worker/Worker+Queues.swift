@@ -5,7 +5,7 @@
 // server is chosen, and releases it with the link. If every eligible server is full, the request waits in this worker's
 // queue for the backend. A released permit goes to the worker whose first request has waited longest
 // (`ConcurrencyLimits`). Queues are served at the end of the loop's turn, never while another request is being handled.
-// Without limits, the cost is one flag test.
+// Methods that balance by load count permits too. Otherwise the cost without limits is one flag test.
 //
 // An adaptive backend may serve the newest request first: see `QueueOrder`.
 
@@ -14,7 +14,7 @@ extension Worker {
 
     /// Acquires one of the server's permits for the exchange. Returns false if the server is full.
     @inline(__always) mutating func acquirePermit(_ slot: ExchangeSlot, _ server: Int) -> Bool {
-        guard servers[server].isLimited else { return true }
+        guard servers[server].needsPermit else { return true }
         guard concurrency.acquire(.server(server)) else { return false }
         exchanges[slot].permitServer = Int32(server)
         return true
@@ -30,10 +30,10 @@ extension Worker {
         exchanges[slot].permitServer = -1
         concurrency.release(.server(server))
         let backend = Int(servers[server].backend)
-        if backend >= 0, concurrency.isAwaited(.backend(backend)) { serveSoon(backend) }
+        if backend >= 0, concurrency.isAwaited(.backend(backend)) { waiting.markDue(backend) }
     }
 
-    /// Counts existing requests and clients against server and frontend limits that have just been configured.
+    /// Counts existing requests and clients for servers and frontends that have just begun to need permits.
     mutating func countPresent() {
         for slot in connections.slots where connections.isOccupied(slot) && !connections[slot].holdsPermit {
             let frontend = Int(connections[slot].frontend)
@@ -44,7 +44,7 @@ extension Worker {
         }
         for link in links.slots where links.isOccupied(link) && links[link].exchange.isThere {
             let (slot, server) = (links[link].exchange, Int(links[link].server))
-            guard exchanges[slot].permitServer < 0, servers[server].isLimited else { continue }
+            guard exchanges[slot].permitServer < 0, servers[server].needsPermit else { continue }
             concurrency.add(.server(server))
             exchanges[slot].permitServer = Int32(server)
         }
@@ -57,7 +57,7 @@ extension Worker {
         let connection = exchanges[slot].connection
         if connections[connection].channel.peerClosed, !exchanges[slot].isTCP { return abort(slot, .clientClosed) }
         let backend = Int(exchanges[slot].backend)
-        guard backends[backend].queue.count < backends[backend].rules.queueMax else {
+        guard waiting.count(of: backend) < backends[backend].rules.queueMax else {
             counters.add(.queueFull, backend: backend)
             return refuseWithoutServer(slot, .queueFull)
         }
@@ -65,23 +65,23 @@ extension Worker {
         let isFirst = !concurrency.isAwaited(.backend(backend))
         exchanges[slot].state = .queued
         exchanges[slot].wasQueued = backends[backend].isAdaptive && !exchanges[slot].isTCP
-        waits.append(slot.index, to: &backends[backend].queue, nowUs: nowUs)
+        waiting.append(slot, to: backend, nowUs: nowUs)
         counters.add(.queued, backend: backend)
         counters.add(.everQueued, backend: backend)
-        if backends[backend].queue.count == 1 { announceFirst(backend) }
+        if waiting.count(of: backend) == 1 { announceFirst(backend) }
         announceNewest(backend)
         let policy = retryPolicy(backend)
         timers.set(slot.timer, deadlineMs: exchanges[slot].attempts.queueDeadline(policy, nowMs: nowMs))
         // A permit may have been released before other workers could see that this request is waiting.
-        if isFirst { serveSoon(backend) }
+        if isFirst { waiting.markDue(backend) }
         awaitClient(connection)
     }
 
     /// - Precondition: state queued.
     mutating func leaveQueue(_ slot: ExchangeSlot) {
         let backend = Int(exchanges[slot].backend)
-        let wasFirst = Int(backends[backend].queue.first) == slot.index
-        waits.remove(slot.index, from: &backends[backend].queue)
+        let wasFirst = waiting.oldest(of: backend) == slot
+        waiting.remove(slot, from: backend)
         exchanges[slot].state = .connecting
         counters.add(.queued, backend: backend, -1)
         if wasFirst { announceFirst(backend) }
@@ -95,7 +95,7 @@ extension Worker {
             adaptive.ratings.updateQueueOrder(of: backend) { [nowMs] in $0.noteUnserved(nowMs: nowMs) }
         }
         leaveQueue(slot)
-        serveSoon(backend)
+        waiting.markDue(backend)
     }
 
     /// Records whether a server has worked in vain on a request that had waited in the queue.
@@ -107,11 +107,12 @@ extension Worker {
     }
 
     private mutating func announceNewest(_ backend: Int) {
-        concurrency.announceNewest(.backend(backend), worker: index, sinceUs: waits.newest(backends[backend].queue))
+        concurrency.announceNewest(
+            .backend(backend), worker: index, sinceUs: waiting.sinceUs(waiting.newest(of: backend)))
     }
 
     private mutating func announceFirst(_ backend: Int) {
-        concurrency.announce(.backend(backend), worker: index, sinceUs: waits.since(backends[backend].queue))
+        concurrency.announce(.backend(backend), worker: index, sinceUs: waiting.sinceUs(waiting.oldest(of: backend)))
     }
 
     /// Refuses an exchange whose queue timeout has expired.
@@ -134,37 +135,33 @@ extension Worker {
 
     // MARK: serving the queue
 
-    mutating func serveSoon(_ backend: Int) {
-        guard !backends[backend].isDue else { return }
-        backends[backend].isDue = true
-        dueQueues.append(Int32(backend))
-    }
-
     /// Schedules all of this worker's queues and paused frontends to be checked at the end of the turn.
     mutating func serveAllSoon() {
-        if waits.count > 0 {
-            for backend in backends.indices where backends[backend].queue.count > 0 { serveSoon(backend) }
+        if waiting.count > 0 {
+            for backend in backends.indices where waiting.count(of: backend) > 0 { waiting.markDue(backend) }
         }
         if pausedFrontends > 0 { mustResume = true }
     }
 
     /// Serves the scheduled queues. Called at the end of a turn.
     mutating func serveQueues() {
-        let count = dueQueues.count
-        for position in 0..<count {
-            let backend = Int(dueQueues[position])
-            backends[backend].isDue = false
-            serve(backend, inOrder: true)
+        for _ in 0..<waiting.dueCount {
+            if let backend = waiting.takeDue() { serve(backend, inOrder: true) }
         }
-        dueQueues.removeFirst(count)
         if mustResume { resumeFrontends() }
     }
 
-    /// Periodically serves all queues regardless of the order among workers, because the worker that was woken may have
-    /// an empty queue or may hang.
+    /// Periodically serves all queues, because a wake-up can be lost. A queue is served out of turn only if the node's
+    /// oldest request leaves a free server unused: its worker may hang, or the request may have tried that server.
     mutating func tickQueues() {
-        queueTickMs = nowMs + UInt64(limits.queueTickMs)
-        for backend in backends.indices where backends[backend].queue.count > 0 { serve(backend, inOrder: false) }
+        guard waiting.takeTick(nowMs: nowMs, intervalMs: limits.queueTickMs) else { return }
+        for backend in backends.indices where waiting.count(of: backend) > 0 {
+            guard let oldest = concurrency.first(.backend(backend)) else { continue }
+            let full = Balancer.Closed(tried: TriedServers(), avoids: false, concurrency: concurrency)
+            let hasRoom = backends[backend].balancer.hasServers(1, outside: full, nowMs: nowMs)
+            let isHeldUp = waiting.isHeldUp(backend, byRequestSince: hasRoom ? oldest.sinceUs : nil)
+            if hasRoom || oldest.worker == index { serve(backend, inOrder: !isHeldUp) }
+        }
         if pausedFrontends > 0 { resumeFrontends() }
     }
 
@@ -180,7 +177,7 @@ extension Worker {
     /// Dispatches the first queued request that can proceed. Requests that have already tried all servers with free
     /// capacity are skipped.
     private mutating func serveNext(_ backend: Int, newestFirst: Bool) -> Bool {
-        var slot = ExchangeSlot(Int(newestFirst ? backends[backend].queue.last : backends[backend].queue.first))
+        var slot = newestFirst ? waiting.newest(of: backend) : waiting.oldest(of: backend)
         while slot.isThere {
             switch choose(slot) {
             case .none:
@@ -193,7 +190,7 @@ extension Worker {
                 return true
             case .full:
                 if exchanges[slot].attempts.tried.isEmpty { return false }
-                slot = ExchangeSlot(newestFirst ? waits.previous(before: slot.index) : waits.next(after: slot.index))
+                slot = newestFirst ? waiting.previous(before: slot) : waiting.next(after: slot)
             }
         }
         return false

@@ -13,7 +13,8 @@ extension Worker {
     /// on to the client.
     @inline(__always) mutating func acceptResponse(_ slot: ExchangeSlot, _ response: IncomingResponse) -> Bool {
         guard exchanges[slot].attempts.hasMoved else { return !(response.head.isServerFault && retry(slot, response)) }
-        backends[Int(exchanges[slot].backend)].retryYield.end(hasHelped: !response.head.isServerFault)
+        let hasHelped = !response.head.isServerFault
+        adaptive.ratings.updateRetryYield(of: Int(exchanges[slot].backend)) { $0.end(hasHelped: hasHelped) }
         return true
     }
 
@@ -24,10 +25,9 @@ extension Worker {
         // A canary is judged by the responses that its clients get.
         if isPinned(slot) || servers[server].isCanary { return false }
         let mayHelp = adaptive.retriesError(
-            of: exchanges[slot].watch, asksForPause: hasRetryAfter(response), backends[backend].retryYield, nowMs: nowMs
-        )
+            of: exchanges[slot].watch, asksForPause: hasRetryAfter(response), backend: backend, nowMs: nowMs)
         guard mayHelp, hasAlternative(slot, hasResponse: true) else { return false }
-        backends[backend].retryYield.begin(nowMs: nowMs)
+        adaptive.ratings.updateRetryYield(of: backend) { [nowMs] in $0.begin(nowMs: nowMs) }
         counters.add(.retried5, slot: server)
         discardResponse(slot, response)
         redispatch(slot, from: server, .serverError)
@@ -50,19 +50,30 @@ extension Worker {
     }
 
     /// Moves the requests that wait for servers that fail their health check.
-    mutating func leaveDownServers() {
-        findOldestWaiting()
+    /// - Parameter isReview: the other workers have had time to report their requests, which may be older.
+    mutating func leaveDownServers(isReview: Bool = false) {
+        reviewBlockersMs = .max
+        for link in links.slots where waitsForDownServer(link) {
+            links[link].isReported = true
+            balancing.reportWaiting(on: Int(links[link].server), sinceUs: exchanges[links[link].exchange].chosenUs)
+        }
         for link in links.slots where waitsForDownServer(link) {
             let slot = links[link].exchange
             let server = Int(links[link].server)
-            let mayBeTheCause = servers[server].mayBeBusy && servers[server].oldestWaiting == slot
+            let mayBeTheCause =
+                servers[server].mayBeBusy && balancing.isOldestWaiting(on: server, sinceUs: exchanges[slot].chosenUs)
             if exchanges[slot].state == .connecting {
                 if hasAlternative(slot, hasResponse: false) { connectFailed(link, .serverDown) }
             } else if !(mayBeTheCause && couldBlockLastServer(slot)) {
                 _ = leaveDownServer(slot)
+            } else if !isReview {
+                reviewBlockersMs = nowMs + Self.reportingMs
             }
         }
     }
+
+    /// The time that the workers get to install a change of health and report their requests.
+    private static var reportingMs: UInt64 { 250 }
 
     /// Moves an unanswered request if its server fails its health check. Returns whether it has moved.
     mutating func leaveDownServer(_ slot: ExchangeSlot) -> Bool {
@@ -76,16 +87,6 @@ extension Worker {
         guard links.isOccupied(link), links[link].isWaiting else { return false }
         let server = Int(links[link].server)
         return servers[server].failsCheck && !backends[Int(servers[server].backend)].failsOpen
-    }
-
-    private mutating func findOldestWaiting() {
-        for server in servers.indices { servers[server].oldestWaiting = .missing }
-        for link in links.slots where waitsForDownServer(link) {
-            let slot = links[link].exchange
-            let oldest = servers[Int(links[link].server)].oldestWaiting
-            if oldest.isThere, exchanges[oldest].chosenUs <= exchanges[slot].chosenUs { continue }
-            servers[Int(links[link].server)].oldestWaiting = slot
-        }
     }
 
     /// Whether a request that blocks its server would take the whole backend down by moving. A server without keep-alive

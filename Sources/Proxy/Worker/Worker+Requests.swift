@@ -20,6 +20,9 @@ extension Worker {
     /// framing is broken or its body is too large. In that case the server must not see the end of the body.
     private mutating func frameBody(_ slot: ExchangeSlot) -> Bool {
         let connection = exchanges[slot].connection
+        let content = buffers.bytes(connections[connection].input) {
+            exchanges[slot].requestFramer.contentBytes(in: $0)
+        }
         var end = buffers.bytes(connections[connection].input) { exchanges[slot].requestFramer.advance($0) }
         if end < connections[connection].input.count, !exchanges[slot].requestFramer.isDone {
             end = sift(slot, from: end)
@@ -27,7 +30,8 @@ extension Worker {
         exchanges[slot].framed = Int32(end)
         exchanges[slot].awaitsContinue = false
         exchanges[slot].bodyBytes += UInt64(end)
-        let isTooLarge = exchanges[slot].bodyBytes > backends[Int(exchanges[slot].backend)].bodyBytesMax
+        exchanges[slot].contentBytes += content
+        let isTooLarge = exchanges[slot].contentBytes > backends[Int(exchanges[slot].backend)].bodyBytesMax
         guard exchanges[slot].requestFramer.isBroken || isTooLarge else { return true }
         refuseRequestBody(slot, isTooLarge ? .bodySize : exchanges[slot].requestFramer.refusal)
         return false

@@ -238,7 +238,7 @@ extension Worker {
         if !exchanges[slot].hasResponseHead, !exchanges[slot].responseStarted {
             if exchanges[slot].response.isEmpty {
                 buffers.release(&exchanges[slot].response)
-                return linkBroke(slot, .serverClosed)
+                return linkBroke(slot, .serverClosed, isReset: !isClean)
             }
             return badResponse(slot, .headEnd)
         }

@@ -106,7 +106,7 @@ extension Worker {
     }
 
     /// The request as the client sent it.
-    mutating func ruleRequest(_ slot: ExchangeSlot, _ request: IncomingRequest) -> RuleRequest {
+    func ruleRequest(_ slot: ExchangeSlot, _ request: IncomingRequest) -> RuleRequest {
         var asked = RuleRequest(request, client: exchanges[slot].client, fields, buffers)
         asked.id = exchanges[slot].id
         return asked

@@ -9,7 +9,7 @@ extension Worker {
         let status = response.head.status
         let backend = Int(exchanges[slot].backend)
         if status < 300 || status == 304 {
-            if backends[backend].schemeMistakes > 0 { backends[backend].schemeMistakes = 0 }
+            concurrency.forgetSchemeMistakes(backend: backend)
         } else if status <= 400, !backends[backend].isSecure {
             countSchemeMistake(slot, status: status, head: response.from)
         }
@@ -19,8 +19,7 @@ extension Worker {
         let mistake: SchemeMistake = status == 400 ? .plainToTLS : .redirectLoop
         guard mistake == .plainToTLS ? asksForTLS(slot, head) : redirectsToItself(slot, head) else { return }
         let backend = Int(exchanges[slot].backend)
-        backends[backend].schemeMistakes = min(backends[backend].schemeMistakes, .max - 1) + 1
-        guard backends[backend].schemeMistakes >= mistake.responsesMin else { return }
+        guard concurrency.addSchemeMistake(backend: backend) >= mistake.responsesMin else { return }
         notice(slot, .scheme(mistake), server: Int(links[exchanges[slot].link].server))
     }
 

@@ -38,7 +38,7 @@ extension Worker {
         while parent.isThere {
             let isFit = !links[parent].isRetired && links[parent].epoch == servers[server].epoch
             if isFit, let session = links[parent].session, let stream = session.open() {
-                if session.streamCount == 1, links[parent].isConnected { idleLinks -= 1 }
+                if session.streamCount == 1, links[parent].isConnected { idleParents -= 1 }
                 return (parent, stream)
             }
             parent = links[parent].next
@@ -115,7 +115,7 @@ extension Worker {
         links[parent].isConnected = true
         links[parent].channel.isWritable = true
         links[parent].idleSinceMs = nowMs
-        if session.streamCount == 0 { idleLinks += 1 }
+        if session.streamCount == 0 { idleParents += 1 }
         // Iterate backwards: when a stream ends, the last stream moves to its index.
         for index in (0..<session.streamCount).reversed() where index < session.streamCount {
             let link = LinkSlot(Token(raw: session.stream(index).owner).slot)
@@ -231,7 +231,7 @@ extension Worker {
             return
         }
         links[parent].idleSinceMs = nowMs
-        idleLinks += 1
+        idleParents += 1
     }
 
     /// The part of `closeLink` for a parent connection: releases everything except the socket and the slot.
@@ -242,7 +242,7 @@ extension Worker {
             if slot.isThere { dropLink(slot) } else { closeLink(LinkSlot(Token(raw: stream.owner).slot)) }
         }
         if links[parent].isConnected {
-            idleLinks -= 1
+            idleParents -= 1
             session.sendFinalGoAway()
             if !links[parent].channel.peerClosed { _ = links[parent].channel.flush(session) }
         }

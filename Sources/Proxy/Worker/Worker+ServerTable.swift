@@ -10,25 +10,24 @@ extension Worker {
         }
         serverTable = table
         for index in servers.indices { servers[index].isUsable = false }
-        var hasNewLimit = false
+        var needsCount = false
         var listed = [Bool](repeating: false, count: servers.count)
         for backend in table where backend.slot < backends.count {
             for entry in backend.servers {
                 if entry.slot < listed.count { listed[entry.slot] = true }
-                if adopt(leased(entry), backend: backend.slot) { hasNewLimit = true }
+                if adopt(leased(entry), backend: backend.slot) { needsCount = true }
             }
         }
         for index in servers.indices where !servers[index].isUsable { closeIdleLinks(index) }
         for backend in table where backend.slot < backends.count { balance(backend) }
         excludeUnlisted(listed)
-        if hasNewLimit { countPresent() }
+        if needsCount { countPresent() }
     }
 
     /// The servers of a removed backend get no more health checks, so its requests would wait in vain for one to come up.
     /// They try the servers that may be restarting instead. If there are none, they stop waiting.
     private mutating func stopAwaitingChecks(of removed: BackendSlots) {
-        let isAwaiting =
-            backends[removed.slot].rules.serverWaitMs > 0 && backends[removed.slot].balancer.candidates.isEmpty
+        let isAwaiting = backends[removed.slot].rules.serverWaitMs > 0 && !backends[removed.slot].hasHealthyServer
         guard isAwaiting, !backends[removed.slot].isSingle else { return }
         var last = removed
         for (number, entry) in removed.servers.enumerated() where entry.mayBeRestarting {
@@ -46,7 +45,7 @@ extension Worker {
     mutating func install(_ changes: [ServerChange]) {
         let indices = Dictionary(zip(serverTable.map(\.slot), serverTable.indices)) { first, _ in first }
         var unbalanced: Set<Int> = []
-        var hasNewLimit = false
+        var needsCount = false
         for change in changes {
             let entry = leased(change.entry)
             guard change.slot < backends.count, let index = indices[change.slot] else { continue }
@@ -60,7 +59,7 @@ extension Worker {
                 old.connectionsMax == entry.connectionsMax && old.selection == entry.selection
                 && old.newPercent == entry.newPercent && old.cohort == entry.cohort && old.isCanary == entry.isCanary
             serverTable[index].servers[number] = change.entry
-            if adopt(entry, backend: change.slot) { hasNewLimit = true }
+            if adopt(entry, backend: change.slot) { needsCount = true }
             if !entry.usable { closeIdleLinks(entry.slot) }
             let isDone =
                 isSameRole && !backends[change.slot].failsOpen
@@ -69,7 +68,7 @@ extension Worker {
             if !isDone { unbalanced.insert(index) }
         }
         for index in unbalanced { balance(serverTable[index]) }
-        if hasNewLimit { countPresent() }
+        if needsCount { countPresent() }
     }
 
     func changesHealth(_ entry: ServerSlot) -> Bool {
@@ -94,7 +93,7 @@ extension Worker {
         if hasChanged { leaveDownServers() }
     }
 
-    /// - Returns: whether the server has just been given a connection limit.
+    /// - Returns: whether the server has just begun to need permits.
     private mutating func adopt(_ entry: ServerSlot, backend: Int) -> Bool {
         while servers.count <= entry.slot {
             servers.append(ServerState())
@@ -120,9 +119,10 @@ extension Worker {
         servers[entry.slot].backend = Int32(backend)
         servers[entry.slot].key = entry.key
         servers[entry.slot].isUsable = entry.usable
-        let wasLimited = servers[entry.slot].isLimited
+        let neededPermit = servers[entry.slot].needsPermit
         servers[entry.slot].isLimited = entry.connectionsMax > 0
-        return servers[entry.slot].isLimited && !wasLimited
+        servers[entry.slot].needsPermit = entry.connectionsMax > 0 || backends[backend].balancer.needsLoads
+        return servers[entry.slot].needsPermit && !neededPermit
     }
 
     private mutating func balance(_ backend: BackendSlots) {
@@ -141,7 +141,8 @@ extension Worker {
             servers[entry.slot].isUsable = entry.usable
             all.append(standing(entry))
         }
-        backends[backend.slot].failsOpen = !lastResorts.isEmpty
+        backends[backend.slot].failingSinceMs =
+            lastResorts.isEmpty ? nil : backends[backend.slot].failingSinceMs ?? nowMs
         backends[backend.slot].balancer.update(all, nowMs: nowMs, wallMs: System.wallMilliseconds())
         updateStick(backend)
         backends[backend.slot].newPercent = backend.servers.reduce(0) { max($0, $1.newPercent) }
@@ -157,6 +158,6 @@ extension Worker {
     private func standing(_ entry: ServerSlot) -> Balancer.Server {
         Balancer.Server(
             slot: entry.slot, key: entry.key, weight: entry.weight, isUsable: entry.usable, isBackup: entry.isBackup,
-            inFlight: servers[entry.slot].inFlight, upSinceMs: entry.upSinceMs, cohort: entry.cohort)
+            upSinceMs: entry.upSinceMs, cohort: entry.cohort)
     }
 }

@@ -42,7 +42,12 @@ extension Worker {
         if lacksDescriptor, !canEvict, !backends[backend].rules.speaksHTTP2, !closeIdleClient() { return .full }
         let limits = backends[backend].isLimited ? concurrency : nil
         if limits != nil, nowMs < backends[backend].reconnectAtMs { return .full }
-        if backends[backend].failsOpen, !triesLastResort(slot) { return isStarting ? .full : .none }
+        if backends[backend].failsOpen, !triesLastResort(slot) {
+            guard backends[backend].rules.serverWaitMs > 0 else { return isStarting ? .full : .none }
+            let policy = retryPolicy(backend)
+            let triesAgain = exchanges[slot].attempts.nextRound(policy, nowMs: nowMs) == .again
+            guard triesAgain, triesLastResort(slot) else { return .full }
+        }
         while true {
             if let chosen = askBalancer(slot, backend, limits: limits) {
                 // Another worker may have filled the server in the meantime.
@@ -94,8 +99,7 @@ extension Worker {
         }
         if lacksDescriptor || links.isFull { makeRoomForLink(slot) }
         do throws(SystemError) {
-            let channel = Channel(try connecting(servers[server].address))
-            let link = addLink(channel, to: server)
+            let link = try openCountedLink(to: server)
             links[link].hasHeader = exchanges[slot].sendsHeader
             links[link].isBound = backends[Int(exchanges[slot].backend)].rules.isBound
             counters.add(.connections, slot: server)
@@ -104,11 +108,23 @@ extension Worker {
             timers.set(
                 slot.timer, deadlineMs: nowMs + UInt64(backends[Int(exchanges[slot].backend)].timeouts.connectMs))
             let token = Token(kind: TokenKind.server, slot: link.index, generation: links.generation(link))
-            try reactor.register(channel.descriptor, token)
+            try reactor.register(links[link].channel.descriptor, token)
             return true
         } catch {
             connectFailedAtOnce(slot, server, error)
             return false
+        }
+    }
+
+    private mutating func openCountedLink(to server: Int) throws(SystemError) -> LinkSlot {
+        countConnection(to: server)
+        do throws(SystemError) {
+            let link = addLink(Channel(try connecting(servers[server].address)), to: server)
+            links[link].isCounted = true
+            return link
+        } catch {
+            concurrency.addConnections(-1, server: server)
+            throw error
         }
     }
 
@@ -190,7 +206,7 @@ extension Worker {
         pump(slot)
     }
 
-    // MARK: links and pools
+    // MARK: links
 
     /// Gives the exchange a link.
     mutating func attach(_ slot: ExchangeSlot, _ link: LinkSlot, _ server: Int) {
@@ -207,16 +223,14 @@ extension Worker {
         exchanges[slot].filter = .none
         beginWatch(slot, server)
         if servers[server].isLastResort { adaptive.ratings.noteLastResortRequest(server, nowMs: nowMs) }
-        servers[server].inFlight += 1
         logServer(slot, server)
-        backends[Int(servers[server].backend)].balancer.count(server, 1)
         counters.add(.sessions, slot: server)
         counters.add(.requests, slot: server)
         counters.add(attempts: .waiting, slot: server)
         links[link].isWaiting = true
     }
 
-    /// Ends the exchange's use of its link.
+    /// Ends the exchange's use of its link. The caller releases the permit once the link is pooled or closed.
     private mutating func detach(_ slot: ExchangeSlot, _ link: LinkSlot) {
         let server = Int(links[link].server)
         if links[link].isWaiting { counters.add(attempts: .unanswered, slot: server) }
@@ -224,9 +238,6 @@ extension Worker {
         endWatch(slot, server)
         exchanges[slot].link = .missing
         links[link].exchange = .missing
-        servers[server].inFlight -= 1
-        releasePermit(slot)
-        backends[Int(servers[server].backend)].balancer.count(server, -1)
         counters.add(.sessions, slot: server, -1)
     }
 
@@ -236,6 +247,7 @@ extension Worker {
         guard link.isThere else { return }
         detach(slot, link)
         closeLink(link)
+        releasePermit(slot)
     }
 
     /// Puts the exchange's link into its server's pool, or closes it when it can't carry another request.
@@ -244,6 +256,7 @@ extension Worker {
         let link = exchanges[slot].link
         guard link.isThere else { return }
         detach(slot, link)
+        defer { releasePermit(slot) }
         if links[link].parent.isThere { return closeLink(link) }
         let server = Int(links[link].server)
         // If the last receive filled its buffer exactly, more bytes may be waiting. Check the socket.
@@ -256,64 +269,7 @@ extension Worker {
         guard isGood, servers[server].isUsable, servers[server].epoch == links[link].epoch else {
             return closeLink(link)
         }
-        if links[link].isBound { return keepOwn(connection, link) }
-        guard Int(servers[server].idleCount) < limits.idlePerServerMax, !lacksDescriptor else {
-            return closeLink(link)
-        }
-        let first = servers[server].firstIdle
-        links[link].isReused = true
-        links[link].idleSinceMs = nowMs
-        links[link].previous = .missing
-        links[link].next = first
-        if first.isThere { links[first].previous = link } else { servers[server].lastIdle = link }
-        servers[server].firstIdle = link
-        servers[server].idleCount += 1
-        idleLinks += 1
-    }
-
-    /// Takes the server's most recently used idle link; nil if the exchange cannot use any.
-    private mutating func acquireIdleLink(_ server: Int, for slot: ExchangeSlot) -> LinkSlot? {
-        if backends[Int(exchanges[slot].backend)].rules.isBound { return nil }
-        while servers[server].firstIdle.isThere {
-            let link = servers[server].firstIdle
-            unlinkIdle(link)
-            // For a request that cannot be retried, check that the link is still open.
-            if !isFresh(link) || !exchanges[slot].isIdempotent && !links[link].channel.isQuiet {
-                closeLink(link)
-                continue
-            }
-            return link
-        }
-        return nil
-    }
-
-    /// Whether an idle link is safely within both the server's and the configured idle timeout. Otherwise a request
-    /// could race with the server's FIN (RFC 9112, 9.3.1).
-    @inline(__always) func isFresh(_ link: LinkSlot) -> Bool {
-        let idleMs = nowMs - links[link].idleSinceMs
-        if links[link].idleMaxMs > 0, idleMs >= UInt64(links[link].idleMaxMs) { return false }
-        if links[link].isBound { return true }
-        let backend = Int(servers[Int(links[link].server)].backend)
-        return backend < 0 || idleMs < UInt64(backends[backend].timeouts.idleServerMs)
-    }
-
-    mutating func unlinkIdle(_ link: LinkSlot) {
-        let server = Int(links[link].server)
-        let (previous, next) = (links[link].previous, links[link].next)
-        if previous.isThere { links[previous].next = next } else { servers[server].firstIdle = next }
-        if next.isThere { links[next].previous = previous } else { servers[server].lastIdle = previous }
-        links[link].next = .missing
-        links[link].previous = .missing
-        servers[server].idleCount -= 1
-        idleLinks -= 1
-    }
-
-    /// Handles an event on an idle link. The link is closed if the server has closed it or has sent unexpected bytes.
-    mutating func checkIdle(_ link: LinkSlot, _ readiness: Readiness) {
-        if readiness.contains(.writable) { links[link].channel.isWritable = true }
-        guard readiness != .writable, !links[link].channel.isQuiet else { return }
-        unlinkIdle(link)
-        closeLink(link)
+        if links[link].isBound { keepOwn(connection, link) } else { pool(link, server) }
     }
 
     /// - Precondition: not in a pool, not in use.
@@ -322,29 +278,7 @@ extension Worker {
         if links[link].session != nil { closeParent(link) }
         counters.add(.connections, slot: Int(links[link].server), -1)
         links[link].channel.close()
+        uncount(link)
         links.remove(link)
-    }
-
-    mutating func closeIdleLinks(_ server: Int) {
-        closeIdleParents(server, retiring: true)
-        while servers[server].firstIdle.isThere {
-            let link = servers[server].firstIdle
-            unlinkIdle(link)
-            closeLink(link)
-        }
-    }
-
-    /// Closes links that have been idle for too long, oldest first.
-    mutating func purgeIdle() {
-        purgeMs = nowMs + 1_000
-        for server in servers.indices {
-            closeIdleParents(server)
-            while servers[server].lastIdle.isThere {
-                let link = servers[server].lastIdle
-                guard !isFresh(link) else { break }
-                unlinkIdle(link)
-                closeLink(link)
-            }
-        }
     }
 }

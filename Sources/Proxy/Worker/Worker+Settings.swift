@@ -13,6 +13,7 @@ extension Worker {
             sentFields = FieldTable(max: settings.limits.sentFieldsMax)
         }
         limits = settings.limits
+        http2.limitHeads(to: limits.headBytesMax)
         bodyBytesMax = limits.bodyBytesMax(ofAny: settings.backends.lazy.map(\.settings.rules))
         log.isOn = settings.accessLog != nil
         log.keepsQuery = settings.accessLog?.keepsQuery ?? true
@@ -34,7 +35,7 @@ extension Worker {
         while backends.count <= entry.slot { addBackend(entry.settings) }
         retireLinks(of: entry.slot, unlessFitFor: entry.settings.rules)
         backends[entry.slot].assign(to: entry.settings, nowMs: nowMs)
-        backends[entry.slot].adopt(entry.settings, timeouts)
+        backends[entry.slot].adopt(entry.settings, timeouts, workers: wakes.count)
         backends[entry.slot].bodyBytesMax = limits.bodyBytesMax(of: entry.settings.rules)
         tables.adopt(entry)
         secure(backend: entry.slot, entry.settings.tls)
@@ -49,10 +50,11 @@ extension Worker {
     private mutating func addBackend(_ settings: BackendSettings) {
         let size = 3 * Self.nameBytesMax
         let start = Int32(backends.count % (buffers.smallBytes / size) * size)
-        var state = BackendState(settings, nowMs: nowMs)
+        var state = BackendState(settings, slot: backends.count, balancing, nowMs: nowMs)
         let buffer = start == 0 ? buffers.acquire() : backends[backends.count - 1].host.buffer
         state.host = BufferRange(buffer: buffer, start: start, end: start)
         backends.append(state)
+        waiting.addQueue()
     }
 
     private static var nameBytesMax: Int { 256 }

@@ -3,14 +3,15 @@
 //
 // A worker receives commands from the control thread through its mailbox, and reports back through counters and
 // suspicions (servers that failed). It reads the clock once per turn of its event loop. The request path does not
-// allocate, count references or lock (except for the few sampled requests): it uses only numbers and slots in flat
-// tables. Methods on the request path are `mutating` even if they only read, because Swift passes other methods a copy
+// allocate or count references, and takes only the worker's own lock (except for sampled requests and another worker's
+// idle link): it uses only numbers and slots in flat tables. Methods on the request path are `mutating` even if they only read, because Swift passes other methods a copy
 // of the whole worker. The methods are in these extensions:
 //   Worker+Phases       the steps from a request's head to its server
 //   Worker+ResponsePhases  the steps from a response's head to its client
 //   Worker+Clients      accepting and closing client connections
 //   Worker+Heads        reading request heads, sending local responses
-//   Worker+Servers      server selection, connecting, pooling
+//   Worker+Servers      server selection, connecting
+//   Worker+Pools        idle server connections
 //   Worker+Failures     failed attempts: blame and retries
 //   Worker+Descriptors  evicting idle connections when file descriptors run out
 //   Worker+ServerTable  installing server lists
@@ -47,6 +48,7 @@
 //   Worker+Settings     applying new settings at run time
 //   Worker+BoundLinks   server connections that are bound to one client
 //   Worker+Notices      reporting why messages are refused
+//   Worker+Reports      reporting the client connections that last
 
 import CLinux
 
@@ -83,8 +85,8 @@ struct Worker: ~Copyable {
     var frontends: ContiguousArray<FrontendState> = []
     /// Indexed by frontend slot. Read only if the frontend has `limitsSources`.
     var sourceLimits: ContiguousArray<SourceLimits> = []
-    /// Owns the memory behind `sourceCounts`, which all workers share.
-    let sourceTable: SourceTable
+    /// Owns the memory behind the handles to what all workers share, such as `sourceCounts` and `concurrency`.
+    private let shares: WorkerShares
     let sourceCounts: SourceCounts
     let sourceHash: SourceHash
     /// The banned clients. `banSet` owns the memory behind `bans`.
@@ -100,22 +102,15 @@ struct Worker: ~Copyable {
     /// The cache of password check results, and the thread that checks credentials that are not cached.
     var passwords = PasswordMemory()
     let passwordThread: Passwords
-    /// Owns the memory behind `concurrency`, which all workers share.
-    let concurrencyTable: ConcurrencyTable
     let concurrency: ConcurrencyLimits
-    /// Owns the memory behind `adaptive`, which all workers share.
-    let adaptiveTables: AdaptiveTables
+    let balancing: SharedBalancing
     let adaptive: Adaptive
     /// This worker's index, and the eventfd that wakes each worker.
     let index: Int
     let wakes: [Int32]
-    var waits = WaitTable()
-    /// The exchanges that are collecting into body memory, ordered by their last progress, and the table of that list.
-    var collectors = WaitQueue()
-    var collectorTable = WaitTable()
-    /// The slots of the backends whose queues must be served in this turn.
-    var dueQueues: ContiguousArray<Int32> = []
-    var queueTickMs: UInt64 = 0
+    var waiting = WaitingRequests()
+    /// When to look again at the requests that may block a server; `.max`: never.
+    var reviewBlockersMs = UInt64.max
     /// The number of frontends paused at their connection limit, and whether to check if they can resume.
     var pausedFrontends = 0
     var mustResume = false
@@ -177,8 +172,6 @@ struct Worker: ~Copyable {
     let sampleStore: SampleStore
     let sample: SampleTable
     var sampleGate: SampleGate
-    /// Owns the memory behind `served`, which all workers share.
-    let servedTable: ServedRequestsTable
     let served: ServedRequests
     var log: RequestLog
     var history: RequestHistory
@@ -195,13 +188,16 @@ struct Worker: ~Copyable {
 
     /// Clients that aren't registered with the reactor.
     var unwatched = FIFO<Unwatched>()
+    var young: YoungConnections
 
     /// The time of this turn of the loop.
     var nowMs: UInt64
     var nowUs: UInt64
     /// The time up to which all events have been handled. Deadlines are compared with this time.
     var seen: SeenTime
-    var idleLinks = 0
+    let idleLinks: IdleLinks
+    /// The HTTP/2 connections to servers that have no stream.
+    var idleParents = 0
     /// The slot at which the search for an idle client continues.
     var idleScanCursor = 0
     var purgeMs: UInt64 = 0
@@ -220,21 +216,21 @@ struct Worker: ~Copyable {
         shared: WorkerShares, index: Int
     ) {
         limits = settings.limits
+        shares = shared
+        idleLinks = shared.idleLinks.links(ofWorker: index, reactor: reactor.remote)
         self.reactor = reactor
         self.mailbox = mailbox
         counterBlock = counters
         self.counters = counters.writer
         suspicions = shared.suspicions
         notices = shared.notices
-        sourceTable = shared.sources
+        young = YoungConnections(shared.reports.writer(ofWorker: index))
         sourceCounts = shared.sources.counts
         sourceHash = shared.hash
-        servedTable = shared.served
         served = shared.served.requests
-        concurrencyTable = shared.concurrency
         passwordThread = shared.passwords
         concurrency = shared.concurrency.limits
-        adaptiveTables = shared.adaptive
+        balancing = shared.balancing.shared
         adaptive = shared.adaptive.handle
         self.index = index
         var generator = SystemRandomNumberGenerator()
@@ -254,8 +250,7 @@ struct Worker: ~Copyable {
         let connections = settings.limits.connectionSlots
         self.connections = Slab(capacity: connections)
         exchanges = Slab(capacity: connections)
-        // One active link per exchange, and as many idle links.
-        links = Slab(capacity: 2 * connections)
+        links = Slab(capacity: settings.limits.linkSlots)
         tunnels = Slab(capacity: connections)
         pipes = PipePool(max: settings.limits.workerPipesMax)
         let encoders = EncoderPool(workers: max(shared.wakes.count, 1))
@@ -265,8 +260,7 @@ struct Worker: ~Copyable {
         let pool = BufferPool(
             smallBytes: max(settings.limits.bufferBytes, 4_096),
             smallMax: 14 * connections + 12 + ProxyLimits.backendsMax + 2 * FrontendTables.buffersMax,
-            bodyMemoryBytes: max(
-                settings.limits.bodyMemoryBytes / max(shared.wakes.count, 1), settings.limits.workerBodyMemoryBytesMin))
+            bodyMemory: shared.bodyMemory.memory)
         scratch = pool.acquire()
         certificateScratch = pool.acquire()
         date = BufferRange(buffer: pool.acquire(), start: 0, end: Int32(DateText.bytes))
@@ -275,7 +269,6 @@ struct Worker: ~Copyable {
         sentFields = FieldTable(max: settings.limits.sentFieldsMax)
         timers = TimerWheel(nowMs: nowMs, capacity: 2 * connections)
         pending.reserveCapacity(2 * connections)
-        dueQueues.reserveCapacity(ProxyLimits.backendsMax)
         unwatched.reserveCapacity(ProxyLimits.unwatchedMax)
     }
 
@@ -315,7 +308,7 @@ struct Worker: ~Copyable {
             count, askedMs: askedMs, isAll: count < most ?? reactor.eventsMax,
             most: connections.count + links.count + frontends.count + 1)
         expireTimers()
-        if !dueQueues.isEmpty || mustResume { serveQueues() }
+        if waiting.dueCount > 0 || mustResume { serveQueues() }
         if http2.hasUnsent || gatherUntilUs > 0, !gathers(count) { flushSessions() }
         if log.hasNewRecords, log.mustWake() { System.signal(logWake) }
     }

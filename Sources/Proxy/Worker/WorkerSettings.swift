@@ -20,10 +20,14 @@ struct WorkerSettings: Sendable {
 struct WorkerShares: Sendable {
     let suspicions: SuspicionBox
     let notices: NoticeBox
+    let reports: ConnectionReports
     let sources: SourceTable
     let hash: SourceHash
     let log: AccessLog
     let concurrency: ConcurrencyTable
+    let balancing: BalancingTable
+    let idleLinks: IdleLinkTable
+    let bodyMemory: BodyMemoryTable
     let adaptive: AdaptiveTables
     let passwords: Passwords
     let sample: SampleStore
@@ -145,29 +149,25 @@ struct BackendState {
     var reconnectAtMs: UInt64 = 0
     /// During a deploy: the share of clients that belong to the new cohort. Otherwise 0.
     var newPercent: UInt8 = 0
-    /// Requests that wait for a server to drop below its connection limit.
-    var queue = WaitQueue()
-    /// The backend is in `Worker.dueQueues`.
-    var isDue = false
+    var takeovers = TakeoverBudget()
 
     /// The settings ask for adaptive balancing, and the backend may use several servers.
     var isAdaptive = false
-    /// The balancer's servers all fail their health check: see Worker+LastResort.
-    var failsOpen = false
+    /// Set while the balancer's servers all fail their health check: since when. See Worker+LastResort.
+    var failingSinceMs: UInt64?
+    var failsOpen: Bool { failingSinceMs != nil }
+    var hasHealthyServer: Bool { !balancer.candidates.isEmpty && !failsOpen }
 
     var budget: RetryBudget
-    var retryYield = RetryYield()
-    /// Responses that showed a `SchemeMistake`, since the last successful one.
-    var schemeMistakes: UInt8 = 0
     /// The timeouts that apply to servers.
     var timeouts = ProxyTimeouts()
     /// The backend's own limit on request bodies, or else the common one.
     var bodyBytesMax = UInt64.max
 
-    init(_ settings: BackendSettings, nowMs: UInt64) {
+    init(_ settings: BackendSettings, slot: Int, _ shared: SharedBalancing, nowMs: UInt64) {
         key = StableHash.of(settings.name.utf8)
         rules = settings.rules
-        balancer = Self.balancer(settings)
+        balancer = Self.balancer(settings, slot, shared)
         budget = RetryBudget(settings.retries, nowMs: nowMs)
     }
 
@@ -176,26 +176,30 @@ struct BackendState {
         let newKey = StableHash.of(settings.name.utf8)
         guard newKey != key else { return }
         key = newKey
-        balancer = Self.balancer(settings)
+        balancer = Self.balancer(settings, balancer.backend, balancer.shared)
         budget = RetryBudget(settings.retries, nowMs: nowMs)
-        retryYield = RetryYield()
+        failingSinceMs = nil
     }
 
     /// Requests no longer wait for a server to come up, until the next `adopt`.
     mutating func stopAwaitingServers() { rules.serverWaitMs = 0 }
 
     /// Creates a balancer with a random seed. With equal seeds, all workers would choose the same servers.
-    private static func balancer(_ settings: BackendSettings) -> Balancer {
+    private static func balancer(_ settings: BackendSettings, _ slot: Int, _ shared: SharedBalancing) -> Balancer {
         var generator = SystemRandomNumberGenerator()
-        return Balancer(settings.balance, seed: generator.next())
+        return Balancer(settings.balance, backend: slot, shared: shared, seed: generator.next())
     }
 
     /// Applies new settings, starting with the next request. The server list is installed separately.
     /// - Parameter common: the timeouts to use if the backend has none of its own.
-    mutating func adopt(_ settings: BackendSettings, _ common: ProxyTimeouts) {
+    mutating func adopt(_ settings: BackendSettings, _ common: ProxyTimeouts, workers: Int) {
         rules = settings.rules
-        if balancer.balance != settings.balance { balancer = Self.balancer(settings) }
+        if balancer.balance != settings.balance {
+            balancer = Self.balancer(settings, balancer.backend, balancer.shared)
+        }
         balancer.boundPercent = settings.hashBoundPercent
+        // Any other key may name a client, and a client keeps its server while it has few requests on each worker.
+        balancer.boundFloor = Balancer.boundFloorPerWorker * (settings.hashOn == .uri ? 1 : workers)
         balancer.usesOneBackup = settings.usesOneBackup
         timeouts = settings.timeouts ?? common
         balancer.setSlowStart(ms: UInt64(max(settings.slowStartMs, 0)))

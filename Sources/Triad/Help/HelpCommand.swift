@@ -32,7 +32,7 @@ enum HelpCommand {
         let width = (Commands.listed.map(\.name.count).max() ?? 0) + 2
         for group in Commands.groups {
             lines += ["", "\(group.title):"]
-            lines += group.commands.map { "  \(padded($0.name, width))\($0.summary)" }
+            lines += (group.repeated + group.commands).map { "  \(padded($0.name, width))\($0.summary)" }
         }
         lines += ["", "`triad help COMMAND` explains a command. Exit codes: 0 success, 1 failure, 2 usage error."]
         return lines.joined(separator: "\n")

@@ -1,6 +1,6 @@
 // ManualCommand: `triad manual`. Prints the manual pages triad(1) and triad.json5(5) in the man macros (groff_man(7)),
 // the Markdown reference pages and the JSON Schema. All are generated from the tables that the binary uses. Any other
-// page comes from the installed package. A terminal gets the manual pages as plain text.
+// page comes from the installed package. A terminal gets all pages as plain text.
 
 import NodeConfiguration
 import NodeSupport
@@ -19,10 +19,11 @@ enum ManualCommand {
         ],
         run: { (arguments) throws(UsageError) in
             switch arguments["PAGE"] ?? "triad" {
-            case "triad": show(roff: page)
-            case "triad.json5": show(roff: ConfigurationManual.page(date: date))
+            case "triad": show(page, format: RoffText.format)
+            case "triad.json5": show(ConfigurationManual.page(date: date), format: RoffText.format)
             case "schema.json": Console.raw(ConfigurationSchema.text)
-            case let name: Terminal.page(try text(of: name, in: SharedFiles.path("doc/triad/cluster/docs")))
+            case let name:
+                show(try text(of: name, in: SharedFiles.path("doc/triad/cluster/docs")), format: MarkdownText.format)
             }
             return 0
         })
@@ -31,12 +32,13 @@ enum ManualCommand {
         ["triad", "triad.json5", "schema.json"] + ReferencePage.allCases.map(\.rawValue)
     private static let pageBytesMax = 1 << 20
 
-    private static func show(roff: String) {
+    /// A pipe or a file gets the source.
+    private static func show(_ source: String, format: (String, _ columns: Int) -> String) {
         guard let size = Terminal.size else {
-            Console.raw(roff)
+            Console.raw(source)
             return
         }
-        Terminal.page(RoffText.format(roff, columns: min(max(size.columns, 60), 120)))
+        Terminal.page(format(source, min(max(size.columns, 40), 120)))
     }
 
     /// A generated page, or one in the directory of the manual. The name may lack `.md`.
@@ -110,7 +112,7 @@ enum ManualCommand {
     }
 
     /// The day on which the manual pages last changed.
-    static let date = "2026-12-26"
+    static let date = "2026-12-31"
 
     private static let description = [
         """
@@ -136,6 +138,7 @@ enum ManualCommand {
             ("TRIAD_GOSSIP_KEY", "Overrides `gossip.keyFile`."),
             ("TRIAD_DATA", "Overrides `data`, the directory for the node's votes and the agreed state."),
             ("TRIAD_WORKERS", "Overrides `workers`, the number of threads that forward traffic."),
+            ("PAGER", "The command with which `triad manual` shows a page. By default `less`."),
         ]
     }
 

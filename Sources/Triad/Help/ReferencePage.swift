@@ -28,10 +28,11 @@ enum ReferencePage: String, CaseIterable {
             ] + MetricsReference.table
         case .events:
             [
-                "# Events", "",
+                "# Kinds of log lines", "",
                 "The log, the status, `/events`, `triad_events_total` and `notify.events` use these names. "
-                    + "The [glossary](../glossary.md) explains fence, gate and scout.", "",
-            ] + MarkdownTable.lines(["event", "meaning"], EventKind.allCases.map { ["`\($0.rawValue)`", $0.meaning] })
+                    + "`triad events` shows the timeline, which has [other kinds](../monitoring.md#what-happened). "
+                    + "The [glossary](../concepts.md#glossary) explains fence, gate and scout.", "",
+            ] + MarkdownTable.lines(["kind", "meaning"], EventKind.allCases.map { ["`\($0.rawValue)`", $0.meaning] })
         case .errors:
             [
                 "# Errors", "",

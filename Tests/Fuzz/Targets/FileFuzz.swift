@@ -3,6 +3,7 @@
 
 import Synchronization
 
+@testable import NodeAlerts
 @testable import NodeConfiguration
 @testable import NodeSupport
 @testable import Proxy
@@ -21,6 +22,9 @@ enum FileFuzz {
             for error in errors { try isPlain(error) }
             _ = credentials.redacting(String(text.prefix(200)))
         }
+        _ = AlertURL("json://\(text.prefix(200))")?.redacting(String(text.suffix(200)))
+        let saved = SavedAlerts([1] + input)
+        try require(SavedAlerts(saved.bytes) == saved, "saved alerts change when they are written")
     }
 
     private static let configuration = Array(
@@ -31,6 +35,7 @@ enum FileFuzz {
           vip: { address: "10.0.0.100/32", interface: "eth0" },
           gossip: { keyFile: "gossip.key" },
           status: { tokenFile: "admin.token", user: "ops", passwordFile: "ops.password" },
+          alerts: { urlsFile: "alerts.txt" },
           frontends: [{ name: "http", port: 80, backend: "api", errorPages: { "503": "503.html", "502": "502.json" },
             rules: [{ users: "users" }] }],
           backends: [{

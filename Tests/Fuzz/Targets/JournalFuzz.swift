@@ -25,7 +25,7 @@ enum JournalFuzz {
         var report = StatusReport(
             node: "n1", cluster: "c", version: "", uptimeSeconds: 0, role: "", term: 0, quorum: true,
             state: .init(index: 0, digest: "", configDigest: "", wireVersion: 0))
-        report.timeline = Timeline(journal.records.compactMap(KeptEvent.init))
+        report.timeline = Timeline(KeptEvent.all(in: journal.records))
         var page = HTMLWriter()
         PageTimeline.write(report, to: &page)
         let json = report.timeline.json(sinceMs: 0, problems: [])

@@ -181,7 +181,7 @@ import Testing
         report.backends[0].servers[0].views[0].health = "up\" onclick=\"x"
         let html = String(decoding: StatusPage.html(report), as: UTF8.self)
         // Our own script and nobody else's, and the browser is told so.
-        #expect(html.components(of: "<script") == 1 && html.contains("<script>\(PageScript.text)</script>"))
+        #expect(html.components(of: "<script") == 1 && html.contains("<script>\(PageFiles.script)</script>"))
         #expect(!html.contains("onclick=\""))
         #expect(StatusPage.policy.contains("default-src 'none'; script-src 'sha256-"))
         #expect(!StatusPage.policy.contains("unsafe"))
@@ -191,7 +191,7 @@ import Testing
         #expect(frame.count { $0 == 10 } == 3 && !frame.contains(13))
         #expect(html.contains("&lt;script&gt;alert(&quot;x&quot; + &#39;y&#39; &amp; z)&lt;/script&gt;"))
         #expect(html.contains("http-equiv=\"refresh\""))
-        #expect(html.contains("prefers-color-scheme:dark"))
+        #expect(html.contains("prefers-color-scheme: dark"))
         for tag in [
             "table", "tr", "td", "th", "div", "main", "tbody", "thead", "span", "ul", "ol", "li", "dl", "dd", "svg",
             "button", "small",

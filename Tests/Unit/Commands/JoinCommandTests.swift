@@ -16,7 +16,8 @@ import Testing
               backends: [{ name: "api", servers: ["127.0.0.1:9001"] }],
             }
             """
-        guard case .failure(let problems) = Configuration.read(Array(text.utf8), of: file) else {
+        var reader = ConfigurationReader(file: file, for: .start) { _ in nil }
+        guard case .failure(let problems) = reader.read(Array(text.utf8)) else {
             Issue.record("the configuration was accepted")
             return
         }

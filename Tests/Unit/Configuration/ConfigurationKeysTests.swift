@@ -76,7 +76,7 @@ import Testing
                 ("", "", "", "", "", "leadership: { checks: [{ name: \"a\", command: [\"/bin/true\"], \(text) }] }")
             case "status.tokens[]": ("", "", "", "", "", "status: { tokens: [{ \(token), \(text) }] }")
             case "docker": ("", "", "", "", "", "docker: { names: [\"a.example\"], \(text) }")
-            case "notify": ("", "", "", "", "", "notify: { command: [\"/bin/true\"], \(text) }")
+            case "notify", "alerts": ("", "", "", "", "", "\(section.path): { command: [\"/bin/true\"], \(text) }")
             default: ("", "", "", "", "", "\(section.path): { \(text) }")
             }
         return """

@@ -118,14 +118,17 @@ import Testing
             )
         }
         let used = try load(until: "20900101000000Z")
-        var renewed = try load(until: "20910101000000Z")
-        let fresh = renewed.backends
-        renewed.keepCertificates(of: used, cause: .reload, unreadable: nil)
-        #expect(renewed.backends == fresh && fresh != used.backends && renewed.source.certificateProblem == nil)
-        var ended = try load(until: "20200201000000Z")
-        ended.keepCertificates(of: used, cause: .reload, unreadable: nil)
-        #expect(ended.backends == used.backends)
-        #expect(ended.source.certificateProblem?.contains("client.pem: the certificate expired on 2020-02-01") == true)
+        func reload(until end: String) throws -> (file: Configuration, result: Configuration) {
+            let file = try load(until: end)
+            var reader = ConfigurationReader(file: file.file, for: .reload, inUse: FilesInUse(used)) { _ in nil }
+            return (file, try reader.read(file.source.text).get())
+        }
+        let (fresh, renewed) = try reload(until: "20910101000000Z")
+        #expect(renewed.backends == fresh.backends && renewed.backends != used.backends)
+        #expect(renewed.source.heldBack.problem == nil)
+        let ended = try reload(until: "20200201000000Z").result
+        #expect(ended.backends == used.backends && ended.digest == used.digest)
+        #expect(ended.source.heldBack.problem?.contains("client.pem: the certificate expired on 2020-02-01") == true)
     }
 
     @Test func folders() throws {

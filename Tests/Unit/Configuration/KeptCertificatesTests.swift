@@ -27,8 +27,13 @@ import Testing
     private func choose(
         _ fresh: [TLSCertificate], _ used: [TLSCertificate], asked: [String] = [], after days: Int = 0
     ) -> (chosen: [TLSCertificate], reasons: [String]) {
-        var kept = KeptCertificates(used: used, fresh: fresh, cause: .renewal(asked: asked), now: now + days * 86_400)
-        return (kept.choose(fresh, used), kept.reasons)
+        let entry = CertificateSet.Entry(paths: [scratch.path], isServer: true)
+        func set(_ certificates: [TLSCertificate]) -> CertificateSet {
+            CertificateSet(certificates: [entry: certificates.map { .success($0) }])
+        }
+        let kept = KeptCertificates(
+            found: set(fresh), inUse: set(used), for: .renewal(asked: asked), now: now + days * 86_400)
+        return (kept.served.usable(entry) ?? [], [kept.heldBack.problem].compactMap(\.self))
     }
 
     @Test func renewals() throws {

@@ -99,8 +99,7 @@ import Testing
     @Test func onlyAStartAcceptsTheAmbiguousLinesOfEarlierVersions() throws {
         let file = Example.least.with(frontend: "rules: [{ fromFile: \"list\", answer: 403 }]").placed(in: folder)
         func start() throws -> AddressFile {
-            var reader = ConfigurationReader(file: file.file) { file.environment[$0] }
-            reader.allowsAmbiguousLists = true
+            var reader = ConfigurationReader(file: file.file, for: .start) { file.environment[$0] }
             return try reader.read(Array(file.text.utf8)).get().source.addressFiles[0]
         }
         for line in ["192.0.2.0,24", "192.0.2.0 bis 192.0.2.255"] {

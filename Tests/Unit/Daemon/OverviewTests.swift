@@ -306,7 +306,7 @@ import Testing
         roles.observe(leader: me, owner: me, ownerContactAt: nil, now: at(2.2))
         let taken = roles.completeMove(now: at(2.2))
         let move = try #require(taken)
-        #expect(move.from == other && abs(move.after.milliseconds - 200) < 1)
+        #expect(move.from == other && abs(move.gap.milliseconds - 200) < 1)
         // Taken again after a lapse: nobody else had it in between.
         #expect(roles.completeMove(now: at(3)) == nil)
 

@@ -7,6 +7,11 @@ import Testing
 @testable import NodeDaemon
 
 @Suite struct ProcessorLimitTests {
+    @Test func workersFollowTheAffinityAndTheQuota() {
+        let quotas: [Double?] = [nil, 0.2, 2, 2.5, 32]
+        #expect(quotas.map { ProcessorLimit.usable(allowed: 8, quota: $0) } == [8, 1, 2, 3, 8])
+    }
+
     /// Its own group, and those around it, whose limits count as well.
     @Test func theGroupsOfAProcessAreFound() {
         let groups = ProcessorLimit.groups("7:cpu,cpuacct:/x\n3:memory:/y\n0::/a/b\n")

@@ -35,6 +35,23 @@ import Testing
         #expect(metrics.longestWithoutSuccess == 10_000_000)
     }
 
+    @Test func aStallUsesUpNoTimeout() {
+        var clock = LoadClock(begin: 0, intervalNs: 1e7)
+        let readingsMs: [UInt64] = [10, 20, 5020, 5030]
+        let runningMs = readingsMs.map { clock.runningTime(now: $0 * 1_000_000) / 1_000_000 }
+        #expect(runningMs == [10, 20, 45, 55])
+    }
+
+    @Test func aStalledClientCatchesUpWithoutABurst() {
+        var clock = LoadClock(begin: 0, intervalNs: 1e7)
+        var started: [Int] = []
+        for now in stride(from: UInt64(1_000_000_000), through: 3_000_000_000, by: 1_000_000) {
+            while clock.nextStart <= now { clock.countStart(now: now) }
+            started.append(clock.started)
+        }
+        #expect([started[0], started[500], started[1000], started[2000]] == [6, 106, 201, 301])
+    }
+
     @Test func percentilesAreWithinTwoPercent() {
         var histogram = LatencyHistogram()
         for value in 1...10_000 { histogram.add(UInt64(value)) }

@@ -107,6 +107,15 @@ import Testing
         #expect(before.broken(planned).count == 1)
     }
 
+    @Test func aDelayedRequestIsNotLostButCountsForThePromise() {
+        let record = record([(10, "n1", true), (200, "n1", false), (440, "n2", true)])
+        let requests = [request(199, .reset), request(205, .answered, lasting: 1020), request(449, .answered)]
+        #expect(DemoWindow.describe(requests) == "3 requests: 1 delayed by up to 1.02 s, 1 lost (reset 1)")
+        let strict = window(record, fresh: requests).countingDelays
+        #expect(strict.broken(.init(outageMs: 350)) == [])
+        #expect(strict.broken(.init(outageMs: 50)) == ["requests were lost or delayed for 250 ms, longer than 50.0 ms"])
+    }
+
     @Test func aClientThatSentNothingProvesNothing() {
         let record = record([(10, "n1", true)])
         let empty = DemoWindow(from: 20_000_000, to: 30_000_000, ownership: record, fresh: [], kept: [])

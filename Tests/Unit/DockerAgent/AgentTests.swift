@@ -67,6 +67,10 @@ import Testing
             of: 80, try #require(AgentReply(settings.bytes)), bound: { _ in [settings.host] },
             bridges: { bridges.compactMap { SocketAddress($0) } })
         #expect(targets.map(\.address.description) == bridges.map { $0.replacing(":0", with: ":80") })
+        var inspection = try inspect(host: "NetworkMode: 'host'")
+        #expect(inspection.caution == nil)
+        inspection.accepted[80] = targets.first
+        #expect((inspection.caution != nil) == !bridges.isEmpty)
     }
 
     @Test(arguments: ["", "'traefik.enable': 'false', 'traefik.http.routers.r.rule': 'Host(`a.test`)'"])

@@ -175,6 +175,24 @@ private struct MirrorWorld {
         #expect(world.nodes[1].mirror.state(now: world.now).isFit && world.nodes[1].kernel.count == 10_000)
     }
 
+    @Test func aNodeThatWasCutOffIsUnfitOnceItHearsABetterOne() {
+        var world = MirrorWorld(seed: 1, lossPercent: 0)
+        world.run(milliseconds: 600)
+        world.nodes[2].runs = false
+        world.run(milliseconds: 1_500)
+        world.nodes[0].runs = false
+        world.nodes[2].runs = true
+        world.network = []
+        world.step(2, .tick)
+        world.step(2, .owner(nil, term: 1))
+        world.lossPercent = 100
+        world.run(milliseconds: 300, isBusy: false)
+        #expect(world.nodes[2].mirror.state(now: world.now).isFit)
+        world.lossPercent = 0
+        world.run(milliseconds: 300, isBusy: false)
+        #expect(!world.nodes[2].mirror.state(now: world.now).isFit)
+    }
+
     @Test func aResumedStandbyIgnoresTheQueuedDatagramOfAFormerOwner() {
         var world = MirrorWorld(seed: 1, lossPercent: 0)
         world.run(milliseconds: 600)

@@ -15,6 +15,7 @@ import Testing
     private enum Lack {
         static let route: UInt64 = 8
         static let names: UInt64 = 32
+        static let ipv6Route: UInt64 = 64
     }
 
     private static let faults = [
@@ -48,6 +49,20 @@ import Testing
         run.run(seconds: 13)
         #expect(run.world.owners == [0])
         #expect(run.world.violation == nil)
+    }
+
+    @Test(arguments: [Backend.pay, Lack.route], [1, 2])
+    func theSoundStandbyWinsTheElectionAfterACrash(_ gap: UInt64, faulty: Int) throws {
+        let run = try cluster()
+        run.loss = 0
+        run.faults[faulty] = NetworkRun.Faults(missed: gap)
+        run.run(seconds: 12)
+        run.world.crash(0)
+        for _ in 0..<40 {
+            run.world.run(.milliseconds(100))
+            #expect(!run.world.isOwner(faulty))
+        }
+        #expect(run.world.owners == [3 - faulty])
     }
 
     @Test(arguments: faults) func aSharedFaultMovesNothing(_ fault: NetworkRun.Faults) throws {
@@ -108,10 +123,25 @@ import Testing
         #expect(run.run(seconds: 20) == 0)
     }
 
-    @Test(arguments: [Lack.route, Backend.pay]) func namesAreGivenUpForAnythingElse(_ missed: UInt64) throws {
+    @Test(arguments: [Lack.route, Lack.ipv6Route, Backend.pay]) func namesAreGivenUpForAnythingElse(_ missed: UInt64)
+        throws
+    {
         let run = try cluster()
         run.faults = [missed, Lack.names, Lack.names].map { NetworkRun.Faults(missed: $0) }
         #expect(run.run(seconds: 30) == 1)
+    }
+
+    @Test(arguments: [(Lack.ipv6Route, 1), (Lack.route, 0)])
+    func onlyTheIPv6RouteIsGivenUpForABackend(_ lack: UInt64, moves: Int) throws {
+        let run = try cluster()
+        run.faults = [Backend.pay, lack, lack].map { NetworkRun.Faults(missed: $0) }
+        #expect(run.run(seconds: 30) == moves)
+    }
+
+    @Test func theIPv6RouteIsKeptIfClientsHaveNoOther() throws {
+        let run = try cluster()
+        run.faults = [Backend.pay, Lack.ipv6Route, Lack.ipv6Route].map { NetworkRun.Faults(missed: $0 | Lack.route) }
+        #expect(run.run(seconds: 20) == 0)
     }
 
     @Test(arguments: [Backend.pay, Lack.names]) func anyHandoverAvoidsANodeWithANewGap(_ missed: UInt64) throws {

@@ -14,8 +14,7 @@ import Testing
 
     /// A node and one peer. Time passes in steps of 10 ms.
     private struct Link {
-        var slots = FlowSlots()
-        var log = FlowLog()
+        var flows = FlowList()
         var sender = FlowSender()
         var replica = FlowReplica()
         var random: SplitMix64
@@ -24,8 +23,12 @@ import Testing
         var step: UInt64 = 0
         var inFlight: [(step: UInt64, bytes: [UInt8])] = []
 
+        var log: FlowLog { flows.log }
+
         mutating func list(_ numbers: some Sequence<Int>) {
-            log.apply(slots.update(to: numbers.map(FlowReplicationTests.flow))[...])
+            flows.beginScan()
+            flows.endScan(found: numbers.map(FlowReplicationTests.flow))
+            flows.continueMerge(limit: .max)
         }
 
         mutating func send(_ message: FlowMessage) {
@@ -67,6 +70,7 @@ import Testing
         link.settle()
         #expect(link.replica.records.sorted() == open.map(Self.flow).sorted())
         #expect(link.replica.count == open.count && link.log.count == open.count)
+        #expect(link.flows.scannedCount == open.count)
     }
 
     @Test func aHundredThousandFlowsArriveWithinFiveSeconds() {
@@ -77,11 +81,50 @@ import Testing
     }
 
     @Test func onlyChangesAreSent() {
-        var slots = FlowSlots()
-        let lists: [Range<Int>] = [0..<100, 0..<100, 1..<101, 1..<100]
-        let changes = lists.map { slots.update(to: $0.map(Self.flow)).map(\.record) }
-        #expect(changes[0].count == 100 && changes[1].isEmpty)
-        #expect(changes[2] == [Self.flow(100)] && changes[3] == [nil])
+        var link = Link(random: SplitMix64(state: 1), lossPercent: 0, delayStepsMax: 0)
+        link.flows.insert(Self.flow(7))
+        link.list(0..<100)
+        link.flows.insert(Self.flow(8))
+        link.flows.remove(Self.flow(100))
+        link.list(0..<100)
+        #expect(link.log.version == 100)
+        link.list(1..<100)
+        #expect(link.log.delta(after: 100).changes.map(\.record) == [nil])
+    }
+
+    /// Clients reuse a few ports, and half of the ends aren't reported.
+    @Test(arguments: 1...10 as ClosedRange<UInt64>) func anOutdatedScanRemovesNoOpenFlow(seed: UInt64) throws {
+        var random = SplitMix64(state: seed)
+        var flows = FlowList()
+        var open: Set<FlowRecord> = []
+        func listed() -> [FlowRecord] { (0..<flows.log.slotCount).compactMap { flows.log[$0] } }
+        func churn() {
+            for _ in 0..<random.next() % 6 {
+                let flow = Self.flow(Int(random.next() % 20))
+                if open.remove(flow) == nil {
+                    open.insert(flow)
+                    flows.insert(flow)
+                } else if random.next() % 2 == 0 {
+                    flows.remove(flow)
+                }
+            }
+        }
+        for _ in 0..<50 {
+            flows.beginScan()
+            let found = open.sorted()
+            churn()
+            flows.endScan(found: found)
+            while flows.isMerging {
+                let version = flows.log.version
+                flows.continueMerge(limit: 4)
+                try #require(flows.log.version <= version + 4 && open.isSubset(of: listed()))
+                churn()
+            }
+        }
+        flows.beginScan()
+        flows.endScan(found: open.sorted())
+        flows.continueMerge(limit: .max)
+        #expect(listed().sorted() == open.sorted() && flows.log.slotCount <= 20)
     }
 
     @Test func laterVersionsMayAddKindsAndFields() {

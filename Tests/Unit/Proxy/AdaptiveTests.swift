@@ -241,6 +241,56 @@ import Testing
         #expect(try client.readMessage().text == "held" && other.requests.count == 1)
     }
 
+    @Test func aLastResortIsBusyAndNotSilentUntilTheServerTimeout() {
+        let resort = LastResort(firstSentMs: 1_000, lastSentMs: 30_500)
+        #expect(resort.admits(silenceMs: 30_000, nowMs: 30_999) && !resort.admits(silenceMs: 30_000, nowMs: 31_000))
+    }
+
+    @Test func aBackendThatWaitsForARestartFailsOpenWhenNoneComes() throws {
+        let server = try TestServer.saying("page")
+        let begun = System.bootNanoseconds()
+        let plane = try TestPlane([down(server.route, lastResortSinceMs: 1)]) {
+            $0.backends[0].isAdaptive = true
+            $0.backends[0].serverWaitMs = 600
+        }
+        #expect(try eventually { try plane.get().text == "page" })
+        #expect(elapsedMs(since: begun) >= 490)
+    }
+
+    @Test func aWaitingRequestTriesARestartedLastResortAgain() throws {
+        let port = try freePort()
+        let route = down(TestServer.route(port: port), lastResortSinceMs: 1)
+        func settings(waitMs: Int) -> ProxySettings {
+            let address = SocketAddress(high: 0x7f00_0001 << 32, low: 0, port: 0, isIPv6: false)
+            var settings = ProxySettings(
+                frontends: [FrontendSettings(name: "http", address: address, backend: 0)],
+                backends: [BackendSettings(name: "api")], timeouts: .endless)
+            settings.backends[0].isAdaptive = true
+            settings.backends[0].serverWaitMs = waitMs
+            return settings
+        }
+        let plane = try TestPlane([TestServer.route(port: port)]) { $0 = settings(waitMs: 600_000) }
+        let client = try send("POST", to: plane)
+        #expect(eventually { plane.plane.metrics.backends["api"]?[.queued] == 1 })
+        plane.publish([route])
+        // The request keeps its long wait, and the backend fails open at once.
+        try plane.plane.apply(settings(waitMs: 1))
+        let server = try TestServer.saying("page", port: port)
+        #expect(try client.readMessage().text == "page" && server.requests.count == 1)
+    }
+
+    @Test func aServerThatMayBeStartingGetsNoRequestBeforeItPassesItsCheck() throws {
+        let server = try TestServer.saying("page")
+        let plane = try TestPlane([down(server.route, lastResortSinceMs: 1)]) {
+            $0.backends[0].isAdaptive = true
+            $0.backends[0].serverWaitMs = 600_000
+        }
+        let client = try send("POST", to: plane)
+        #expect(eventually { plane.plane.metrics.backends["api"]?[.queued] == 1 } && server.connections == 0)
+        plane.publish([server.route])
+        #expect(try client.readMessage().text == "page")
+    }
+
     @Test func aTCPFrontendNeverFailsOpen() throws {
         let server = try TestServer.saying("replica")
         let plane = try TestPlane([down(server.route, lastResortSinceMs: 1)]) { $0.frontends[0].mode = .tcp }

@@ -197,7 +197,7 @@ extension Balancer {
         busy.use((0..<1_000).map { Balancer.Server(slot: $0, key: UInt64($0)) })
         for _ in 0..<20_000 { busy.count(busy.choose(nowMs: 0, tried: TriedServers()) ?? 0, 1) }
         // With one choice the fullest of 1,000 would have about 35; with two it is within a few of the mean.
-        #expect(busy.candidates.map(\.inFlight).max() ?? 99 <= 24)
+        #expect(busy.loads.max() ?? 99 <= 24)
     }
 
     @Test("servers that stay keep their standing when others come, go or change") func standing() {
@@ -216,7 +216,7 @@ extension Balancer {
         // Of 600: 3 and 1 and 1 and about 3 parts.
         #expect(abs(counts[10, default: 0] - 225) < 40 && abs(counts[12, default: 0] - 75) < 20, "\(counts)")
         balancer.connected(11)
-        #expect(balancer.next(6, nowMs: 5)[11] != nil)
+        #expect(balancer.next(11, nowMs: 5)[11] == 1)
     }
 
     @Test("1,000 servers: shares to the request by weight, and evenly by load") func thousand() {
@@ -230,14 +230,15 @@ extension Balancer {
         var least = Balancer(.leastConnections)
         least.use(weights.enumerated().map { Balancer.Server(slot: $0, key: UInt64($0), weight: $1) })
         for _ in 0..<12_000 { least.count(least.choose(nowMs: 0, tried: TriedServers()) ?? 0, 1) }
-        for (slot, weight) in weights.enumerated() { #expect(least.candidates[slot].inFlight == 4 * Int32(weight)) }
+        for (slot, weight) in weights.enumerated() { #expect(least.load(slot) == 4 * weight) }
         // All but one are busy, then that one is.
-        least.count(777, -Int32(4 * weights[777]))
+        least.count(777, -4 * weights[777])
         #expect(least.choose(nowMs: 0, tried: TriedServers()) == 777)
     }
 
-    @Test("the heap agrees with a search through all, whatever happens (seeded)", arguments: [UInt64(1), 2, 3])
-    func heapIsRight(seed: UInt64) {
+    @Test(
+        "least connections agrees with a search through all, whatever happens (seeded)", arguments: [UInt64(1), 2, 3])
+    func choosesTheLeastLoaded(seed: UInt64) {
         var state = seed
         func draw(_ bound: Int) -> Int {
             state &+= StableHash.step
@@ -254,39 +255,33 @@ extension Balancer {
                 let index = draw(40)
                 servers[index].isUsable.toggle()
                 servers[draw(40)].weight = draw(4)
-                for (slot, _) in servers.enumerated() {
-                    let known = balancer.index(of: slot)
-                    servers[slot].inFlight = known.map { balancer.candidates[$0].inFlight } ?? 0
-                }
                 balancer.use(servers, nowMs: now)
             case 1: balancer.failed(draw(40), nowMs: now)
             case 2: balancer.connected(draw(40))
             case 3, 4:
                 let slot = draw(40)
-                if let index = balancer.index(of: slot), balancer.candidates[index].inFlight > 0 {
+                if let index = balancer.index(of: slot), balancer.load(index) > 0 {
                     balancer.count(slot, -1)
                 }
             default:
                 var tried = TriedServers()
                 for _ in 0..<draw(4) { tried.insert(Int32(draw(40))) }
                 let chosen = balancer.choose(nowMs: now, tried: tried)
-                let all = balancer.candidates.filter { !tried.contains($0.slot) }
-                let open = all.filter { $0.avoidUntilMs == 0 }
-                let least = (open.isEmpty ? all : open).map { Double($0.inFlight) / Double($0.share) }.min()
-                let found = chosen.flatMap { balancer.index(of: $0) }.map { balancer.candidates[$0] }
-                #expect(found.map { Double($0.inFlight) / Double($0.share) } == least, "seed \(seed)")
+                let all = balancer.candidates.filter { !tried.contains($0.slot) }.map { Int($0.slot) }
+                let open = all.filter { !balancer.shared.isAvoided($0, nowMs: now) }
+                func load(_ slot: Int) -> Double {
+                    Double(balancer.shared.concurrency.count(.server(slot))) / Double(servers[slot].weight)
+                }
+                #expect(chosen.map(load) == (open.isEmpty ? all : open).map(load).min(), "seed \(seed)")
                 if let chosen { balancer.count(chosen, 1) }
             }
         }
     }
 
-    @Test("virtual time begins anew without a server losing its place") func rewind() {
-        var balancer = make([1, 2, 1])
-        _ = balancer.next(5)
-        balancer.virtualTime += 1 << 61
-        for position in balancer.heap.indices { balancer.heap[position].turn += 1 << 61 }
-        for _ in 0..<3 { #expect(balancer.next(4) == [10: 1, 11: 2, 12: 1]) }
-        #expect(balancer.virtualTime < 1 << 50)
+    @Test("turns go on after years at full load") func highTurns() {
+        var balancer = make([1, 256, 1])
+        _ = balancer.shared.claimTurns(1 << 61, rotation: 0, backend: 0)
+        for _ in 0..<3 { #expect(balancer.next(258) == [10: 1, 11: 256, 12: 1]) }
     }
 
     @Test("the budget: some to begin with, a fifth per request, three per second") func budget() {

@@ -79,9 +79,9 @@ import Testing
         }
         #expect(inFlight.values.max() ?? 0 <= 126)
         #expect(inFlight[owner, default: 0] >= 100)
-        for (slot, count) in inFlight { balancer.count(slot, Int32(-count)) }
+        for (slot, count) in inFlight { balancer.count(slot, -count) }
         // A key stays where it is while that is a little load.
-        for _ in 0..<Balancer.boundFloor {
+        for _ in 0..<balancer.boundFloor {
             #expect(balancer.choose(nowMs: 0, tried: TriedServers(), key: hot) == owner)
             balancer.count(owner, 1)
         }

@@ -10,7 +10,8 @@ import Testing
     /// The backend's name and the rewritten path, a redirect's target, or the status.
     private func outcome(
         _ target: String, host: String = "a", routes: [RouteRule] = [], rules: [RequestRule] = [],
-        hasDefault: Bool = true, defaultRules: [RequestRule] = []
+        hasDefault: Bool = true, defaultRules: [RequestRule] = [], apiRules: [RequestRule] = [],
+        servers: [Set<Int>] = []
     ) -> String {
         var frontend = FrontendSettings(name: "http", address: Self.address, backend: 0)
         frontend.hasDefaultBackend = hasDefault
@@ -18,6 +19,8 @@ import Testing
         frontend.requestRules = rules
         var backends = ["web", "api"].map { BackendSettings(name: $0) }
         backends[0].requestRules = defaultRules
+        backends[1].requestRules = apiRules
+        SharedServers.mark(&backends, servers: servers)
         var request = SampledRequest(local: Self.address, client: Self.address)
         request.head = ["GET \(target) HTTP/1.1", "Host: \(host)"]
         switch DryRun(ProxySettings(frontends: [frontend], backends: backends)).run(request, admits: { _ in false })
@@ -66,11 +69,78 @@ import Testing
         // A request gets 404 if it has no backend in the first place. Routes match it as sent, and rules as it is resolved.
         #expect(outcome("/api/../admin", routes: routes, hasDefault: hasDefault) == "400")
         #expect(outcome("/api/../admin", rules: rules, hasDefault: hasDefault) == (hasDefault ? "400" : "404"))
-        for target in ["//api/admin", "/admin/../api", "/api%2Fa"] {
+        for target in ["/admin/../api", "/api%2Fa"] {
             #expect(
                 outcome(target, routes: routes, hasDefault: hasDefault) == (hasDefault ? "400" : "404"), "\(target)")
             #expect(outcome(target, rules: rules, hasDefault: hasDefault) == "400", "\(target)")
         }
+    }
+
+    @Test(arguments: [
+        ("//api/v1/a", "/api/v1/a"), ("///api/v1//a%2Fb?//c", "/api/v1//a%2Fb"), ("/./api/./v1/a", "/api/v1/a"),
+        ("/api/v1;jsessionid=1", "api"), ("/%61pi/v1", "api"), ("/api/v1/./a", "api"), ("//other/a", "web"),
+        ("//x/api/v1", "/x/api/v1"),
+        ("//api/v1/../../admin", "400"), ("//\\api/v1", "400"), ("//api%2Fv1", "400"),
+    ])
+    func aPathIsSpelledPlainlyOnlyIfThatGivesItOneBackend(target: String, expected: String) {
+        #expect(outcome(target, routes: [RouteRule(path: "/api/v1", backend: 1)]) == expected)
+        #expect(outcome(target, rules: [rule(path("/api/v1")) { $0.backend = 1 }]) == expected)
+    }
+
+    @Test func aPlainSpellingMeetsTheGuardsOfItsBackend() {
+        let guards = [rule(path("/api/admin")) { $0.answer = .status(403) }]
+        for target in ["//api/admin", "/./api/admin", "/%61pi/admin", "/api;a/admin"] {
+            #expect(
+                outcome(target, routes: [RouteRule(path: "/api", backend: 1)], apiRules: guards) == "403", "\(target)")
+        }
+    }
+
+    @Test(arguments: [true, false]) func caseEvadesNoGuardOfASharedServer(byRule: Bool) {
+        let closed = [rule { $0.answer = .status(403) }]
+        func outcome(_ target: String, own: [RequestRule] = [], servers: [Set<Int>] = [[1, 2], [2]]) -> String {
+            self.outcome(
+                target, routes: byRule ? [] : [RouteRule(path: "/admin", backend: 1)],
+                rules: byRule ? [rule(path("/admin")) { $0.backend = 1 }] : [], defaultRules: own, apiRules: closed,
+                servers: servers)
+        }
+        for target in ["/admin", "/Admin/a", "/%41DMIN", "/Admin;a"] { #expect(outcome(target) == "403", "\(target)") }
+        for target in ["//x/Admin", "/x/../Admin", "/Admin/../x", "/Admin/a/..%2Fb", "/Admin%2Fa"] {
+            #expect(outcome(target) == "400", "\(target)")
+        }
+        #expect(outcome("/Administration") == "web")
+        #expect(outcome("/Admin", servers: [[1], [2]]) == "web")
+        #expect(outcome("/Admin", own: [rule(path("/other")) { $0.answer = .status(403) }]) == "400")
+    }
+
+    @Test func caseChangesNothingBetweenBackendsWithTheSameGuards() {
+        let routes = [RouteRule(path: "/api", backend: 1)]
+        for guards in [[], [rule(path("/metrics")) { $0.answer = .status(403) }]] {
+            #expect(
+                outcome("/API", routes: routes, defaultRules: guards, apiRules: guards, servers: [[1], [1]]) == "web")
+        }
+    }
+
+    @Test func aHiddenPathIsHiddenInAnyCase() {
+        let rules = [rule(path("/admin", .exact)) { $0.answer = .status(404) }]
+        #expect(["/admin", "/Admin", "/admin/"].map { outcome($0, rules: rules) } == ["404", "404", "web"])
+    }
+
+    /// A second server in a chain decodes `%3B`, and then drops the rest of the segment.
+    @Test func anEncodedSemicolonEvadesNoGuard() {
+        #expect(outcome("/admin%3Bv=1", rules: [rule(path("/admin")) { $0.answer = .status(403) }]) == "403")
+    }
+
+    /// The usual reading of each path is open, or meets only the later gate.
+    @Test(arguments: [("//x/admin", [0]), ("/admin/../x", [0]), ("/admin/../staff", [0, 1]), ("/x", [])])
+    func aLoginThatOnlyAnotherReadingNeedsIsAsked(target: String, gates: [Int]) {
+        var frontend = FrontendSettings(name: "http", address: Self.address, backend: 0)
+        frontend.requestRules = ["/admin", "/staff"].map { text in
+            rule(path(text)) { $0.forwardAuth = ForwardAuth(backend: 0, path: "/", copiedHeaders: []) }
+        }
+        var request = SampledRequest(local: Self.address, client: Self.address)
+        request.head = ["GET \(target) HTTP/1.1", "Host: a"]
+        let dryRun = DryRun(ProxySettings(frontends: [frontend], backends: [BackendSettings(name: "web")]))
+        #expect(dryRun.run(request, admits: { _ in false }).gates == gates)
     }
 
     @Test(arguments: [
@@ -123,9 +193,15 @@ import Testing
         ("^/u/(.+)$", "/users/{}", "/%75//a//b", "/users//a//b"), ("^/u(/.*)", "/users/{}", "/u/a%20b", "/users/a%20b"),
         ("^/mq/(.*)", "/{}", "/mq/queues/%2F/jobs", "/queues/%2F/jobs"), ("^(/.*)", "/app{}", "http://a", "/app/"),
         ("^/w/(.*)", "/i?t={}", "/w/a;b%2Fc%26+", "/i?t=a%3Bb/c%26%2B"), ("^/u/(.+)$", "/{}", "/u/\\host/a", "400"),
-        ("^/u/([0-9]+)$", "/users/{}", "/u/1;old", "400"), ("^/a/(.*)/c$", "/b/{}/c", "/a/b/%2F/c", "/b/b/%2F/c"),
-        ("^/u/(.+)$", "/users/{}", "/u/a/../b", "400"), ("^/i/(.*)", "/files/{}.png", "/i/key.txt;", "400"),
-        ("^/i/(.*)", "/files/{}.png", "/i/a;b/c", "/files/a;b/c.png"), ("^/u/(.+)$", "/users/{}", "//x/u/a", "400"),
+        ("^/u/([0-9]+)$", "/users/{}", "/u/1;old", "/users/1;old"),
+        ("^/a/(.*)/c$", "/b/{}/c", "/a/b/%2F/c", "/b/b/%2F/c"),
+        ("^/u/(.+)$", "/users/{}", "/u/a/../b", "400"),
+        ("^/i/(.*)", "/files/{}.png", "/i/key.txt;", "/files/key.txt.png;"),
+        ("^/i/(.*)", "/files/{}.png", "/i/a;b/c", "/files/a;b/c.png"), ("^/u/(.+)$", "/users/{}", "//x/u/a", "/x/u/a"),
+        ("^/u/([0-9]+)$", "/i?u={}", "/u/1;a=b", "/i;a=b?u=1"), ("^/u/([0-9]+)$", "/users/{}", "//u/.//1", "/users/1"),
+        ("^/d/(.*)", "/m/{}", "/d/./a//b", "/m/a//b"), ("^/mq/(.*)", "/{}", "//mq/%2F/jobs", "/%2F/jobs"),
+        ("^/u/(.+)$", "/users/{}", "//\\x/u/a", "400"), ("^/u/(.+)$", "/users/{}", "//u/../x", "400"),
+        ("^/u/([0-9]+)$", "/users/{}", "/u/1;a%252Fb", "400"), ("^/d/(.*)", "/m/{}", "/d/./../d/a", "400"),
     ])
     func aGroupArrivesAsItWasSent(pattern: String, template: String, target: String, expected: String) throws {
         let rewrite = rule(.expression(.path, [try RegularExpression(pattern)])) {
@@ -148,7 +224,7 @@ import Testing
     @Test(arguments: [
         ("", "/apix;v=1", "/x;v=1"), ("/v2", "/api//a", "/v2//a"), ("", "/api../x", "400"), ("", "/api%2e%2e/x", "400"),
         ("", "/api..;/x", "400"), ("", "/api\\host/x", "400"), ("/v2", "/apix/../api/y", "400"),
-        ("/v2", "/api/../secret", "400"),
+        ("/v2", "/api/../secret", "400"), ("/v2", "//api/a", "/v2/a"),
     ])
     func theRestBehindAPrefixStaysBelowIt(to: String, target: String, expected: String) {
         let rewrite = rule(path("/api", .beginning)) {

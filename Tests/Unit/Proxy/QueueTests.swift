@@ -389,26 +389,32 @@ final class Gate: Sendable {
     }
 
     @Test("who waits keeps its turn, whoever leaves before it") func table() {
-        var (table, queue, other) = (WaitTable(), WaitQueue(), WaitQueue())
-        for slot in [4, 1, 9, 2] { table.append(slot, to: &queue, nowUs: UInt64(slot)) }
-        table.append(3, to: &other, nowUs: 5)
+        var waiting = WaitingRequests()
+        for _ in 0..<2 { waiting.addQueue() }
+        for slot in [4, 1, 9, 2] { waiting.append(ExchangeSlot(slot), to: 0, nowUs: UInt64(slot)) }
+        waiting.append(ExchangeSlot(3), to: 1, nowUs: 5)
         func order() -> [Int] {
-            var (order, slot) = ([Int](), Int(queue.first))
-            while slot >= 0 {
-                order.append(slot)
-                slot = table.next(after: slot)
+            var (order, slot) = ([Int](), waiting.oldest(of: 0))
+            while slot.isThere {
+                order.append(slot.index)
+                slot = waiting.next(after: slot)
             }
             return order
         }
-        #expect(order() == [4, 1, 9, 2] && table.since(queue) == 4 && table.count == 5)
-        table.remove(9, from: &queue)
+        func since(_ backend: Int) -> UInt64 { waiting.sinceUs(waiting.oldest(of: backend)) }
+        #expect(order() == [4, 1, 9, 2] && since(0) == 4 && waiting.count == 5)
+        waiting.remove(ExchangeSlot(9), from: 0)
         #expect(order() == [4, 1, 2])
-        table.remove(4, from: &queue)
-        #expect(order() == [1, 2] && table.since(queue) == 1)
-        table.remove(2, from: &queue)
-        table.append(7, to: &queue, nowUs: 8)
-        #expect(order() == [1, 7] && queue.count == 2)
-        for slot in order() { table.remove(slot, from: &queue) }
-        #expect(order() == [] && table.since(queue) == 0 && table.since(other) == 5 && table.count == 1)
+        waiting.remove(ExchangeSlot(4), from: 0)
+        #expect(order() == [1, 2] && since(0) == 1)
+        waiting.remove(ExchangeSlot(2), from: 0)
+        waiting.append(ExchangeSlot(7), to: 0, nowUs: 8)
+        #expect(order() == [1, 7] && waiting.count(of: 0) == 2)
+        for slot in order() { waiting.remove(ExchangeSlot(slot), from: 0) }
+        #expect(order() == [] && since(0) == 0 && since(1) == 5 && waiting.count == 1)
+        let oldest: [UInt64?] = [7, 7, 7, 7, nil, nil, 7, 7, 7, 7, 7, 8]
+        #expect(oldest.indices.filter { waiting.isHeldUp(1, byRequestSince: oldest[$0]) } == [10])
+        for backend in [1, 0, 1] { waiting.markDue(backend) }
+        #expect((0..<3).map { _ in waiting.takeDue() } == [1, 0, nil])
     }
 }

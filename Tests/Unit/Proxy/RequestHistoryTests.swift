@@ -79,6 +79,7 @@ import Testing
     @Test(arguments: [
         "cf3k9x-8b1e44d07a5c92f6e3d1b7a0c4958e2f", "550e8400-e29b-41d4-a716-446655440000", "xKqPzR-tWmB_sLdYhGfA",
         "eyJhbGciOiJIUzI1NiJ9.e30.ZRrHA1JJJW8opsbCGfG", "mzxwqkrtplvbnhgdsfjcywqa", "4111111111111111",
+        "X7K2P-9QW3R-BB4TD-MHJKV-2C8FG", "01ARZ3NDEKTSV4RRFFQ69G5FAV",
     ])
     func secretsInPathsAreShortened(secret: String) {
         let rig = Rig()
@@ -91,6 +92,8 @@ import Testing
     @Test(arguments: [
         "/blog/how-to-install-triad-on-debian-12", "/grpc.reflection.v1alpha.ServerReflection/ServerReflectionInfo",
         "/orders/1234567", "/wiki/%d0%9c%d0%be%d1%81%d0%ba%d0%b2%d0%b0", "/reports/2026-12-30_summary.pdf",
+        "/photos/IMG_20261230_101112.JPG", "/IMG20261230101112.jpg", "/p/Samsung-Galaxy-S24-Ultra-256GB-5G",
+        "/p/iPhone15ProMax256GB", "/p/LG-OLED55C37LA-4K-TV", "/pool/libssl3_3.0.19-1~deb12u2_amd64.deb",
     ])
     func ordinaryPathsStay(path: String) { #expect(PathSecrets.shortened(path) == path) }
 

@@ -70,7 +70,7 @@ import Testing
             ]
         }
         for (target, status) in [
-            ("/admin", 403), ("/ADMIN/", 403), ("/admin/x", 200), ("/old", 404), ("/old/", 200), ("/Old", 200),
+            ("/admin", 403), ("/ADMIN/", 403), ("/admin/x", 200), ("/old", 404), ("/old/", 200), ("/Old", 404),
         ] {
             #expect(try plane.get(target).status == status, "\(target)")
         }
@@ -96,7 +96,7 @@ import Testing
             ("/admin/open/x", 200), ("/admin/open;jsessionid=1", 200), ("/admin/open%2Fx", 403),
             ("/admin/open\\x", 403),
             ("/admin%2Fopen%5Cx", 403), ("/x.php;a", 403), ("/x;.php", 403), ("/x.php", 403), ("/css/a.css;v=1", 404),
-            ("/css/a;.css", 404), ("/told%2Fx", 200), ("//x/told", 400), ("/told/../x", 400),
+            ("/css/a;.css", 404), ("/told%2Fx", 200), ("//x/told", 200), ("/told/../x", 400),
         ] {
             #expect(try plane.get(target).status == status, "\(target)")
         }

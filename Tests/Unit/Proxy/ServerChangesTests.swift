@@ -32,10 +32,6 @@ private struct Draws {
             let index = draws.next(60)
             if draws.next(4) == 0 {
                 servers[index].weight = draws.next(6)
-                for other in servers.indices {
-                    guard let candidate = updated.index(of: other) else { continue }
-                    servers[other].inFlight = updated.candidates[candidate].inFlight
-                }
                 updated.use(servers)
                 if one.reweigh(servers[index], nowMs: 0, wallMs: 0) { done += 1 } else { one.use(servers) }
             }
@@ -48,7 +44,7 @@ private struct Draws {
             updated.count(chosen, 1)
             one.count(chosen, 1)
             let ended = draws.next(60)
-            guard let candidate = updated.index(of: ended), updated.candidates[candidate].inFlight > 0 else { continue }
+            guard let candidate = updated.index(of: ended), updated.load(candidate) > 0 else { continue }
             updated.count(ended, -1)
             one.count(ended, -1)
         }

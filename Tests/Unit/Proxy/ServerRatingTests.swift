@@ -48,6 +48,30 @@ import Testing
         }
     }
 
+    @Test func anAvoidedServerReturnsOnceAllOthersFailToo() {
+        var backend = warmedUp()
+        backend.run(seconds: 1) { server, _ in server == 0 ? .error : nil }
+        #expect(backend.causes == [.errors, nil, nil])
+        backend.run(seconds: 10) { _, _ in .error }
+        #expect(backend.causes == [nil, nil, nil])
+    }
+
+    @Test(arguments: [(1, nil), (20, Avoidance.errors)] as [(UInt32, Avoidance?)])
+    func aPinnedClientsErrorsCountOnce(clients: UInt32, cause: Avoidance?) {
+        var baseline = BackendBaseline()
+        var healthy = ServerRating()
+        var rated = ServerRating()
+        var nowMs: UInt64 = 100_000
+        for request in 0..<UInt32(20) {
+            for _ in 0..<20 {
+                nowMs += 10
+                healthy.record(.succeeded(tookMs: 5), sentMs: nowMs - 5, nowMs: nowMs, &baseline)
+            }
+            rated.record(.failed(client: 1 + request % clients), sentMs: nowMs - 5, nowMs: nowMs, &baseline)
+        }
+        #expect(rated.restriction.cause(nowMs: nowMs) == cause)
+    }
+
     @Test func aBrokenURLAndLongPollsHideNoFrozenServer() {
         func usual(_ dice: UInt64) -> SimulatedBackend.Response? {
             dice < 30 ? .error : dice < 40 ? .after(ms: 3_000) : nil

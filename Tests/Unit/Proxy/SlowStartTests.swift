@@ -39,7 +39,7 @@ import Testing
     @Test("requests in flight follow the weight") func load() {
         var balancer = make(.leastConnections, upForMs: 0)
         for _ in 0..<110 { balancer.count(balancer.choose(nowMs: 5_000, tried: TriedServers()) ?? 0, 1) }
-        #expect(balancer.candidates.map(\.inFlight) == [100, 10])
+        #expect(balancer.loads == [100, 10])
     }
 
     @Test("whoever learns of it later goes on where the others are") func laterNode() {

@@ -34,10 +34,10 @@ func elapsedMs(since begun: UInt64) -> Int { Int((System.bootNanoseconds() - beg
 
 /// How often a worker can have stopped avoiding a server that goes on failing since then, at most.
 func avoidanceEnds(since begun: UInt64) -> Int {
-    var (left, span, count) = (elapsedMs(since: begun), Int(Balancer.avoidMs), 0)
+    var (left, span, count) = (elapsedMs(since: begun), Int(SharedBalancing.backoffMs), 0)
     while left >= span {
         left -= span
-        span = min(2 * span, Int(Balancer.avoidMsMax))
+        span = min(2 * span, Int(SharedBalancing.backoffMsMax))
         count += 1
     }
     return count

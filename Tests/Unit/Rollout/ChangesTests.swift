@@ -246,7 +246,7 @@ import Testing
         try file.history.write(record)
         #expect(record.standsFor != nil && file.history.record == record)
         #expect(try file.read().text == Self.text("workers: 2,"))
-        guard case .success(let configuration) = file.load() else { throw NoConfiguration() }
+        guard case .success(let configuration) = file.load(for: .reload) else { throw NoConfiguration() }
         #expect(configuration.workers == 2 && configuration.source.readPath?.hasPrefix(data.path) == true)
     }
 

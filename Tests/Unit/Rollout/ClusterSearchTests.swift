@@ -50,6 +50,20 @@ import Testing
         #expect(JSONWriter.line(json["missing"]) == #"[{"node":"n3","text":"too old","hasCopies":false}]"#)
     }
 
+    @Test func theRowOfAConnectionHasTheFieldsOfARequest() throws {
+        let connection = #"{"ms":{"total":1},"tls":{"name":"\"method\":"},"host":"a"}"#
+        let served = #"{"method":"GET","status":null,"ms":{"total":1}}"#
+        let site = RequestSite(backend: "", host: "", isFailure: true)
+        let found = [connection, served].enumerated().map { SearchResult.Request(timeMs: $0, site: site, json: $1) }
+        let rows = try merge(RequestSearch(), SearchResult(), SearchResult(requests: found))["requests"].elements
+        #expect(
+            rows.map(JSONWriter.line) == [
+                #"{"ms":{"head":0,"response":null,"total":1},"tls":{"name":"\"method\":"},"host":"a","#
+                    + #""method":"","target":"","version":"","requestId":"","status":0,"#
+                    + #""userAgent":null,"referer":null}"#, served,
+            ])
+    }
+
     @Test func topListsAddUp() throws {
         let first = SearchResult(top: [entry("a", requests: 4, ms: 1), entry("b", requests: 3, ms: 10)], total: 7)
         let second = SearchResult(top: [entry("b", requests: 3, ms: 30)], total: 3)

@@ -171,7 +171,9 @@ private final class RuleRun {
 
         let losses = leader.harms(of: new, scope)
         try require(!losses.isEmpty || !model.isHarmed(by: next), "harm was accepted")
-        try require(losses.isEmpty || !model.working.isSubset(of: next.working), "refused without harm: \(losses)")
+        // A return to stopped servers needs consent even while the site is down.
+        let refusals = losses.unaccepted(hasConsent: next.working.isEmpty)
+        try require(refusals.isEmpty || !model.working.isSubset(of: next.working), "refused without harm: \(losses)")
         let isForced = !next.working.isEmpty && pick([true, false, false])
         guard losses.isEmpty || isForced else { return trace.append("refused") }
 

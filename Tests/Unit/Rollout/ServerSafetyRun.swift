@@ -1,5 +1,5 @@
 // ServerSafetyRun: an operator deploys, records, edits, deletes and rolls back a site whose servers start and stop. No
-// command may take the working site down or undo a deploy without consent, and no repair may be refused.
+// command may take the working site down or undo a working deploy without consent, and no repair may be refused.
 
 import Proxy
 import Testing
@@ -104,21 +104,26 @@ final class ServerSafetyRun {
     private func change(_ way: Way, to file: Configuration, consents: Bool) throws -> Bool {
         let listed = Self.site(in: file)?.servers ?? []
         trace.append("\(way) \(listed.map { "\($0.id)=\($0.address)" })\(consents ? " with consent" : "")")
+        let isRepair = !works && hasWorkingServer(file)
         var new = file
         if way == .rollback, !consents {
-            let text = try file.text(keepingDeployedServersOf: leader.configuration, leader.table)
+            let text = try file.text(
+                keepingDeployedServersOf: leader.configuration, leader.table,
+                reachesAny: { !running.isDisjoint(with: $0) })
+            try require(!isRepair || text == file.source.text, "the rollback keeps servers that serve nobody")
             if text != file.source.text { new = try Examples.read(String(decoding: text, as: UTF8.self)).get() }
         }
         let harms = leader.harms(of: new, way == .apply ? .all : .moved)
             .unaccepted(hasConsent: consents || way == .rollback)
         if let refusal = harms.refusal(consent: "add --yes") {
             trace.append("refused: \(refusal)")
-            try require(works || !hasSite, "a change of a site that is down was refused")
+            try require(works || !hasSite || !isRepair && !consents, "a change of a site that is down was refused")
             try followAdvice(way, new, listed: Set(listed.map(\.address)))
             return false
         }
         if !consents, needsConsent(new) {
             trace.append("needs consent")
+            try require(works, "a repair needs consent")
             try require(way == .apply, "the rollback doesn't keep the deployed servers")
             try require(!replaced.isEmpty || leader.servers.contains { $0.origin == .deploy }, "there was no deploy")
             return false
@@ -127,11 +132,15 @@ final class ServerSafetyRun {
         return true
     }
 
+    private func hasWorkingServer(_ file: Configuration) -> Bool {
+        let servers = ServerList(configuration: file, table: leader.table.following(file)).backends.joined()
+        return servers.contains { $0.id.backend == "api" && $0.isEligible && running.contains($0.address) }
+    }
+
     private func needsConsent(_ new: Configuration) -> Bool {
         let (old, table) = (leader.configuration, leader.table)
-        guard ServerChange.all(from: old, to: new, table).contains(where: { $0.undoesDeploy(table) }) else {
-            return false
-        }
+        let changes = ServerChange.all(from: old, to: new, table)
+        guard changes.contains(where: { $0.isServing && $0.undoesDeploy(table) }) else { return false }
         // A whole plan is slow.
         return seed % 10 != 0 || Plan(from: old, to: new, samples: [], table: table, replacedFiles: []).needsConsent
     }
@@ -156,7 +165,7 @@ final class ServerSafetyRun {
         try settle()
         guard let site = Self.site(in: new) else { return }
         try require(works || !worked, "the site went down")
-        try require(consents || !hadSite || inUse.isDisjoint(with: mustStayOut), "replaced servers returned")
+        try require(consents || !worked || inUse.isDisjoint(with: mustStayOut), "replaced servers returned")
         guard !hadSite, way == .apply else { return }
         (replaced, rejected) = ([], [])
         let isFresh = leader.servers.allSatisfy { $0.admin == .ready && $0.weight == $0.ownWeight }

@@ -23,8 +23,8 @@ import Testing
         let found = problems(3)
         #expect(found.count == 1 && found[0].contains("15 of the last 20 TLS handshakes failed"), "\(found)")
         #expect(found.first?.contains("clients refuse the certificate") == true)
-        for second in 4...60 { #expect(problems(second).count == 1) }
-        #expect(problems(64).isEmpty)
+        for second in 4...12 { #expect(problems(second).count == 1) }
+        for second in 13...64 { #expect(problems(second).isEmpty, "a burst of bots on an idle site is over") }
         // They are over as soon as enough clients connect again.
         counted[.failedTLSName] += 400
         watch.lostNames = ["shop.example"]

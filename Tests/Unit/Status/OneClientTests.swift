@@ -6,55 +6,6 @@ import Testing
 
 @testable import NodeStatus
 
-/// One frontend and its backend, whose clients are known by their groups.
-private struct Traffic {
-    /// False: the counters don't tell clients apart, as the control of a comparison.
-    var knowsClients = true
-    private var backend = BackendMetrics()
-    private var frontend = Tally<FrontendMetric>()
-    private var frontendClients = ClientGroups()
-    private var meter = OutcomeMeter()
-    private var metrics = ClusterMetrics(nodeCount: 1)
-    private var lastMinute = LastMinute()
-    private var now = Instant(nanoseconds: 1_000_000_000_000)
-    private(set) var problems: [Problem] = []
-
-    var hasOutage: Bool { problems.contains { $0.level == .outage } }
-
-    init(knowsClients: Bool = true) {
-        self.knowsClients = knowsClients
-        metrics.keep(backends: ["web"])
-        endSecond()
-    }
-
-    mutating func add(_ event: ClientEvent, _ count: Int, from client: Int) {
-        let counted: [ClientEvent: [BackendMetric]] = [
-            .served: [.served, .responses2, .promptResponses], .failed: [.failed, .serverErrors, .responses5],
-            .gaveUp: [.abandoned, .gaveUp],
-        ]
-        for metric in counted[event] ?? [] { backend.counted[metric] += count }
-        if event == .served { frontend[.newTLS13] += min(1, count) }
-        if event == .rejected { frontend[.failedTLSRefused] += count }
-        let group = knowsClients ? client : 0
-        if event != .rejected { backend.clients[event, group: group] += count }
-        if event == .served || event == .rejected { frontendClients[event, group: group] += count }
-    }
-
-    mutating func failLogins(_ count: Int, from client: Int) {
-        frontend[.loginsFailed] += count
-        frontendClients[.failed, group: client] += count
-    }
-
-    mutating func endSecond() {
-        now = now.advanced(by: .seconds(1))
-        metrics.record(meter.step(backend, hasHTTPCheck: true).map { $0.row(of: "web") }, from: 0, boot: 1, now: now)
-        lastMinute.record(["https": frontend], clients: ["https": frontendClients], now: now)
-        var fact = BackendFact(name: "web", servers: [])
-        fact.clients = metrics.outcomes(of: "web", now: now)
-        problems = fact.problems + lastMinute.facts.flatMap { $0.problems }
-    }
-}
-
 /// Visitors that come at uneven times and send bursts of uneven size. The last group is left for another client.
 private struct Visitors {
     static let stranger = ClientGroups.count - 1
@@ -93,7 +44,7 @@ private struct Visitors {
     private static let failures: [ClientEvent] = [.failed, .gaveUp, .rejected]
 
     @Test(arguments: failures) func anOnlyClientThatFailsIsAnOutage(failure: ClientEvent) {
-        var traffic = Traffic()
+        var traffic = ClientTraffic()
         for second in 0..<50 {
             traffic.add(second < 30 ? .served : failure, 10, from: 1)
             traffic.endSecond()
@@ -102,7 +53,7 @@ private struct Visitors {
     }
 
     @Test(arguments: failures) func oneClientIsNoOutageUntilAnotherFailsToo(failure: ClientEvent) {
-        var traffic = Traffic()
+        var traffic = ClientTraffic()
         for second in 0..<60 {
             if second.isMultiple(of: 5) { traffic.add(.served, 1, from: 1) }
             traffic.add(failure, 10, from: 2)
@@ -120,7 +71,7 @@ private struct Visitors {
     }
 
     @Test(arguments: [false, true]) func failedLoginsOfOneClientAreAnOutageOnlyWithoutOthers(hasOthers: Bool) {
-        var traffic = Traffic()
+        var traffic = ClientTraffic()
         for _ in 0..<5 {
             if hasOthers { traffic.add(.served, 1, from: 1) }
             traffic.failLogins(30, from: 2)
@@ -133,7 +84,7 @@ private struct Visitors {
         var controlOutages = 0
         for seed in UInt64(0)..<60 {
             var visitors = Visitors(seed: seed)
-            var sites = [Traffic(), Traffic(knowsClients: false)]
+            var sites = [ClientTraffic(), ClientTraffic(knowsClients: false)]
             let failure = Self.failures[visitors.draw(below: 3)]
             let rateMax = [2, 10, 300][visitors.draw(below: 3)]
             var hadOutage = [false, false]
@@ -150,7 +101,7 @@ private struct Visitors {
                     if sites[index].hasOutage { hadOutage[index] = true }
                 }
             }
-            #expect(!hadOutage[0], "seed \(seed)")
+            #expect(!hadOutage[0] && sites[0].rows.map(\.text) == [], "seed \(seed)")
             if hadOutage[1] { controlOutages += 1 }
         }
         #expect(controlOutages >= 20)
@@ -159,7 +110,7 @@ private struct Visitors {
     @Test func randomRealOutagesAreReportedSoonAfterTheControl() {
         for seed in UInt64(0)..<60 {
             var visitors = Visitors(seed: seed)
-            var sites = [Traffic(), Traffic(knowsClients: false)]
+            var sites = [ClientTraffic(), ClientTraffic(knowsClients: false)]
             let failure = Self.failures[visitors.draw(below: 3)]
             let percent = [70, 100][visitors.draw(below: 2)]
             var reportedAt: [Int?] = [nil, nil]

@@ -305,12 +305,11 @@ import Testing
         #expect(backend([down, server("b", 9)]) { $0.isUsed = false } == [])
     }
 
-    @Test func anExpiredCertificateIsAnOutageUnlessAnotherOneServes() {
+    @Test func anExpiredCertificateThatClientsGetIsAnOutage() {
         let expired = CertificateFact.Served(
             names: ["a.example"], objection: "a.pem: the certificate expired", concern: "a.pem: the certificate expired"
         )
         #expect(CertificateFact(served: [expired]).problems.map(\.level) == [.outage])
-        #expect(CertificateFact(served: [expired, .init(names: ["a.example"])]).problems == [])
         let due = CertificateFact.Served(names: ["b.example"], concern: "b.pem: expires soon; renew it")
         #expect(CertificateFact(served: [due]).problems.map(\.level) == [.warning])
     }

@@ -60,7 +60,9 @@ import Testing
             let problem = Problem(.outage, "clients of backend shop get errors: why").about(["shop"]).ofBackend
             var findings = Findings(10..<35 ~= second ? [problem] : [], [])
             if 10...20 ~= second { findings.acute = ["shop"] }
-            findings.failures["shop"] = 10 * UInt64(min(max(0, second - 9), 11)) + (second >= 23 ? 1 : 0)
+            let failed: Int = 10 * min(max(0, second - 9), 11) + (second >= 23 ? 1 : 0)
+            findings.requests["shop"] = OwnRequests(
+                totals: .init(served: UInt64(max(0, second - 20)), failed: UInt64(failed)))
             events += watch.step(findings, hasClients: true, nowMs: Int64(second) * 1_000)
         }
         #expect(rows(events) == ["outage shop, for 10s: why; 110 requests failed"])
@@ -150,6 +152,35 @@ import Testing
         #expect(Timeline(arrivals).lastMove?.reason == reason)
     }
 
+    @Test func aHandoverByAVersionWithoutReasonsIsNoFailover() {
+        var arrival = event(.vipAcquired, "n2", at: 10, on: "n2")
+        arrival.former = "n1"
+        arrival.reason = .unknown
+        #expect(Timeline([arrival]).lastMove?.kind == .handover && Timeline([arrival]).lastMove?.isUnplanned == false)
+        arrival.reason = .unreachable
+        #expect(Timeline([arrival]).lastMove?.isUnplanned == true)
+    }
+
+    private func lapse(_ seconds: Range<Int>, _ reason: Reason = .stalled) -> [KeptEvent] {
+        var departure = event(.vipReleased, "n1", at: seconds.lowerBound, reason.predicate)
+        departure.reason = reason
+        return [departure, event(.vipAcquired, "n1", at: seconds.upperBound)]
+    }
+
+    @Test func shortLapsesAreOneRowAndNoMove() {
+        let moved = [event(.vipAcquired, "n2", at: 0, on: "n2"), event(.vipAcquired, "n1", at: 5)]
+        let events = moved + (1...16).flatMap { (number: Int) in lapse(number * 10..<number * 10 + 1) }
+        #expect(
+            rows(events).dropFirst(2) == [
+                "outage the VIP, 16 times, last at 1970-01-01 00:02:40 UTC, in all 16s without an owner: n1 stalled, and took it again"
+            ])
+        #expect(Timeline(events).lastMove?.from == "n2")
+        #expect(Timeline(events).rows(sinceMs: 15_000, untilMs: 35_000).map(\.atMs) == [20_000, 30_000])
+        for serious in [lapse(200..<230), lapse(200..<201, .crashed)] {
+            #expect(Timeline(events + serious).lastMove?.atMs == 200_000)
+        }
+    }
+
     @Test func termsOrderTheOwnersWhenClocksDisagree() {
         var arrivals = [event(.vipAcquired, "n1", at: 100), event(.vipAcquired, "n2", at: 40, on: "n2")]
         arrivals[1].term = 2
@@ -168,7 +199,9 @@ import Testing
         for second in 0..<70 {
             let problem = Problem(.outage, "clients of backend shop get errors: why").about(["shop"]).ofBackend
             var findings = Findings(13..<55 ~= second ? [problem] : [], [])
-            findings.failures["shop"] = 7 + 10 * UInt64(min(max(0, second - 9), 31))
+            let failed: Int = 7 + 10 * min(max(0, second - 9), 31)
+            let served: Int = min(second, 9) + max(0, second - 40)
+            findings.requests["shop"] = OwnRequests(totals: .init(served: UInt64(served), failed: UInt64(failed)))
             events += watch.step(findings, hasClients: true, nowMs: Int64(second) * 1_000)
         }
         #expect(rows(events) == ["outage shop, for 30s: why; 310 requests failed"])

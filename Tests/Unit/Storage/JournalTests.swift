@@ -1,6 +1,7 @@
 // JournalTests: a journal stays within its size, copies merge in any order, and damage loses only the damaged records.
 
 import Foundation
+import Synchronization
 import Testing
 
 @testable import NodeStorage
@@ -61,6 +62,25 @@ import Testing
             let torn = bytes.prefix(position) + bytes.suffix(length)
             #expect(JournalFormat.decode(torn[...]).records == records.prefix(position / length) + [records[2]])
         }
+    }
+
+    @Test func aPowerLossLeavesTheOldFileOrTheNewOne() throws {
+        let old = [UInt8](repeating: 1, count: 700)
+        let new = [UInt8](repeating: 2, count: 1_100)
+        func contents(afterPowerLossIn state: ModelState) -> Set<[UInt8]?> {
+            Set(state.remains(fine: false, watched: "/data/events").map { $0.bytes("/data/events") })
+        }
+        let before = ModelFiles()
+        _ = try before.disk.makeDirectory("/data")
+        try before.disk.syncDirectory("/")
+        _ = try JournalFolder("/data", on: before.disk).append(old, to: "events")
+        #expect(contents(afterPowerLossIn: before.state) == [old])
+
+        let moments = Mutex<[ModelState]>([])
+        let files = ModelFiles(before.state, observe: { state in moments.withLock { $0.append(state) } })
+        try JournalFolder("/data", on: files.disk).replace("events", with: new)
+        #expect(Set(moments.withLock { $0 }.flatMap(contents)) == [old, new])
+        #expect(contents(afterPowerLossIn: files.state) == [new])
     }
 
     @Test func erasedAndOverdueRecordsLeaveTheFile() throws {

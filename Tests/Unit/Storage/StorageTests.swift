@@ -346,7 +346,8 @@ final class Faults: FileLayer {
             refusal()
                 == "TMP/data/log is damaged at byte \(start): the record there fails its checksum; this node may have lost "
                 + "votes or changes, so it doesn't start: move TMP/data away, and the node rejoins empty and gets everything from "
-                + "its peers (one node at a time, while a majority of the others is running)")
+                + "its peers (one node at a time, while a majority of the others is running; "
+                + "a single node has no peers, so restore its backup instead)")
         #expect(scratch.bytes("data/log") == bytes, "a damaged log is left as it is")
     }
 

@@ -1,4 +1,4 @@
-// ArchitectureTests: keeps the daemon a small loop with components whose state is private.
+// ArchitectureTests: keeps types small, and the daemon a small loop with components whose state is private.
 
 import Testing
 
@@ -44,9 +44,12 @@ import Testing
     }
 
     @Test func typesAreSmall() {
-        let large = Self.types.filter { $0.properties.count > Rules.storedPropertiesMax }
-        // `Outputs` is a list without behaviour, like the list of components.
-        #expect(large.map(\.name).filter { $0 != "Outputs" } == [])
+        let sources = SourceTree.files.filter { $0.path.hasPrefix("Sources/") }
+        for type in sources.flatMap({ Self.declarations(in: $0.lines) }) {
+            let limit = Rules.largeTypes[type.name] ?? Rules.storedPropertiesMax
+            let count = type.properties.count
+            #expect(count <= limit, "\(type.name) has too many stored properties")
+        }
     }
 
     @Test func componentsHavePrivateStateAndNoReferenceToEachOther() {

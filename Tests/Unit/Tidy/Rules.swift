@@ -24,15 +24,19 @@ enum Rules {
         "NodeRollout": ["NodeAdminAPI", "NodeFence", "NodeScout"],
         "NodeStatus": ["NodeCertificates"],
         "NodePlatform": ["NodeStatus"],
+        "NodeAlerts": ["NodeStatus"],
         "NodeAdminServer": ["NodeAdminAPI", "NodeStatus"],
         "NodeContainers": ["NodeAdminAPI", "NodeStatus"],
-        "NodeDaemon": ["NodeAdminServer", "NodeContainers", "NodeFirewall", "NodePlatform", "NodeRollout"],
-        "NodeCommands": ["NodeFirewall", "NodePlatform", "NodeRollout"],
+        "NodeDaemon": [
+            "NodeAdminServer", "NodeAlerts", "NodeContainers", "NodeFirewall", "NodePlatform", "NodeRollout",
+        ],
+        "NodeCommands": ["NodeAlerts", "NodeFirewall", "NodePlatform", "NodeRollout"],
         "NodeDockerAgent": ["NodeCommands", "NodeContainers"],
         "NodeImport": ["NodeConfiguration"],
         "NodeDemo": ["NodeStatus"],
         "Triad": ["NodeCommands", "NodeDaemon", "NodeDemo", "NodeDockerAgent", "NodeImport"],
         "Commits": ["Foundation", "PackagePlugin"],
+        "PageFiles": ["Foundation", "PackagePlugin"],
     ]
 
     /// What each module may import: its dependencies, and theirs. OpenSSL is for Proxy alone.
@@ -96,6 +100,7 @@ enum Rules {
         "Sources/Proxy/Log/LogRing.swift",  // a ring that two threads share
         "Sources/Proxy/Log/RequestLog.swift",  // texts of requests, reserved but not touched
         "Sources/Proxy/Protection/ConcurrencyLimits.swift",  // a table of atomic words that workers share
+        "Sources/Proxy/Balancing/BalancingTable.swift",  // a table of atomic words that workers share
         "Sources/Proxy/Balancing/PaceTable.swift",  // a table of atomic words that workers share
         "Sources/Proxy/Balancing/RatingTable.swift",  // a table of atomic words that workers share
         "Sources/Proxy/Balancing/ServedRequests.swift",  // a table of atomic words that workers share
@@ -107,6 +112,7 @@ enum Rules {
         "Sources/Proxy/System/SocketAddress.swift",  // sockaddr
         "Sources/Proxy/System/System.swift",  // system calls
         "Sources/Proxy/Memory/BodyBuffers.swift",  // mapped memory for the pool's tables
+        "Sources/Proxy/Memory/BodyMemory.swift",  // a table of atomic words that workers share
         "Sources/Proxy/Memory/BufferPool.swift",  // the buffers' memory, behind bounds checks
         "Sources/Proxy/Memory/Slab.swift",  // a table that is reserved but not touched
         "Sources/Proxy/TLS/KeyExchange.swift",  // OpenSSL's objects
@@ -125,10 +131,21 @@ enum Rules {
         "Sources/Proxy/Transport/Channel.swift",  // a connection's bytes to and from its caller's memory
         "Sources/Proxy/Transport/RelayHandshake.swift",  // two words as the bytes of a message
         "Sources/Proxy/Transport/Channel+Arrays.swift",  // the same for arrays
+        "Sources/Proxy/Worker/ConnectionReports.swift",  // rings that two threads share
+        "Sources/Proxy/Worker/IdleLinks.swift",  // lists that other workers change under a lock
         "Sources/Proxy/Worker/WorkerThread.swift",  // pthread_create's argument
     ]
 
     static let storedPropertiesMax = 20
+
+    /// The types that have more, each with its limit. Prefer giving a part of such a type its own state to raising that.
+    static let largeTypes: [String: Int] = [
+        "BackendRules": 21, "BackendState": 24, "Balancer": 24, "Configuration": 32, "ConfigurationReader": 22,
+        "Connection": 28, "Exchange": 66, "FenceLink": 23, "FenceProcess": 32, "FenceState": 37, "FlowKeeper": 23,
+        "FrontendState": 24, "GateState": 34, "HAProxyProxy": 44, "HAProxyScope": 25, "HAProxyServerOptions": 24,
+        "ImportDraft": 22, "LogRecord": 42, "Member": 53, "Outputs": 26, "RequestHead": 24, "ServerLink": 21,
+        "StatusConnection": 27, "StatusReport": 49, "Worker": 90,
+    ]
 
     /// Files that may start a thread. All other work is a `BackgroundTask`.
     static let threadFiles: Set<String> = [
@@ -141,7 +158,7 @@ enum Rules {
     ]
 
     /// Files of Gossip that may use a Dictionary or Set, each with the reason why its order can't matter.
-    static let hashedFiles: [String: String] = [:]
+    static let hashedFiles = ["Sources/Gossip/Flows/FlowList.swift": "it looks flows up, and never iterates"]
 
     /// In a pure module these would make two runs with one seed differ.
     static let impureWords: Set<String> = [

@@ -120,7 +120,7 @@ import Testing
     @Test(arguments: ["drain", "maint", "remove", "deploy", "evacuate"])
     func helpLeadsToTheComparison(name: String) throws {
         let command = try #require(Commands.all.first { $0.name == name })
-        #expect(HelpCommand.text(of: command).contains("/servers.md"))
+        #expect(HelpCommand.text(of: command).contains("`triad manual servers`"))
     }
 
     @Test func logsAreInTheJournal() { #expect(ForeignWords.advice(forCommand: "logs").contains("journalctl")) }

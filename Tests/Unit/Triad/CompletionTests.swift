@@ -54,7 +54,8 @@ import Testing
     @Test(
         arguments: [
             ("dr", ["drain"]), ("nothing ", []), ("--v", ["--version"]), ("check ", [":files"]),
-            ("check a", [":files"]), ("check a ", ["--platform", "--dns", "--help"]), ("run --c", ["--config"]),
+            ("check a", [":files"]), ("check a ", ["--platform", "--dns", "--alerts", "--help"]),
+            ("run --c", ["--config"]),
             ("run --config ", [":files"]), ("run --config=", [":files"]),
             ("run --config x --", ["--node", "--directory", "--help"]),
             ("run --config=x --", ["--node", "--directory", "--help"]), ("run --config = x --n", ["--node"]),

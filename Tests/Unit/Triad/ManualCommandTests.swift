@@ -22,6 +22,18 @@ import Testing
         #expect(RoffText.format(page.joined(separator: "\n"), columns: 20) == expected.joined(separator: "\n"))
     }
 
+    @Test func markdownIsWrappedAtWordsExceptForCode() {
+        let page = [
+            "See [the keys](reference/keys.md#vip) and", "[this](#here).", "", "- one two three four five", "```sh",
+            "a command that is too long", "```", "| key | form |", "|---|---|", "| `a` | 1 \\| 2 |", "",
+        ]
+        let expected = [
+            "See the keys", "(keys.md) and this.", "", "- one two three four", "  five", "a command that is too long",
+            "- key: `a`", "    form: 1 | 2", "",
+        ]
+        #expect(MarkdownText.format(page.joined(separator: "\n"), columns: 20) == expected.joined(separator: "\n"))
+    }
+
     @Test func thePagesUseOnlyKnownMacros() {
         let known: Set<Substring> = [".TH", ".SH", ".SS", ".PP", ".TP", ".B", ".I", ".BR", ".RI", ".nf", ".fi", ".br"]
         for page in [ManualCommand.page, ConfigurationManual.page(date: ManualCommand.date)] {

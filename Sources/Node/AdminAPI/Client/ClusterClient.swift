@@ -162,6 +162,7 @@ package final class ClusterClient: Sendable {
         let token = try token()
         return try firstResponse(isRepeatable: request.isRepeatable) { (url) throws(HTTPError) in
             var client = HTTPClient(url: url, timeoutMs: timeoutMs, token: token)
+            client.user = Environment.user
             configure(&client)
             return try client.send(request.path, body: request.body)
         }

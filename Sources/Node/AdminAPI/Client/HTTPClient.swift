@@ -11,6 +11,8 @@ package struct HTTPClient {
     package var timeoutMs: Int
     /// The admin token. It replaces the URL's user and password.
     package var token: String?
+    /// The author of a change, for the timeline. It is a header because nodes refuse unknown keys in a body.
+    var user: String?
     /// Called once when there is no answer yet after so many milliseconds.
     package var onSilence: (afterMs: Int, notify: () -> Void)?
     /// Called with the socket once the request has been sent.
@@ -55,7 +57,8 @@ package struct HTTPClient {
         let ways: [NodeTrust?] = url.isSecure ? try NodeTrust.known(for: url) : [nil]
         var call = HTTPCall(timeoutMs: timeoutMs, bodyBytesMax: HTTPAnswer.statusBytesMax, onSilence: onSilence)
         call.onSent = onSent
-        let (target, fields) = ("\(url.prefix)\(path)", [("User-Agent", "triad"), ("Authorization", authorization)])
+        let target = "\(url.prefix)\(path)"
+        let fields = [("User-Agent", "triad"), ("Authorization", authorization), ("From", user?.printable)]
         let request = clientRequest(target, host: url.authority, fields, body: body, type: "application/json")
         for (address, trust) in url.addresses.flatMap({ address in ways.map { (address, $0) } }) {
             do throws(HTTPError) {

@@ -22,9 +22,10 @@ enum PageRevisions {
         page.raw("<h2 id=\"configuration\">Configuration ")
         page.element("small", report.configurationFile)
         page.raw("</h2>")
-        let titles = [
-            ("revision", ""), ("state", ""), ("when", ""), ("changed", ""), ("by", ""), ("note", "wide"), ("", "acts"),
-        ]
+        // The stream of updates can't carry the admin token, so it has authors and notes only with `status.user`.
+        let hasAuthors = report.revisions.contains { !$0.from.isEmpty || !$0.note.isEmpty }
+        let authorship = hasAuthors ? [("by", ""), ("note", "wide")] : [("applied on", "")]
+        let titles = [("revision", ""), ("state", ""), ("when", ""), ("changed", "")] + authorship + [("", "acts")]
         page.table("Revisions of the configuration", titles) { page in
             for revision in report.revisions.suffix(shownMax).reversed() {
                 page.open("tr", ["id": "revision-\(revision.number)", "role": "row"])
@@ -40,12 +41,14 @@ enum PageRevisions {
                 }
                 page.cell("when") { $0.time(revision.atMs, .date) }
                 page.cell("changed", revision.changed)
-                page.cell("by", revision.from.isEmpty ? revision.node : "\(revision.from) on \(revision.node)")
-                page.cell("note", revision.note, "wide")
+                page.cell(
+                    authorship[0].0, revision.from.isEmpty ? revision.node : "\(revision.from) on \(revision.node)")
+                if hasAuthors { page.cell("note", revision.note, "wide") }
                 page.cell("", "acts") { writeAction(revision, report, to: &$0) }
                 page.close("tr")
             }
         }
+        if !hasAuthors { page.raw("<p class=\"soft\"><code>triad history</code> shows authors and notes.</p>") }
     }
 
     /// A rollback across a change of the nodes may remove members, so it gets no button.

@@ -1,5 +1,6 @@
 // PageSections: the page's tables of bans, certificates and leadership checks.
 
+import NodeCertificates
 import NodeStatus
 import NodeSupport
 import Proxy
@@ -41,29 +42,41 @@ extension BanList {
 extension StatusCertificates {
     static func write(_ report: StatusReport, to page: inout HTMLWriter) {
         guard !report.certificates.isEmpty else { return }
+        let served = Set(report.certificates.map(\.fingerprint))
+        // By the fingerprint of the certificate that they renew; nil for orders that have none yet.
+        let orders = Dictionary(grouping: report.orders) { order in
+            (order.certificate?.certificate.fingerprint).flatMap { served.contains($0) ? $0 : nil }
+        }
         page.raw("<h2 id=\"certificates\">Certificates</h2>")
-        page.table("Certificates", [("names", ""), ("key", ""), ("expires", ""), ("file", "")]) { page in
+        page.table("Certificates", [("names", ""), ("key", ""), ("expires", ""), ("source", "wide")]) { page in
             let now = Int(System.wallMilliseconds() / 1_000)
+            for order in orders[nil] ?? [] {
+                page.open("tr", ["id": "order-\(order.id)", "role": "row"])
+                page.cell("names", order.site.names.joined(separator: ", "))
+                page.cell("key", "–")
+                page.cell("expires", "–")
+                writeSource([order], to: &page)
+                page.close("tr")
+            }
             for certificate in report.certificates.sorted(by: { $0.validUntil < $1.validUntil }) {
                 let isDue = report.needsRenewal(certificate, now: now)
                 page.open("tr", ["id": "certificate-\(certificate.fingerprint.prefix(16))", "role": "row"])
                 page.cell("names", certificate.names.joined(separator: ", "))
                 page.cell("key", certificate.keyKind.rawValue)
                 page.cell("expires", certificate.lastDay, isDue ? "bad" : "")
-                page.cell("file", certificate.file, "soft")
+                if let own = orders[certificate.fingerprint] {
+                    writeSource(own, to: &page)
+                } else {
+                    page.cell("source", certificate.file, "wide soft")
+                }
                 page.close("tr")
             }
         }
-        guard !report.orders.isEmpty else { return }
-        page.table("Ordered by the cluster", [("names", ""), ("from", ""), ("state", "")]) { page in
-            for order in report.orders {
-                page.open("tr", ["id": "order-\(order.id)", "role": "row"])
-                page.cell("names", order.site.names.joined(separator: ", "))
-                page.cell("from", WebAddress(order.directory)?.host ?? "", "soft")
-                page.cell("state", order.text, order.failures > 0 ? "bad" : "")
-                page.close("tr")
-            }
-        }
+    }
+
+    private static func writeSource(_ orders: [SitePlan], to page: inout HTMLWriter) {
+        let texts = orders.map { "\(WebAddress($0.directory)?.host ?? "ACME"): \($0.text)" }
+        page.cell("source", texts.joined(separator: "; "), orders.contains { $0.failures > 0 } ? "wide bad" : "wide")
     }
 }
 

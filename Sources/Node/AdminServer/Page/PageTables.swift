@@ -284,7 +284,9 @@ enum PageTables {
     }
 
     static func writeEvents(_ report: StatusReport, to page: inout HTMLWriter) {
-        page.raw("<h2 id=\"events\">Events <small>latest first, \(HTMLWriter.zone)</small></h2><ol class=\"events\">")
+        page.raw(
+            "<h2 id=\"events\"><span id=\"log\">Log</span> <small>latest first, \(HTMLWriter.zone)</small></h2><ol class=\"events\">"
+        )
         // The script matches lines by id, so events of one kind in the same millisecond need distinct ids.
         var alike: [String: Int] = [:]
         let listed = moments(report).prefix(StatusPage.eventsMax)

@@ -1,5 +1,5 @@
 // StatusPage: renders the page at `/` and `/stats` as one self-contained HTML document. Without JavaScript it reloads
-// every two seconds; with it, a stream at `/live` delivers a new <main> (see PageScript). All text from a
+// every two seconds; with it, a stream at `/live` delivers a new <main> (see page.js). All text from a
 // configuration, a server or a peer is escaped, and the Content-Security-Policy forbids other scripts.
 
 import Gossip
@@ -18,8 +18,8 @@ enum StatusPage {
     /// The header that allows only the page's own script and style.
     static let policy: String = {
         func hash(_ text: String) -> String { "'sha256-\(Base64.encode(SHA256.digest(Array(text.utf8))))'" }
-        return "Content-Security-Policy: default-src 'none'; script-src \(hash(PageScript.text)); "
-            + "style-src \(hash(PageStyle.text)); connect-src 'self'; img-src data:; base-uri 'none'; "
+        return "Content-Security-Policy: default-src 'none'; script-src \(hash(PageFiles.script)); "
+            + "style-src \(hash(PageFiles.style)); connect-src 'self'; img-src data:; base-uri 'none'; "
             + "form-action 'none'; frame-ancestors 'none'"
     }()
 
@@ -33,14 +33,19 @@ enum StatusPage {
                 + "<link rel=\"icon\" href=\"data:image/svg+xml,%3Csvg xmlns='http://www.w3.org/2000/svg' viewBox='0 0 8 8'%3E"
                 + "%3Cpath d='M4 0l4 7H0z' fill='%232458d3'/%3E%3C/svg%3E\">")
         page.element("title", title(report))
-        page.raw("<style>\(PageStyle.text)</style></head>")
-        page.open("body", ["data-signed-in": isSignedIn ? "yes" : ""])
+        page.raw("<style>\(PageFiles.style)</style></head>")
+        page.open(
+            "body",
+            [
+                "data-signed-in": isSignedIn ? "yes" : "", "data-opened-max": "\(PageBackends.openedMax)",
+                "data-step-ms": "\(Hour.stepMs)",
+            ])
         let first = report.isVIPOnly ? "nodes" : "servers"
         page.raw(
             "<a class=\"skip\" href=\"#\(first)\">Skip to the \(first)</a><p id=\"stale\" role=\"alert\" hidden></p>")
         page.raw(main(report, opened: opened))
         page.raw(ask + "<p id=\"reading\" hidden></p>")
-        page.raw("<p id=\"done\" role=\"status\"></p>\n<script>\(PageScript.text)</script>\n</body></html>\n")
+        page.raw("<p id=\"done\" role=\"status\"></p>\n<script>\(PageFiles.script)</script>\n</body></html>\n")
         return Array(page.html.utf8)
     }
 
@@ -111,11 +116,12 @@ enum StatusPage {
         page.text(report.cluster)
         page.raw("</h1><nav aria-label=\"Sections\">")
         let sections = [
-            ("Servers", !report.isVIPOnly), ("Requests", !report.isVIPOnly),
+            ("Timeline", !report.timeline.rows(limit: 1).isEmpty), ("Servers", !report.isVIPOnly),
+            ("Requests", !report.isVIPOnly),
             ("Frontends", !report.traffic.frontends.isEmpty),
             ("Bans", report.denials.bans.count > 0 && !report.isVIPOnly), ("Nodes", true),
             ("Checks", !report.checks.isEmpty),
-            ("Certificates", !report.certificates.isEmpty), ("Events", true),
+            ("Certificates", !report.certificates.isEmpty), ("Log", true),
             ("Configuration", !report.revisions.isEmpty), ("Details", true),
         ]
         for (name, isShown) in sections where isShown { page.element("a", name, ["href": "#\(name.lowercased())"]) }

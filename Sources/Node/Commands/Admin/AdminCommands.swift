@@ -112,6 +112,7 @@ package enum AdminCommands {
             let backend = report.backends.first(where: { $0.name == id.backend }), backend.isLast(id.server)
         else { return nil }
         return "\(id) is the last usable server of backend \(id.backend): without it, clients get errors"
+            + " (with waitForServer, only after that time)"
     }
 
     static func sendAtOnce(_ request: AdminRequest, _ name: String, _ cluster: ClusterClient) -> Int32 {

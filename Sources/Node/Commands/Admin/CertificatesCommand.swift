@@ -14,7 +14,8 @@ package enum CertificatesCommand {
             .init(name: "FILE|NAME", required: false, values: .file),
         ],
         options: AdminCommands.options + [
-            .value("key", "FILE", "read the private key for add from this file instead of the certificate's", .file)
+            .value("key", "FILE", "read the private key for add from this file instead of the certificate's", .file),
+            .flag("json", "print the list as JSON: `certificates` and `certificateOrders` of the status"),
         ],
         details: [
             "add FILE     distributes a certificate to all nodes: a PEM file with its chain and private key",
@@ -27,6 +28,8 @@ package enum CertificatesCommand {
             let what = arguments["FILE|NAME"]
             switch (arguments["ACTION"], what) {
             case (nil, _): return try list(arguments)
+            case (let action?, _) where arguments.has("json"):
+                throw UsageError("--json is only for the list; the exit code tells whether \(action) succeeded")
             case ("add", let file?): return try add(file, arguments)
             case ("remove", let name?): return try send(.remove(name: name.lowercased()), arguments)
             case ("renew", let name?): return try send(.renew(name: name.lowercased()), arguments)
@@ -43,9 +46,11 @@ package enum CertificatesCommand {
     private static func list(_ arguments: Arguments) throws(UsageError) -> Int32 {
         let cluster = try ClusterClient(arguments)
         do throws(HTTPError) {
-            let (_, bytes) = try StatusCommand.fetch(cluster)
-            let status = JSONValue(
-                JSON5.parse(bytes, bytesMax: HTTPAnswer.statusBytesMax, valuesMax: HTTPAnswer.statusBytesMax).value)
+            let status = StatusCommand.json(try StatusCommand.fetch(cluster).1)
+            if arguments.has("json") {
+                StatusCommand.print(["certificates", "certificateOrders"], of: status)
+                return 0
+            }
             let table = StatusTable(width: Terminal.size?.columns, usesColour: Terminal.hasColour)
             Console.out(table.certificates(in: status).joined(separator: "\n"))
             return 0

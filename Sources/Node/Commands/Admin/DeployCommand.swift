@@ -107,6 +107,7 @@ package struct DeployCommand {
         if deploy == nil, response.status < 500, !response.isOK { return end("refused", response.text) }
         if response.isOK, request.action == .status || request.action == .forget {
             deploy = status
+            warning = response.json["warning"].text
             return end(status?.phase.rawValue ?? "none", response.text, isOK: true)
         }
         let followedID = deploy?.id ?? 0

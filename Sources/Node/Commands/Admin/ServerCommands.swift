@@ -27,7 +27,7 @@ package enum ServerCommands {
 
     /// For the help of each command that takes servers out of service.
     static let comparison =
-        "To choose between drain, maint, remove, deploy and evacuate, see /usr/share/doc/triad/cluster/docs/servers.md."
+        "To choose between drain, maint, remove, deploy and evacuate, see `triad manual servers`."
 
     private static let server = Subcommand.Positional(name: "BACKEND/SERVER", values: .server)
     private static let naming =
@@ -92,8 +92,14 @@ package enum ServerCommands {
     private static func server(in arguments: Arguments) throws(UsageError) -> ServerArgument {
         let text = arguments.required("BACKEND/SERVER")
         if let server = ServerArgument(text) { return server }
+        let report = try? StatusCommand.fetch(ClusterClient(arguments), timeoutMs: 1000).0
+        if let backend = report?.backends.first(where: { $0.name == text }), !backend.servers.isEmpty {
+            let servers = backend.servers.map { "\(text)/\($0.id)" }.listed(atMost: 10)
+            throw UsageError("\(text) is a backend; name one server as BACKEND/SERVER. It has \(servers)")
+        }
         let nodeAdvice =
-            ". To remove a node, `triad apply` a file without it; for maintenance, use `triad evacuate \(text)`"
+            ". If \(text) is a backend, write \(text)/SERVER. If it is a node, use `triad evacuate \(text)` for "
+            + "maintenance, or `triad apply` a file without it"
         throw UsageError(
             "\"\(text)\" must be BACKEND/SERVER, as in shop/web_1, shop/10.0.0.21:3001 or shop/[2001:db8::21]:3001; "
                 + "`triad status` lists the servers" + (Limits.isName(text) ? nodeAdvice : ""))

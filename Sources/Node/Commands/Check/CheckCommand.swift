@@ -2,7 +2,9 @@
 
 import NodeConfiguration
 import NodeFirewall
+import NodeRollout
 package import NodeSupport
+import Proxy
 
 package enum CheckCommand {
     package static let command = Subcommand(
@@ -11,6 +13,7 @@ package enum CheckCommand {
         options: [
             .flag("platform", "also query the cloud API for the node that each VIP is routed to (vip.platform)"),
             .flag("dns", "also create, read and delete a test record in each zone, with the credentials of acme.dns"),
+            .flag("alerts", "also send a test message to each destination of alerts, and request its heartbeat URL"),
         ],
         details: [
             "Each error is one line: FILE:LINE:COLUMN: KEY: problem; remedy. The exit code is 1 if there are errors.",
@@ -20,13 +23,27 @@ package enum CheckCommand {
             "It tests files and scripts as the systemd service will see them, and prints a drop-in for any that the service can't access.",
             "It starts no node and changes no address.",
         ],
-        run: { arguments in
-            run(arguments.required("FILE"), asksPlatform: arguments.has("platform"), testsDNS: arguments.has("dns"))
-        })
+        run: { run($0.required("FILE"), has: $0.has) })
 
-    private static func run(_ file: String, asksPlatform: Bool, testsDNS: Bool) -> Int32 {
-        // On a node, a copy of the configuration uses the node's files, as it will after `triad apply`.
-        switch Configuration.loadExplaining(file, fallback: ServiceCheck.configurationFolder) {
+    /// Loads a file that an operator names. On a node, a copy of the configuration uses the node's files, as it will after
+    /// `triad apply`.
+    static func load(_ file: String) -> Result<Configuration, ConfigurationProblems> {
+        // Inside the systemd service, this check precedes each reload.
+        var reader = ConfigurationReader(file: file, for: ServiceUnit.isOwn ? .reload : .check) {
+            Environment.variable($0)
+        }
+        reader.readPath = { path in
+            guard Disk.mode(of: path) == nil, let name = Disk.relative(path, to: Disk.parent(of: file)) else {
+                return path
+            }
+            let installed = "\(ServiceCheck.configurationFolder)/\(name)"
+            return Disk.mode(of: installed) == nil ? path : installed
+        }
+        return reader.read().explained(by: reader.namedFiles)
+    }
+
+    private static func run(_ file: String, has: (_ flag: String) -> Bool) -> Int32 {
+        switch load(file) {
         case .success(let configuration):
             let localNode = LocalFirewall.localNode(in: configuration)
             let warnings =
@@ -43,12 +60,11 @@ package enum CheckCommand {
             }
             if let service, !passes(needed, as: service) { return 1 }
             Console.out("\(file): \(summary(configuration))")
-            if asksPlatform {
-                guard service != nil || ServiceCheck.becomeServiceUser(),
-                    PlatformCheck.ask(configuration, on: localNode?.node, launcher: service?.launcher)
-                else { return 1 }
-            }
-            return !testsDNS || ServiceCheck.becomeServiceUser() && DNSProviderCheck.passes(configuration) ? 0 : 1
+            if has("platform") || has("alerts"), service == nil, !ServiceCheck.becomeServiceUser() { return 1 }
+            let launcher = service?.launcher
+            if has("platform"), !PlatformCheck.ask(configuration, on: localNode?.node, launcher: launcher) { return 1 }
+            if has("alerts"), !AlertsCheck.passes(configuration, on: localNode?.node, launcher: launcher) { return 1 }
+            return !has("dns") || ServiceCheck.becomeServiceUser() && DNSProviderCheck.passes(configuration) ? 0 : 1
         case .failure(let problems):
             Console.error(problems.description)
             for warning in problems.warnings { Console.error(warning.asWarning) }
@@ -77,6 +93,9 @@ package enum CheckCommand {
         }
         let checks = configuration.leadership.checks.count
         if checks > 0 { parts.append(count(checks, "leadership check")) }
+        let clientCAs = configuration.frontends.compactMap { $0.settings.tls?.clientCertificates.caBundle }
+        let lists = Set(clientCAs.flatMap(\.revocationFingerprints))
+        if !clientCAs.isEmpty { parts.append(count(lists.count, "revocation list")) }
         return "ok: cluster \(configuration.cluster): \(parts.joined(separator: ", ")); digest \(configuration.digest)"
     }
 }

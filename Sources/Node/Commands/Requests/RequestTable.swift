@@ -53,7 +53,7 @@ struct RequestTable {
         let isToday = atMs / dayMs == nowMs / dayMs
         let time = isToday ? String(StatusText.time(atMs).prefix(8)) : StatusText.date(atMs)
         let noStatus = request["waiting"].flag ? "waiting" : ""
-        let status = request["status"].isMissing ? noStatus : String(request["status"].integer)
+        let status = request["status"].integer == 0 ? noStatus : String(request["status"].integer)
         return [
             time, request["node"].text ?? "", request["client"].text ?? "", subject(of: request), status,
             StatusText.age(request["ms"]["total"].integer), request["requestId"].text ?? "",

@@ -169,7 +169,7 @@ enum ApplyCommands {
                 writer.field("revision", revision)
                 writer.field("ifRevision", ifRevision)
                 writer.field("note", arguments["note"] ?? "")
-                writer.field("from", ChangeCommands.user)
+                writer.field("from", Environment.user)
                 writer.field("confirmSeconds", confirmSeconds)
                 writer.field("overwrite", arguments.has("overwrite"))
                 writer.field("atOnce", arguments.has("at-once"))

@@ -1,6 +1,5 @@
 // ChangeCommands: the commands for the cluster-wide configuration. They can be sent to any node.
 
-import Glibc
 import NodeAdminAPI
 import NodeConfiguration
 import NodeRollout
@@ -72,12 +71,6 @@ package enum ChangeCommands {
 
     static let numbers = 1...Int(Int32.max)
 
-    /// The author of a change.
-    static var user: String {
-        ["SUDO_USER", "USER", "LOGNAME"].lazy.compactMap(Environment.variable).first
-            ?? (getuid() == 0 ? "root" : "uid \(getuid())")
-    }
-
     /// Prints an error of the command itself, in the format that was asked for.
     static func fail(
         _ command: String, _ text: String, _ arguments: Arguments, _ result: ChangeOutcome.Result = .refused
@@ -88,7 +81,7 @@ package enum ChangeCommands {
 
     private static func send(_ verb: ChangeRequest.Verb, _ arguments: Arguments) throws(UsageError) -> Int32 {
         var writer = JSONWriter()
-        writer.object { $0.field("from", user) }
+        writer.object { $0.field("from", Environment.user) }
         return try AdminCommands.send(
             .configuration(ChangeRequest(verb: verb, body: writer.bytes)), verb.rawValue, arguments)
     }

@@ -34,7 +34,7 @@ package enum ExplainCommand {
                 let request = ChangeRequest(verb: .explain, body: explanation.body)
                 return try AdminCommands.send(.configuration(request), "explain", arguments)
             }
-            switch Configuration.load(file) {
+            switch CheckCommand.load(file) {
             case .success(let configuration):
                 Console.out(explanation.text(configuration))
                 return 0

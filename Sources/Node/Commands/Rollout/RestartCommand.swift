@@ -46,7 +46,7 @@ package enum RestartCommand {
             writer.object { writer in
                 writer.field("node", node)
                 writer.field("tries", isTried)
-                writer.field("from", ChangeCommands.user)
+                writer.field("from", Environment.user)
                 writer.field("cancelOnDisconnect", true)
             }
             if isTried { Console.error("restarting \(node); its canary takes up to a minute, and Ctrl-C cancels") }

@@ -84,7 +84,8 @@ package enum JoinCommand {
         let text = admission.file.text
         try folder.keep(admission.file.others)
         let configuration: Configuration
-        switch Configuration.read(text, of: folder.file) {
+        var reader = ConfigurationReader(file: folder.file, for: .start) { Environment.variable($0) }
+        switch reader.read(text) {
         case .success(let read): configuration = read
         case .failure(let problems):
             let list = explain(problems, files: NamedFile.all(in: text, file: folder.file))

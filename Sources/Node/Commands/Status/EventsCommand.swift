@@ -13,6 +13,7 @@ package enum EventsCommand {
         options: [
             .value("since", "TIME", "list only events since this time, such as 3d, 10:03 or \"12-27 10:03\""),
             .value("until", "TIME", "list only events that began by this time"),
+            .value("backend", "BACKEND", "omit the events that are about only one other backend"),
             .flag("follow", "print new events, and events that have gained details, until Ctrl-C"),
             .flag("json", "print one JSON object per line"),
         ] + AdminCommands.options,
@@ -24,7 +25,7 @@ package enum EventsCommand {
         run: { (arguments) throws(UsageError) in
             let window = try TimeWindow(arguments, nowMs: System.wallMilliseconds())
             let cluster = try ClusterClient(arguments)
-            var output = EventsOutput(window, asJSON: arguments.has("json"))
+            var output = EventsOutput(window, backend: arguments["backend"], asJSON: arguments.has("json"))
             do throws(HTTPError) {
                 let first = try fetch(cluster, window)
                 if arguments.has("follow") { follow(cluster, after: first, &output) } else { output.printAll(first) }
@@ -44,8 +45,7 @@ package enum EventsCommand {
             throw HTTPError(description: ClusterClient.earlierVersion(without: "this command"))
         }
         try StatusCommand.requireSuccess(response, from: cluster)
-        let limit = HTTPAnswer.statusBytesMax
-        let json = JSONValue(JSON5.parse(response.body, bytesMax: limit, valuesMax: limit).value)
+        let json = StatusCommand.json(response.body)
         guard !json["events"].isMissing else {
             throw HTTPError(description: "the response from \(cluster.current.text) isn't a node's timeline")
         }
@@ -76,20 +76,32 @@ struct EventsOutput {
     private static let kindWidth = Timeline.Row.Kind.allCases.map(\.rawValue.count).max() ?? 0
 
     let window: TimeWindow
+    private let backend: String?
     private let asJSON: Bool
     /// The lines of the previous response; nil before the first.
     private var known: Set<String>?
     private var problems: Set<String> = []
 
-    init(_ window: TimeWindow, asJSON: Bool) {
+    init(_ window: TimeWindow, backend: String?, asJSON: Bool) {
         self.window = window
+        self.backend = backend
         self.asJSON = asJSON
     }
 
     mutating func printAll(_ response: JSONValue) {
         let lines = lines(response)
-        if !lines.isEmpty { print(lines, hasTitles: true) } else if !asJSON { Console.error("no event matches") }
+        if !lines.isEmpty { print(lines, hasTitles: true) }
+        if lines.isEmpty, !asJSON { Console.error("no event matches \(period)") }
+        if let backend, !response["events"].elements.contains(where: { $0["backend"].text == backend }) {
+            Console.error("no event is about backend \(backend.printable) alone; `triad status` lists the backends")
+        }
         warn(response)
+    }
+
+    /// It reveals a local time that was taken for UTC.
+    private var period: String {
+        let since = window.sinceMs.map { "from \(StatusText.date($0)) UTC" } ?? "in the last 30 days"
+        return since + (window.untilMs.map { " until \(StatusText.date($0)) UTC" } ?? " until now")
     }
 
     /// False if standard output is closed.
@@ -105,7 +117,8 @@ struct EventsOutput {
     }
 
     func lines(_ response: JSONValue) -> [String] {
-        response["events"].elements.map { row in
+        response["events"].elements.compactMap { row in
+            if let backend, let own = row["backend"].text, own != backend { return nil }
             let atMs = WallTime.ms(row["at"].text ?? "") ?? 0
             if asJSON { return JSONWriter.line(row) }
             return Self.line(String(StatusText.date(atMs).dropFirst(5)), row["kind"].text ?? "", row["text"].text ?? "")

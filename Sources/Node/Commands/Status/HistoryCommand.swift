@@ -6,12 +6,18 @@ package import NodeSupport
 
 package enum HistoryCommand {
     package static let command = Subcommand(
-        name: "history", summary: "list the last revisions of the configuration", options: AdminCommands.options,
+        name: "history", summary: "list the last revisions of the configuration",
+        options: [.flag("json", "print JSON: `revision`, `revisions` and `change` of the status")]
+            + AdminCommands.options,
         details: ["The author and note of each revision are shown only with the admin token."],
         run: { (arguments) throws(UsageError) in
             let cluster = try ClusterClient(arguments)
             do throws(HTTPError) {
-                let report = try StatusCommand.fetch(cluster, token: .always).0
+                let (report, bytes) = try StatusCommand.fetch(cluster, token: .always)
+                if arguments.has("json") {
+                    StatusCommand.print(["revision", "revisions", "change"], of: StatusCommand.json(bytes))
+                    return 0
+                }
                 let table = StatusTable(width: Terminal.size?.columns, usesColour: Terminal.hasColour)
                 Console.out(table.revisions(of: report).joined(separator: "\n"))
                 return 0

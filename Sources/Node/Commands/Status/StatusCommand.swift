@@ -49,6 +49,18 @@ package enum StatusCommand {
         return (try report(in: answer, from: cluster), answer.body)
     }
 
+    static func json(_ response: [UInt8]) -> JSONValue {
+        let limit = HTTPAnswer.statusBytesMax
+        return JSONValue(JSON5.parse(response, bytesMax: limit, valuesMax: limit).value)
+    }
+
+    /// Prints some fields of a status as one JSON object.
+    static func print(_ fields: [String], of status: JSONValue) {
+        var writer = JSONWriter()
+        writer.object { writer in for name in fields { writer.write(status[name], named: name) } }
+        Console.out(String(decoding: writer.bytes, as: UTF8.self))
+    }
+
     static func requireSuccess(_ answer: HTTPAnswer, from cluster: ClusterClient) throws(HTTPError) {
         guard answer.status == 200 else {
             let hint =

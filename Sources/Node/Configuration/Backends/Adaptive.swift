@@ -17,13 +17,11 @@ extension Configuration.Backend {
     /// The balancing method ties requests to one server, which they leave only if it is down or silent.
     package var pinsRequests: Bool { [.hash, .first, .single].contains(settings.rules.balance) }
 
-    /// With `waitForServer`, a server that fails the check is expected to be starting, so requests wait for it instead.
-    var mayFailOpen: Bool { mayTryFailedServers && serverWaitMs == 0 }
-    var awaitsRestarts: Bool { mayTryFailedServers && serverWaitMs > 0 }
+    var awaitsRestarts: Bool { mayFailOpen && serverWaitMs > 0 }
 
     /// Whether a server that fails the check can only be broken or busy. It may instead be a replica, or a discovered
     /// address may belong to another application by now.
-    private var mayTryFailedServers: Bool {
+    var mayFailOpen: Bool {
         if isDiscovered || discovery != nil { return false }
         switch check.kind {
         case .http(let http): return !http.selectsServers

@@ -388,6 +388,7 @@ extension Configuration {
                 : backends.map { $0.proxySettings(timeouts, stickKeys: keys, isAdaptive: isAdaptive($0)) },
             timeouts: timeouts.proxy, limits: limits, accessLog: access)
         settings.keepsRequests = log.keepsRequests
+        SharedServers.mark(&settings.backends, servers: backends.map(\.targets))
         return settings
     }
 

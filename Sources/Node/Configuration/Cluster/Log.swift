@@ -57,7 +57,7 @@ extension Configuration {
                 onChange: .harmless)
             Key(
                 "keep", optional: \.keep, .duration(.seconds(1)...(.seconds(365 * 86_400))),
-                "Keeps failed requests on disk for this long, such as `\"7d\"`, so that they survive a restart of all nodes. By default no request is written to disk.",
+                "Keeps failed requests on disk for this long, such as `\"7d\"`, so that they survive a restart of all nodes. By default no request is written to disk, and removing the key deletes the saved ones.",
                 onChange: .harmless)
         }
     }

@@ -59,12 +59,13 @@ extension Configuration {
 }
 
 extension Configuration {
-    /// The tokens, gossip keys and DNS credentials, as their files spell them.
+    /// The tokens, gossip keys, DNS credentials and alert URLs, as their files spell them.
     package var secrets: [String] {
         let tokens: [String] = [status.token ?? ""] + status.tokens.map(\.secret)
         // A short value could be a line of any file.
         let dns = acme.dns?.credentials.secrets.filter { $0.utf8.count >= ConfigurationReader.tokenBytesAdvised } ?? []
-        return gossip.keys.map { Base64.encode($0) } + tokens.filter { !$0.isEmpty } + dns
+        let urls = alerts?.urls.all.map(\.text) ?? []
+        return gossip.keys.map { Base64.encode($0) } + tokens.filter { !$0.isEmpty } + dns + urls
     }
 
     package var tokenScopes: [TokenScope] { status.tokens.map(\.scope) }

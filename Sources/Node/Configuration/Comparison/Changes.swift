@@ -1,6 +1,9 @@
 // Changes: summarizes the differences between two configurations for the event log, and merges a reloaded
 // configuration into the running one.
 
+import NodeSupport
+import Proxy
+
 extension Configuration {
     /// The result of `changes(to:)` for equal configurations.
     package static let noChanges = "nothing has changed for this node"
@@ -21,6 +24,7 @@ extension Configuration {
         if let old = acme.dns, let new = after.acme.dns, old.credentials != new.credentials {
             parts.append("changed the DNS credentials")
         }
+        if let old = alerts, let new = after.alerts, old.urls != new.urls { parts.append("changed the alert URLs") }
         if log != after.log { parts.append("changed log") }
         if (status.token, status.user) != (after.status.token, after.status.user)
             || status.password != after.status.password || status.tokens != after.status.tokens
@@ -31,10 +35,26 @@ extension Configuration {
         if !gone.isEmpty { parts.append("certificates removed for \(gone.sorted().listed(atMost: 10))") }
         if gone.isEmpty, certificates != after.certificates { parts.append("changed certificates") }
         if status.names != after.status.names { parts.append("changed status.names") }
-        if let problem = after.source.certificateProblem {
+        parts += after.readmissions(since: self)
+        if let problem = after.source.heldBack.problem {
             parts.append("new certificates were rejected, and the previous ones stay in use: \(problem)")
         }
         return parts.isEmpty ? Self.noChanges : parts.joined(separator: "; ")
+    }
+
+    /// The frontends that have lost a revocation list.
+    private func readmissions(since before: Configuration) -> [String] {
+        frontends.compactMap { frontend in
+            guard var fresh = frontend.tlsOptions?.clientCABundle else { return nil }
+            let predecessor =
+                before.frontends.first { $0.name == frontend.name }
+                ?? before.frontends.first { $0.tlsOptions?.clientCABundle?.file == fresh.file }
+            guard let former = predecessor?.tlsOptions?.clientCABundle else { return nil }
+            let issuers = fresh.keepRevocationLists(of: former)
+            if issuers.isEmpty { return nil }
+            return "frontend \(frontend.name) admits revoked clients again, because the revocation list of "
+                + "\(issuers.listed) is missing from \(fresh.file), or older than the previous one"
+        }
     }
 
     static func parts<Item>(
@@ -108,12 +128,9 @@ extension Configuration {
 
     /// The configuration that a node running this one uses after it reloads `fresh`.
     /// - Parameter connectionsMax: the highest `limits.connections` that is possible without a restart.
-    package func after(
-        _ fresh: Configuration, connectionsMax: Int, cause: CertificateReading = .reload
-    ) -> Configuration {
+    package func after(_ fresh: Configuration, connectionsMax: Int) -> Configuration {
         var after = self
         after.adopt(fresh, connectionsMax: connectionsMax)
-        after.keepCertificates(of: self, cause: cause, unreadable: fresh.source.certificateProblem)
         after.discover(from: discovery.source)
         // Sticky cookies are derived from the gossip keys too.
         if canAdoptKeys(of: fresh) { after.gossip.keys = fresh.gossip.keys }

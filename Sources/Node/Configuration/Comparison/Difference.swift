@@ -189,7 +189,9 @@ package struct ConfigurationDifference {
     private static func describe(_ old: KeyValue, _ new: KeyValue, _ key: DocumentedKey) -> String {
         // Texts and the arguments of commands may be secrets.
         func shown(_ value: KeyValue) -> String? {
-            guard key.files != .command, !key.form.contains("TEXT"), key.form != "HEX" else { return nil }
+            guard key.files != .command, !key.form.contains("TEXT"), !["HEX", "SECRET_URL"].contains(key.form) else {
+                return nil
+            }
             return value.shown.flatMap { $0.utf8.count <= valueBytesMax ? $0.printable : nil }
         }
         if old == .absent { return shown(new).map { "set to \($0)" } ?? "added" }

@@ -153,7 +153,7 @@ extension Configuration {
     /// this order: add new ones at the end.
     package enum Section: String, CaseIterable, Sendable {
         case cluster, nodes, vip, gossip, status, frontends, backends, leadership, timeouts, limits, notify, acme,
-            docker
+            docker, alerts
     }
 
     mutating func setDigests() {
@@ -193,8 +193,8 @@ extension Configuration {
     }
 
     private mutating func setTotalDigest() {
-        // Older versions don't know the last two sections, so empty ones are omitted.
-        let empty = sectionDigests.suffix(2).reversed().prefix { $0 == Self.digest(ofSection: []) }
+        // Older versions don't know the last three sections, so empty ones are omitted.
+        let empty = sectionDigests.suffix(3).reversed().prefix { $0 == Self.digest(ofSection: []) }
         let bytes = sectionDigests.dropLast(empty.count).flatMap { (word: UInt32) -> [UInt8] in
             [24, 16, 8, 0].map { (shift: UInt32) in UInt8(truncatingIfNeeded: word >> shift) }
         }

@@ -6,7 +6,7 @@ import NodeSupport
 package struct Impact: Sendable {
     /// How `triad apply` finds a wrong value. The raw values appear in the plan and in the manual.
     package enum Check: String, Sendable {
-        /// The key doesn't decide how a request is served, so there is nothing to test.
+        /// No value makes a request fail that a healthy server would serve, so there is nothing to test.
         case harmless
         /// The plan runs the traffic sample through the new value.
         case sample

@@ -11,7 +11,7 @@ package struct NamedFile: Sendable, Equatable {
         case confidential
         /// Certificates and private keys, or a directory of them.
         case pem
-        /// A token, the gossip key or DNS credentials. It is never sent with a configuration.
+        /// A token, the gossip key, DNS credentials or alert URLs. It is never sent with a configuration.
         case secret
         /// A script or binary, or an absolute path among its arguments.
         case command

@@ -170,7 +170,8 @@ extension Configuration {
             ).unless(needsHTTP)
             Key(
                 "redirect", \.redirects, .redirect,
-                "Redirects requests to the same URL over HTTPS, with status 308.", onChange: .sample
+                "Redirects requests to the same URL over HTTPS, with status 308 and the port of the TLS frontend. If a router forwards 443 to another port, use a rule with `redirect: \"https://{host}\"` instead.",
+                onChange: .sample
             )
             .unless(needsHTTP)
             Key(

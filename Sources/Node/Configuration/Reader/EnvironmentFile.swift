@@ -16,7 +16,7 @@ enum EnvironmentFile {
         }
     }
 
-    private static func isComment(_ text: Substring) -> Bool { text.trimmed.isEmpty || text.trimmed.first == "#" }
+    static func isComment(_ text: Substring) -> Bool { text.trimmed.isEmpty || text.trimmed.first == "#" }
 
     private static func parse(_ whole: Substring) -> Line {
         let word = whole.prefix { !$0.isWhitespace }
@@ -41,13 +41,13 @@ enum EnvironmentFile {
     }
 
     /// A comment begins with a `#` after a space.
-    private static func withoutComment(_ text: Substring) -> String {
+    static func withoutComment(_ text: Substring) -> String {
         let length = Array(zip(text, text.dropFirst())).firstIndex { $0.isWhitespace && $1 == "#" }
         return String(text.prefix(length ?? text.count).trimmed)
     }
 
     /// The text between the quotes; nil if one is missing, or more than a comment follows.
-    private static func unquoted(_ text: Substring) -> String? {
+    static func unquoted(_ text: Substring) -> String? {
         var (rest, value) = (text, "")
         guard let quote = rest.popFirst(), quote == "\"" || quote == "'" else { return nil }
         while let character = rest.popFirst() {

@@ -37,7 +37,7 @@ package enum ConfigurationManual {
     }
 
     private static let changeColumn =
-        "The column *change* says [how `triad apply` judges a new value](../apply.md#changed-keys)."
+        "A key's *change* says [how `triad apply` judges a new value](../apply.md#changed-keys)."
 
     private static let description = [
         """
@@ -129,7 +129,7 @@ package enum ConfigurationManual {
         Configuration.Timeouts.keyTable.documented,
         ProxyLimits.keyTable.documented, Configuration.LogSection.keyTable.documented,
         SyslogOptions.keyTable.documented, AccessLogSettings.keyTable.documented,
-        Configuration.NotifySection.keyTable.documented,
+        Configuration.NotifySection.keyTable.documented, Configuration.AlertsSection.keyTable.documented,
     ]
 }
 

@@ -14,6 +14,8 @@ package struct ConfigurationReader {
     let file: String
     let disk: Disk
     let environment: (String) -> String?
+    let purpose: LoadingPurpose
+    let inUse: FilesInUse
     /// Maps a file's path to the temporary location to read it from.
     package var readPath: (String) -> String = { $0 }
     var report: ConfigurationReport
@@ -29,7 +31,8 @@ package struct ConfigurationReader {
     var docker: Configuration.DockerSection?
     /// The certificate and key files and directories that a running node polls for changes.
     var watchedFiles: [FileState] = []
-    var certificateEntries: Set<[String]> = []
+    /// The certificates and CAs that have been read. Entries that are set here beforehand aren't read again.
+    var certificateFiles = CertificateSet()
     package internal(set) var namedFiles: [NamedFile] = []
     /// The caller wants nothing but `namedFiles`.
     var onlyListsFiles = false
@@ -39,21 +42,10 @@ package struct ConfigurationReader {
     var backendIndices: [String: Int] = [:]
     /// The rule that is being read has regular expressions, so its texts may have captures.
     var readsCaptures = false
-    /// The address lists that have been read. Files that are set here beforehand aren't read again.
-    package var addressFiles: [AddressFile] = []
-    /// Whether the last good copy may replace the address list at this path if that is damaged.
-    package var allowsLastGoodList: (String) -> Bool = { _ in false }
-    /// An address list without a good copy, or a damaged revocation list, may be read as earlier versions did, so that
-    /// an upgraded node starts.
-    package var allowsAmbiguousLists = false
-    /// Unusable DNS credentials only stop certificate orders, so they must not keep a node from starting.
-    package var allowsBadDNSCredentials = false
+    /// The address lists that have been read.
+    var addressFiles: [AddressFile] = []
     /// The data directory, known before the frontends are read.
     var dataDirectory = ""
-    /// If set, a damaged certificate or CA file is no error where the node already uses that file.
-    package var certificatesInUse: CertificatesInUse?
-    /// The errors of those files.
-    var skipped: ConfigurationReport
 
     package enum Bound {
         package static let frontends = 256
@@ -65,24 +57,24 @@ package struct ConfigurationReader {
         package static let routes = ProxyLimits.routesMax
     }
 
-    package init(file: String, disk: Disk = Disk(), environment: @escaping (String) -> String?) {
+    package init(
+        file: String, for purpose: LoadingPurpose = .check, inUse: FilesInUse = FilesInUse(), disk: Disk = Disk(),
+        environment: @escaping (String) -> String?
+    ) {
         self.file = file
+        self.purpose = purpose
+        self.inUse = inUse
         self.disk = disk
         self.environment = environment
         report = ConfigurationReport(file: file)
-        skipped = report
-    }
-
-    /// The errors that `certificatesInUse` excused; nil if there were none.
-    package var skippedCertificates: ConfigurationProblems? {
-        if skipped.count == 0 { return nil }
-        return ConfigurationProblems(all: skipped.problems, more: skipped.count - skipped.problems.count, warnings: [])
+        if case .renewal = purpose { addressFiles = inUse.addressFiles }
     }
 
     /// Reads the file this reader was made for.
-    package mutating func read() -> Result<Configuration, ConfigurationProblems> {
+    /// - Parameter source: where its text is, if not at its own path.
+    package mutating func read(from source: String? = nil) -> Result<Configuration, ConfigurationProblems> {
         do {
-            let bytes = try disk.read(file, limit: JSON5.Limit.bytes)
+            let bytes = try disk.read(source ?? file, limit: JSON5.Limit.bytes)
             return read(bytes)
         } catch {
             let why = error.code == EFBIG ? "it is larger than \(JSON5.Limit.bytes) bytes" : error.readingProblem
@@ -91,8 +83,33 @@ package struct ConfigurationReader {
         }
     }
 
-    /// Reads `bytes` as the content of that file.
+    /// Reads `bytes` as the content of that file. If the node must keep certificates in use, the text is read again with
+    /// those, so that all settings and digests follow from what is served.
     package mutating func read(_ bytes: [UInt8]) -> Result<Configuration, ConfigurationProblems> {
+        let initial = self
+        var result = parse(bytes)
+        var found = CertificateSet()
+        var heldBack = HeldBackCertificates()
+        // After an error, the first pass may not have reached every entry.
+        while !inUse.certificates.isEmpty, found.addNewEntries(of: certificateFiles) {
+            let now = Int(System.wallMilliseconds() / 1_000)
+            let kept = KeptCertificates(found: found, inUse: inUse.certificates, for: purpose, now: now)
+            heldBack = kept.heldBack
+            if !kept.differsFromFiles { break }
+            let states = watchedFiles
+            self = initial
+            watchedFiles = states
+            certificateFiles = kept.served
+            result = parse(bytes)
+        }
+        return result.map { parsed in
+            var configuration = parsed
+            configuration.source.heldBack = heldBack
+            return configuration
+        }
+    }
+
+    private mutating func parse(_ bytes: [UInt8]) -> Result<Configuration, ConfigurationProblems> {
         let text: String
         do {
             text = try SavedText.decode(bytes)
@@ -173,8 +190,7 @@ package struct ConfigurationReader {
         completeDocker(fields.optional("docker"), of: &configuration, backends, hasKey: hasKey)
         checkScopedTokens(fields.optional("status")?.member("tokens"), of: configuration)
         configuration.source.files = watchedFiles
-        configuration.source.certificateEntries = certificateEntries
-        configuration.source.certificateProblem = skippedCertificates?.description
+        configuration.source.certificates = certificateFiles
         configuration.source.namedFiles = namedFiles
         configuration.source.addressFiles = addressFiles
         completeLeadershipChecks(fields.optional("leadership")?.member("checks"), of: &configuration)

@@ -109,17 +109,21 @@ extension ConfigurationReader {
             let list = AddressList(name: name, try AddressFile.read(resolve(name)))
             addressFiles.append(AddressFile(list: list, path: path, state: state))
         } catch {
-            let copy =
-                allowsLastGoodList(path)
-                ? try? AddressFile.read(LastGoodLists(data: dataDirectory).copy(of: path)) : nil
-            guard
-                let set = copy ?? (allowsAmbiguousLists ? try? AddressFile.parse(resolve(name), isLenient: true) : nil)
-            else {
+            let isInUse = inUse.paths.contains(path)
+            var set: AddressSet?
+            if purpose.excuses(.addressList, at: path, isInUse: isInUse) {
+                set = try? AddressFile.read(LastGoodLists(data: dataDirectory).copy(of: path))
+            }
+            let isCopy = set != nil
+            if !isCopy, purpose.excuses(.ambiguousAddressList, at: path, isInUse: isInUse) {
+                set = try? AddressFile.parse(resolve(name), isLenient: true)
+            }
+            guard let set else {
                 report.add(setting, error.text, unreadableFile: error.unreadableFile)
                 return nil
             }
-            let problem = error.text + (copy == nil ? "; until then, such a line counts as its first column" : "")
-            report.warn(setting, (copy == nil ? "" : "the last good copy of the list is used: ") + problem)
+            let problem = error.text + (isCopy ? "" : "; until then, such a line counts as its first column")
+            report.warn(setting, (isCopy ? "the last good copy of the list is used: " : "") + problem)
             addressFiles.append(
                 AddressFile(list: AddressList(name: name, set), path: path, state: state, problem: problem))
         }

@@ -32,6 +32,8 @@ struct BypassSearch {
     private let frontends: [Configuration.Frontend]
     private let backends: [BackendSettings]
     private let routes: [FileRoute]
+    /// The rules' pages and texts may need the configured `limits.buffer`.
+    private var limits = ProxyLimits()
     /// Bounds the time for a large site: a request costs one, and one more for every 64 rules.
     private var budget = 10_000
     /// The rule of the current search, if it only limits the rate of a path.
@@ -49,9 +51,10 @@ struct BypassSearch {
             \.forwardAuth?.backend))
 
     /// - Parameter frontends: those of mode `http`.
-    init(_ frontends: [Configuration.Frontend], _ backends: [BackendSettings], routes: [FileRoute]) {
+    init(_ frontends: [Configuration.Frontend], _ backends: [BackendSettings], routes: [FileRoute], bufferBytes: Int) {
         self.frontends = frontends
         self.backends = backends
+        limits.bufferBytes = bufferBytes
         // A warning shows the first request that is found, and the widest ways give the simplest ones.
         self.routes =
             routes.filter { $0.choice == .defaultBackend } + routes.filter { $0.choice == .route }
@@ -181,7 +184,7 @@ struct BypassSearch {
         }
         var backends = backends
         for index in backends.indices { backends[index].requestRules = kept(backends[index].requestRules) }
-        return DryRun(ProxySettings(frontends: reduced, backends: backends))
+        return DryRun(ProxySettings(frontends: reduced, backends: backends, limits: limits))
     }
 }
 

@@ -34,7 +34,7 @@ extension ConfigurationReader {
             checkHTTPS(file, list.origins, among: frontends.map(\.frontend))
             lists.append(list)
         }
-        var search = BypassSearch(served.map(\.frontend), settings, routes: routes)
+        var search = BypassSearch(served.map(\.frontend), settings, routes: routes, bufferBytes: bufferBytes)
         for bypass in search.bypasses(of: lists.map(\.indices)) {
             report.record(
                 .bypassed(.request(url: bypass.url, bypass.way)), of: bypass.passed.rule,

@@ -37,8 +37,10 @@ extension ConfigurationReader {
 
     private mutating func replacement(of name: String, _ member: JSON5.Member, path: String) -> FieldReplacement? {
         let setting = Setting(value: member.value, path: path)
+        let isRemoval = member.value.content == .string("")
         guard let pattern = pattern(Setting(value: member.keyAsValue, path: path), ignoresCase: false),
-            let text = setting.string("the new text, such as \"{1}; Secure\"", &report), isShort(setting, text)
+            let text = isRemoval ? "" : setting.string("the new text, such as \"{1}; Secure\"", &report),
+            isShort(setting, text)
         else { return nil }
         let replacement = FieldReplacement(name, pattern: pattern, text: RuleText(groupsIn: text))
         if !text.utf8.allSatisfy({ (32...126).contains($0) }) {

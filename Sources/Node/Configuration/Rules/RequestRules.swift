@@ -154,7 +154,7 @@ extension Configuration {
                 "replaceResponseHeaders", \.fields.replacedInResponses, .replacements,
                 """
                 Replaces the first match of a regular expression in each line of a server's header:
-                `{ "Set-Cookie": { "^(session=.*)$": "{1}; Secure" } }`. The new text may use the expression's groups.
+                `{ "Set-Cookie": { "^(session=.*)$": "{1}; Secure" } }`. The new text may use the expression's groups, or be empty.
                 """, onChange: .canary)
         }
 

@@ -1,5 +1,5 @@
 // CertificateRegression: a certificate file that a change puts in place of a working one, although peers would or may
-// reject it. Pure.
+// reject it, or although it is older. Pure.
 
 import NodeSupport
 import Proxy
@@ -16,6 +16,8 @@ package struct CertificateRegression {
         case heldBack
         /// Only the operator knows whether peers trust the certificate (`TLSCertificate.Doubt`).
         case doubtful
+        /// The certificate works, but a renewal has superseded it.
+        case older
     }
 }
 
@@ -44,13 +46,20 @@ extension Configuration {
             let related = replaced.filter { former in
                 !isServer || former.names.contains { KeptCertificates.has($0, names) }
             }
-            guard let former = related.first(where: { $0.names == certificate.names }) ?? related.first else {
-                return nil
-            }
+            let alike = related.filter { $0.names == certificate.names }
+            let sameKind = alike.first { $0.keyKind == certificate.keyKind }
+            guard let former = sameKind ?? alike.first ?? related.first else { return nil }
             let subject = "the replacement of \(former.file)"
             guard let flaw = certificate.regression(from: former, now: now, isServer: isServer) else {
-                let doubt = certificate.doubt(replacing: former, now: now, isServer: isServer)
-                return doubt.map { CertificateRegression(text: "\(subject): \($0)", kind: .doubtful) }
+                if let doubt = certificate.doubt(replacing: former, now: now, isServer: isServer) {
+                    return CertificateRegression(text: "\(subject): \(doubt)", kind: .doubtful)
+                }
+                let isOlder = certificate.validFrom < former.validFrom && certificate.validUntil < former.validUntil
+                guard isOlder, sameKind != nil else { return nil }
+                let text =
+                    "\(subject) is an older certificate: it expires on \(certificate.lastDay), and the one in use on "
+                    + "\(former.lastDay); to keep the one in use, copy it from a node"
+                return CertificateRegression(text: text, kind: .older)
             }
             let keepsName = source.namedFiles.contains {
                 $0.kind == .pem && Disk.relative(former.file, to: $0.path) != nil

@@ -93,34 +93,46 @@ extension CABundle {
 }
 
 extension ConfigurationReader {
+    private typealias Loaded = Result<TLSCertificate, CertificateSet.Damage>
+
     fileprivate mutating func caBundle(_ setting: Setting, isForClients: Bool) -> CABundle? {
         guard let name = setting.string("the path of a PEM file, such as \"ca.pem\"", &report) else { return nil }
         let path = resolve(name)
-        watchedFiles.append(FileState(path))
-        // The file may have lost a revocation list.
-        if isForClients, certificatesInUse?.areStored == true, let stored = certificatesInUse?.caBundle(at: path) {
-            return stored
-        }
-        let problem: String
-        var unreadableFile: String?
-        do throws(TLSError) {
-            let caBundle = try CABundle(file: path)
-            guard let damage = caBundle.damage, isForClients, !allowsAmbiguousLists else { return caBundle }
-            problem = damage
-        } catch {
-            problem = error.description
-            unreadableFile = error.unreadableFile
-        }
-        let standIn = certificatesInUse?.caBundle(at: path)
-        reportUnusable(setting, problem, unreadableFile: unreadableFile, hasStandIn: standIn != nil)
-        return standIn
+        let entry = CertificateSet.Entry(paths: [path], isServer: isForClients)
+        let result = certificateFiles.caBundles[entry] ?? loadCABundle(path, at: setting, isForClients: isForClients)
+        certificateFiles.caBundles[entry] = result
+        return value(of: result, at: setting)
     }
 
-    private mutating func reportUnusable(
-        _ setting: Setting, _ problem: String, unreadableFile: String? = nil, hasStandIn: Bool
-    ) {
-        if hasStandIn { return skipped.add(setting, problem, unreadableFile: unreadableFile) }
-        report.add(setting, problem, unreadableFile: unreadableFile)
+    private mutating func loadCABundle(_ path: String, at setting: Setting, isForClients: Bool) -> Result<
+        CABundle, CertificateSet.Damage
+    > {
+        watchedFiles.append(FileState(path))
+        do throws(TLSError) {
+            let caBundle = try CABundle(file: path)
+            guard isForClients, let problem = caBundle.damage,
+                !purpose.excuses(.revocationList, at: path, isInUse: false)
+            else { return .success(caBundle) }
+            return .failure(damage(of: path, problem, at: setting))
+        } catch {
+            return .failure(damage(of: path, error.description, unreadableFile: error.unreadableFile, at: setting))
+        }
+    }
+
+    private func damage(
+        of path: String, _ problem: String, unreadableFile: String? = nil, isProposed: Bool = false, at setting: Setting
+    ) -> CertificateSet.Damage {
+        var error = ConfigurationError(file: file, position: setting.value.position, path: setting.path, text: problem)
+        error.unreadableFile = unreadableFile
+        return CertificateSet.Damage(path: path, error: error, isProposed: isProposed)
+    }
+
+    /// Reports damage as an error.
+    private mutating func value<Value>(of result: Result<Value, CertificateSet.Damage>, at setting: Setting) -> Value? {
+        if case .failure(let damage) = result {
+            report.add(setting, damage.error.text, unreadableFile: damage.error.unreadableFile)
+        }
+        return try? result.get()
     }
 
     mutating func certificates(_ setting: Setting?) -> [TLSCertificate] {
@@ -135,33 +147,29 @@ extension ConfigurationReader {
                 return []
             }
             guard let origin = fields.optional("file"), !entry.file.isEmpty else { return [] }
-            watchedFiles.append(FileState(entry.file))
-            guard entry.keyFile == nil, let names = Disk.names(in: entry.file) else {
-                return certificates(entry, at: origin)
+            let path = locate(JSONValue(origin.value).text ?? "")
+            // A directory keeps its real path, because a change may replace only some of its files.
+            let isDirectory = entry.keyFile == nil && Disk.names(in: entry.file) != nil
+            guard isDirectory else { return certificates(entry, at: origin) }
+            return certificates(of: CertificateSet.Entry(paths: [path], isServer: true), at: origin) {
+                $0.loadDirectory(path, at: origin)
             }
-            return certificates(inDirectory: locate(JSONValue(origin.value).text ?? ""), names, at: origin)
         }
     }
 
-    /// - Parameter directory: its real path. `readPath` applies to each file, because a change may replace only some.
-    private mutating func certificates(
-        inDirectory directory: String, _ names: [String], at setting: Setting
-    ) -> [TLSCertificate] {
-        certificateEntries.insert([directory])
-        let found = CertificateFolder.entries(directory, names) { Disk.names(in: readPath($0)) ?? [] }
-        if let stored = certificatesInUse?.preferred(for: [directory]) {
-            watchedFiles += found.flatMap(\.paths).map { FileState($0) }
-            return stored
+    private mutating func loadDirectory(_ directory: String, at setting: Setting) -> [Loaded] {
+        let source = readPath(directory)
+        watchedFiles.append(FileState(source))
+        let found = CertificateFolder.entries(directory, Disk.names(in: source) ?? []) {
+            Disk.names(in: readPath($0)) ?? []
         }
         if found.isEmpty {
-            let standIns = certificatesInUse?.certificates(at: readPath(directory), entry: [readPath(directory)])
             let problem = "the directory \(directory) has no certificates (.pem, .crt or .cer files)"
-            reportUnusable(setting, problem, hasStandIn: standIns != nil)
-            return standIns ?? []
+            return [.failure(damage(of: directory, problem, isProposed: source != directory, at: setting))]
         }
-        return found.flatMap { real -> [TLSCertificate] in
+        return found.map { real in
             let files = Configuration.CertificateFile(file: readPath(real.file), keyFile: real.keyFile.map(readPath))
-            return load(files, at: setting, entry: files == real ? [directory] : files.paths, isServer: true)
+            return load(files, isProposed: files != real, at: setting)
         }
     }
 
@@ -199,29 +207,40 @@ extension ConfigurationReader {
     mutating func certificates(
         _ files: Configuration.CertificateFile, at setting: Setting, isServer: Bool = true
     ) -> [TLSCertificate] {
-        certificateEntries.insert(files.paths)
-        if let stored = certificatesInUse?.preferred(for: files.paths) {
-            watchedFiles += files.paths.map { FileState($0) }
-            return stored
+        certificates(of: CertificateSet.Entry(paths: files.paths, isServer: isServer), at: setting) {
+            [$0.load(files, at: setting)]
         }
-        return load(files, at: setting, entry: files.paths, isServer: isServer)
     }
 
-    /// - Returns: the certificate, or else those that stand in for it.
-    private mutating func load(
-        _ files: Configuration.CertificateFile, at setting: Setting, entry: [String], isServer: Bool
+    /// - Parameter load: reads the entry's files, unless its certificates are known.
+    private mutating func certificates(
+        of entry: CertificateSet.Entry, at setting: Setting, load: (inout ConfigurationReader) -> [Loaded]
     ) -> [TLSCertificate] {
+        if certificateFiles.certificates[entry] == nil {
+            let loaded = load(&self)
+            certificateFiles.certificates[entry] = loaded
+        }
+        let now = Int(System.wallMilliseconds() / 1_000)
+        let results = certificateFiles.certificates[entry] ?? []
+        let usable = results.compactMap { value(of: $0, at: setting) }
+        for certificate in usable {
+            let concern = certificate.concern(now: now, isServer: entry.isServer)
+            if let warning = concern ?? certificate.chainWarning { report.warn(setting, warning) }
+        }
+        return usable
+    }
+
+    private mutating func load(_ files: Configuration.CertificateFile, isProposed: Bool = false, at setting: Setting)
+        -> Loaded
+    {
         watchedFiles += files.paths.map { FileState($0) }
         do throws(TLSError) {
-            let certificate = try TLSCertificate(file: files.file, keyFile: files.keyFile)
-            let concern = certificate.concern(now: Int(System.wallMilliseconds() / 1_000), isServer: isServer)
-            if let warning = concern ?? certificate.chainWarning { report.warn(setting, warning) }
-            return [certificate]
+            return .success(try TLSCertificate(file: files.file, keyFile: files.keyFile))
         } catch {
-            let standIns = certificatesInUse?.certificates(at: files.file, entry: entry)
-            reportUnusable(
-                setting, error.description, unreadableFile: error.unreadableFile, hasStandIn: standIns != nil)
-            return standIns ?? []
+            return .failure(
+                damage(
+                    of: files.file, error.description, unreadableFile: error.unreadableFile, isProposed: isProposed,
+                    at: setting))
         }
     }
 }

@@ -129,8 +129,10 @@ extension ConfigurationReader {
         } else if let file = fields.optional("credentialsFile") {
             let before = report
             dns.credentials = dnsCredentials(file, for: dns.provider)
-            if allowsBadDNSCredentials, before.count == 0, let error = report.problems.first {
-                (report, dns.credentials) = (before, DNSCredentials(problem: error.text))
+            let path = locate(JSONValue(file.value).text ?? "")
+            let used = inUse.paths.contains(path) && inUse.dns?.provider == dns.provider ? inUse.dns : nil
+            if let error = excuseCredentials(at: path, since: before, isInUse: used != nil) {
+                dns.credentials = used?.credentials ?? DNSCredentials(problem: error)
             }
             let hasOwnTimeout = dns.credentials.values.keys.contains { $0.hasSuffix("_PROPAGATION_TIMEOUT") }
             if hasOwnTimeout, dns.provider != nil, fields.optional("timeout") == nil {
@@ -150,10 +152,7 @@ extension ConfigurationReader {
         else { return DNSCredentials() }
         let (credentials, errors) = DNSCredentials.parse(text, for: provider)
         let path = resolve(name)
-        for error in errors { report.add(file, "\(path): \(error)") }
-        if (Disk.mode(of: path) ?? 0) & 0o004 != 0 {
-            report.warn(file, "the credentials in \(path) are readable by other users: chmod 600 \(path)")
-        }
+        reportCredentials(file, at: path, errors: errors)
         if credentials.cloudflareURL?.isPlain == true {
             report.warn(file, "\(path): CLOUDFLARE_BASE_URL isn't https, so the token is sent unencrypted")
         }

@@ -12,9 +12,6 @@ package enum TSIGAlgorithm: String, Sendable, CaseIterable {
 }
 
 package struct DNSCredentials: Sendable, Equatable {
-    /// A part of a secret that is this long is hidden too, because a script's output may be truncated.
-    private static let fragmentBytes = 8
-
     /// By canonical name (`DNSVariables`). No value is empty.
     package var values: [String: String] = [:]
     /// Why the file is unusable, on a node that has started without it.
@@ -46,22 +43,7 @@ package struct DNSCredentials: Sendable, Equatable {
     }
 
     /// Replaces the secrets in the output of a script or an API with `…`.
-    package func redacting(_ text: String) -> String {
-        let bytes = Array(text.utf8)
-        var hidden: Set<Int> = []
-        for secret in secrets.map({ Array($0.utf8) }) {
-            let width = min(secret.count, Self.fragmentBytes)
-            let fragments = Set(secret.indices.map { secret.part($0, count: width) }.filter { $0.count == width })
-            for start in bytes.indices where fragments.contains(bytes.part(start, count: width)) {
-                hidden.formUnion(start..<start +| width)
-            }
-        }
-        let shown = bytes.indices.flatMap { index -> [UInt8] in
-            if !hidden.contains(index) { return [bytes[index]] }
-            return hidden.contains(index - 1) ? [] : Array("…".utf8)
-        }
-        return String(decoding: shown, as: UTF8.self)
-    }
+    package func redacting(_ text: String) -> String { text.hiding(secrets) }
 
     /// - Parameter provider: nil for a command.
     static func parse(_ text: String, for provider: DNSProviderName?) -> (credentials: Self, errors: [String]) {

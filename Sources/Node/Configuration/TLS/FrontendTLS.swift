@@ -113,10 +113,6 @@ extension Configuration {
 }
 
 extension Configuration.TLSOptions {
-    func clientCertificates(from caBundle: CABundle) -> TLSServerSettings.ClientCertificates {
-        isClientCertificateOptional ? .optional(caBundle) : .required(caBundle)
-    }
-
     /// Adds the replicated certificates to a frontend's settings. The newest certificate for a name wins.
     package func settings(_ settings: TLSServerSettings, with agreed: [TLSCertificate]) -> TLSServerSettings {
         let wanted = orderedNames.map(Set.init)
@@ -124,7 +120,7 @@ extension Configuration.TLSOptions {
             wanted.map { names in certificate.names.contains { names.contains($0) } } ?? true
         }
         guard !own.isEmpty else {
-            // The first certificate for a name wins, unless it has expired.
+            // Clients without SNI get the first certificate.
             let now = Int(System.wallMilliseconds() / 1_000)
             var settings = settings
             let expired = settings.certificates.filter { $0.validUntil <= now }
@@ -256,7 +252,8 @@ extension ConfigurationReader {
             )
         }
         if let caBundle = options.clientCABundle {
-            settings.clientCertificates = options.clientCertificates(from: caBundle)
+            settings.clientCertificates =
+                options.isClientCertificateOptional ? .optional(caBundle) : .required(caBundle)
         }
         settings.protocols = protocols ?? options.protocols
         if protocols != nil {

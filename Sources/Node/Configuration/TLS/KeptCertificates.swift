@@ -1,120 +1,186 @@
-// KeptCertificates: keeps a good certificate in use when its file is replaced by a worse one or removed. The status and
-// the log report why the new one was rejected. Does no I/O except for reading the clock.
+// KeptCertificates: decides which certificates and CAs a node serves, from those in its files and those in use. One that
+// works stays when its file is damaged, removed, or replaced by a worse one. The status and the log report why. Pure.
 
 import NodeSupport
 package import Proxy
 
-/// Why a node reads its certificate files. That decides whether it takes a file that needs consent.
-package enum CertificateReading: Sendable {
-    /// An operator has asked for it, and so consents.
-    case reload
-    /// The files have changed.
-    /// - Parameter asked: the hosts that clients requested recently.
-    case renewal(asked: [String])
-    /// The cluster has a new configuration, which is no consent to the files that were held back before.
-    case revision(FilesAwaitingConsent)
-}
-
 /// The files that a node holds back until an operator reloads it.
 package struct FilesAwaitingConsent: Sendable {
-    /// The reasons for certificates that lack requested names, by fingerprint.
-    var certificates: [String: String] = [:]
-    /// The fingerprints of certificates with a `TLSCertificate.Doubt`.
-    var doubted: Set<String> = []
+    /// The fingerprints of their certificates, and the paths of missing files.
+    fileprivate var files: Set<String> = []
+    /// The requested hosts that would lose their certificates.
+    package fileprivate(set) var names: Set<String> = []
 
     package init() {}
 }
 
+/// The certificate files whose content a node doesn't use.
+package struct HeldBackCertificates: Sendable {
+    /// The errors of files that can't be loaded.
+    package var errors: [ConfigurationError] = []
+    /// Why other files were rejected, each with its path and a remedy.
+    fileprivate var reasons: [String] = []
+    package fileprivate(set) var awaitingConsent = FilesAwaitingConsent()
+    /// When the next of their certificates becomes valid, in seconds since 1970.
+    package fileprivate(set) var nextValidFrom: Int?
+
+    /// nil if all files are in use.
+    package var problem: String? {
+        var seen: Set<String> = []
+        let all = (errors.map(\.description) + reasons).filter { seen.insert($0).inserted }
+        return all.isEmpty ? nil : all.joined(separator: "; ")
+    }
+}
+
 package struct KeptCertificates {
+    private typealias Entry = CertificateSet.Entry
+
     private static let orGiveUp = "or run `triad reload` to stop serving these names"
 
-    /// Why certificates were rejected, each with its file and a remedy.
-    private(set) var reasons: [String] = []
+    /// Has the entries of the files. Damage that remains in it is an error.
+    private(set) var served: CertificateSet
+    private(set) var heldBack = HeldBackCertificates()
+    private var prefersStored = false
 
-    private(set) var awaitingConsent = FilesAwaitingConsent()
-
-    private let cause: CertificateReading
-    /// The certificates in use, by file.
-    private let used: [String: TLSCertificate]
-    /// The names in the new certificates.
-    private let names: Set<String>
-    /// False for client certificates that are presented to servers.
-    private let isServer: Bool
+    private let inUse: CertificateSet
+    private let purpose: LoadingPurpose
     /// Seconds since 1970.
     private let now: Int
+    /// The names in the frontends' new certificates.
+    private var names: Set<String> = []
 
-    init(used: [TLSCertificate], fresh: [TLSCertificate], cause: CertificateReading, isServer: Bool = true, now: Int) {
-        self.used = Dictionary(used.map { ($0.file, $0) }) { first, _ in first }
-        names = Set(fresh.flatMap(\.names))
-        self.cause = cause
-        self.isServer = isServer
+    var differsFromFiles: Bool { prefersStored || !heldBack.errors.isEmpty || !heldBack.reasons.isEmpty }
+
+    /// - Parameter found: the content of the files.
+    init(found: CertificateSet, inUse: CertificateSet, for purpose: LoadingPurpose, now: Int) {
+        served = found
+        self.inUse = inUse
+        self.purpose = purpose
         self.now = now
-    }
-
-    /// The certificates to serve instead of `fresh`.
-    /// - Parameter former: the certificates that `fresh` replaces, including those whose files are gone.
-    mutating func choose(_ fresh: [TLSCertificate], _ former: [TLSCertificate]) -> [TLSCertificate] {
-        let files = Set(fresh.map(\.file))
-        let gone = former.filter { !files.contains($0.file) && !lost($0).isEmpty }
-        for certificate in gone {
-            add(
-                "\(certificate.file): the file is missing, but clients still request \(list(lost(certificate))); restore it, "
-                    + Self.orGiveUp)
-        }
-        return fresh.map { choose($0) } + gone
-    }
-
-    private mutating func choose(_ fresh: TLSCertificate) -> TLSCertificate {
-        guard let former = used[fresh.file], fresh != former else { return fresh }
-        if let regression = fresh.regression(from: former, now: now, isServer: isServer) {
-            add("\(fresh.file): \(regression)")
-            return former
-        }
-        if !hasConsent(to: fresh), let doubt = fresh.doubt(replacing: former, now: now, isServer: isServer) {
-            awaitingConsent.doubted.insert(fresh.fingerprint)
-            add("\(fresh.file): \(doubt), or run `triad reload` if \(isServer ? "clients" : "servers") trust this one")
-            return former
-        }
-        guard isServer, let loss = loss(from: former, to: fresh), former.objection(now: now) == nil else {
-            return fresh
-        }
-        awaitingConsent.certificates[fresh.fingerprint] = loss
-        add("\(fresh.file): \(loss)")
-        return former
-    }
-
-    private func hasConsent(to fresh: TLSCertificate) -> Bool {
-        switch cause {
-        case .reload: true
-        case .renewal: false
-        case .revision(let files): !files.doubted.contains(fresh.fingerprint)
+        let entries = CertificateSet.sorted(found.certificates.keys)
+        let bundles = CertificateSet.sorted(found.caBundles.keys)
+        if case .start = purpose { preferStored(entries) }
+        for entry in entries { replaceDamaged(entry) }
+        for entry in bundles { chooseCAs(entry) }
+        if case .start = purpose { return }
+        names = Set(served.usable(isServer: true).flatMap(\.names))
+        for isServer in [true, false] {
+            let used = Dictionary(inUse.usable(isServer: isServer).map { ($0.file, $0) }) { first, _ in first }
+            for entry in entries where entry.isServer == isServer { replaceWorse(entry, used) }
         }
     }
 
-    private func loss(from former: TLSCertificate, to fresh: TLSCertificate) -> String? {
-        if case .revision(let files) = cause { return files.certificates[fresh.fingerprint] }
-        let lost = lost(former)
-        if lost.isEmpty { return nil }
-        return "the certificate lacks \(list(lost)), which clients still request; install the right certificate, "
+    /// Only a running node judges files, so a starting one continues with what it served last.
+    private mutating func preferStored(_ entries: [Entry]) {
+        for entry in entries where inUse.usable(entry)?.isEmpty == false {
+            served.certificates[entry] = inUse.certificates[entry]
+            prefersStored = true
+        }
+    }
+
+    /// In an entry that isn't in use, the error may be in the new configuration.
+    private mutating func replaceDamaged(_ entry: Entry) {
+        guard let results = served.certificates[entry], let former = inUse.usable(entry) else { return }
+        let repaired = results.flatMap { result -> [Result<TLSCertificate, CertificateSet.Damage>] in
+            guard case .failure(let damage) = result, excuse(damage) else { return [result] }
+            let isWholeEntry = damage.path == entry.paths.first
+            return former.filter { isWholeEntry || $0.file == damage.path }.map { .success($0) }
+        }
+        served.certificates[entry] = repaired
+    }
+
+    private mutating func excuse(_ damage: CertificateSet.Damage) -> Bool {
+        guard purpose.excuses(.certificates, at: damage.path, isInUse: !damage.isProposed) else { return false }
+        heldBack.errors.append(damage.error)
+        return true
+    }
+
+    /// Also keeps the revocation lists that a `clientCA` file has lost, as after a failed download or a rollback.
+    private mutating func chooseCAs(_ entry: Entry) {
+        guard let former = inUse.caBundle(entry), let result = served.caBundles[entry] else { return }
+        switch result {
+        case .failure(let damage):
+            if excuse(damage) { served.caBundles[entry] = .success(former) }
+        case .success(var fresh):
+            if case .reload = purpose { return }
+            let issuers = entry.isServer ? fresh.keepRevocationLists(of: former) : []
+            if issuers.isEmpty { return }
+            served.caBundles[entry] = .success(fresh)
+            heldBack.reasons.append(
+                "\(fresh.file): the revocation list of \(issuers.listed) is missing, or older than the one in use; "
+                    + "install the current list, or run `triad reload` to admit the revoked clients")
+        }
+    }
+
+    /// - Parameter used: the certificates in use that have the entry's role, by file.
+    private mutating func replaceWorse(_ entry: Entry, _ used: [String: TLSCertificate]) {
+        let before = served.certificates[entry] ?? []
+        var results = before.map { result in
+            result.map { fresh in
+                guard let former = used[fresh.file], fresh != former,
+                    let reason = objection(to: fresh, replacing: former, isServer: entry.isServer)
+                else { return fresh }
+                heldBack.reasons.append("\(fresh.file): \(reason)")
+                if fresh.validFrom > now {
+                    heldBack.nextValidFrom = min(fresh.validFrom, heldBack.nextValidFrom ?? .max)
+                }
+                return former
+            }
+        }
+        let files = Set((served.usable(entry) ?? []).map(\.file))
+        for (index, former) in (inUse.usable(entry) ?? []).enumerated() where !files.contains(former.file) {
+            guard entry.isServer, let hosts = protectNames(of: former, from: former.file) else { continue }
+            heldBack.reasons.append(
+                "\(former.file): the file is missing, but clients still request \(hosts); restore it, \(Self.orGiveUp)")
+            // The order is part of the digest.
+            results.insert(.success(former), at: min(index, results.count))
+        }
+        served.certificates[entry] = results
+    }
+
+    private mutating func objection(to fresh: TLSCertificate, replacing former: TLSCertificate, isServer: Bool)
+        -> String?
+    {
+        if let regression = fresh.regression(from: former, now: now, isServer: isServer) { return regression }
+        if needsConsent(fresh.fingerprint), let doubt = fresh.doubt(replacing: former, now: now, isServer: isServer) {
+            heldBack.awaitingConsent.files.insert(fresh.fingerprint)
+            return "\(doubt), or run `triad reload` if \(isServer ? "clients" : "servers") trust this one"
+        }
+        guard isServer, former.objection(now: now) == nil, let hosts = protectNames(of: former, from: fresh.fingerprint)
+        else { return nil }
+        return "the certificate lacks \(hosts), which clients still request; install the right certificate, "
             + Self.orGiveUp
     }
 
-    /// The requested hosts that `former` covers and no new certificate does.
-    private func lost(_ former: TLSCertificate) -> [String] {
-        guard case .renewal(let asked) = cause else { return [] }
+    /// - Parameter file: as in `FilesAwaitingConsent.files`.
+    private func needsConsent(_ file: String) -> Bool {
+        switch purpose {
+        case .check, .start, .reload: false
+        case .renewal: true
+        case .revision(let awaiting, _): awaiting.files.contains(file)
+        }
+    }
+
+    /// Holds `file` back if no new certificate covers a requested host that `former` does.
+    /// - Returns: a list of those hosts; nil if the file isn't held back.
+    private mutating func protectNames(of former: TLSCertificate, from file: String) -> String? {
+        let asked: [String] =
+            switch purpose {
+            case .check, .start, .reload: []
+            case .renewal(let asked): asked
+            case .revision(let awaiting, _): Array(awaiting.names)
+            }
         let own = Set(former.names)
-        return asked.filter { Self.has($0, own) && !Self.has($0, names) }
+        let lost = Set(asked.filter { Self.has($0, own) && !Self.has($0, names) })
+        guard needsConsent(file), !lost.isEmpty else { return nil }
+        heldBack.awaitingConsent.files.insert(file)
+        heldBack.awaitingConsent.names.formUnion(lost)
+        return lost.sorted().listed(atMost: 5)
     }
 
     /// A wildcard stands for exactly one label.
     package static func has(_ host: String, _ names: Set<String>) -> Bool {
         names.contains(host) || host.firstIndex(of: ".").map { names.contains("*\(host[$0...])") } ?? false
-    }
-
-    private func list(_ hosts: [String]) -> String { hosts.sorted().listed(atMost: 5) }
-
-    private mutating func add(_ reason: String) {
-        if !reasons.contains(reason) { reasons.append(reason) }
     }
 }
 
@@ -141,97 +207,29 @@ extension Configuration {
             + (backends.allSatisfy(\.ownCertificates.isEmpty) ? [] : [.backends])
     }
 
-    /// Keeps the certificates in use wherever the new files have worse ones.
-    /// - Parameter unreadable: the errors of files that the reader has skipped already.
-    package mutating func keepCertificates(of used: Configuration, cause: CertificateReading, unreadable: String?) {
-        var kept = KeptCertificates(
-            used: used.fileCertificates, fresh: fileCertificates, cause: cause,
-            now: Int(System.wallMilliseconds() / 1_000))
-        certificates = kept.choose(certificates, used.certificates)
-        for index in frontends.indices {
-            let former = used.frontends.first { $0.name == frontends[index].name }
-            if var options = frontends[index].tlsOptions {
-                options.certificates = options.certificates.map {
-                    kept.choose($0, former?.tlsOptions?.certificates ?? [])
-                }
-                frontends[index].tlsOptions = options
-            }
-            if var settings = frontends[index].settings.tls {
-                settings.certificates = kept.choose(settings.certificates, former?.settings.tls?.certificates ?? [])
-                settings.defaultCertificates = kept.choose(settings.defaultCertificates, [])
-                frontends[index].settings.tls = settings
-            }
-        }
-        source.awaitingConsent = kept.awaitingConsent
-        var reasons = [unreadable].compactMap(\.self) + kept.reasons
-        reasons += keepOwnCertificates(of: used, cause: cause)
-        reasons += keepRevocationLists(of: used, cause: cause)
-        source.certificateProblem = reasons.isEmpty ? nil : reasons.joined(separator: "; ")
-    }
-
-    /// This file with the certificates that a node keeps in place of its own, and with the digests of those.
-    package func keepingCertificates(of used: Configuration, cause: CertificateReading) -> Configuration {
-        var kept = self
-        kept.keepCertificates(of: used, cause: cause, unreadable: nil)
-        kept.setDigests()
-        var served = self
-        served.adoptCertificates(of: kept)
-        return served
-    }
-
-    /// Keeps the revocation lists that `clientCA` files have lost, as after a failed download or a rollback.
-    /// - Returns: the reasons.
-    private mutating func keepRevocationLists(of used: Configuration, cause: CertificateReading) -> [String] {
-        if case .reload = cause { return [] }
-        var reasons: Set<String> = []
-        let bundles = used.frontends.compactMap { $0.tlsOptions?.clientCABundle }
-        for index in frontends.indices {
-            guard let options = frontends[index].tlsOptions, var fresh = options.clientCABundle,
-                let former = bundles.first(where: { $0.file == fresh.file })
-            else { continue }
-            let issuers = fresh.keepRevocationLists(of: former)
-            if issuers.isEmpty { continue }
-            frontends[index].tlsOptions?.clientCABundle = fresh
-            frontends[index].settings.tls?.clientCertificates = options.clientCertificates(from: fresh)
-            reasons.insert(
-                "\(fresh.file): the revocation list of \(issuers.listed) is missing, or older than the one in use; "
-                    + "install the current list, or run `triad reload` to admit the revoked clients")
-        }
-        return reasons.sorted()
-    }
-
-    /// Keeps the client certificates for servers likewise, and returns the reasons.
-    private mutating func keepOwnCertificates(of used: Configuration, cause: CertificateReading) -> [String] {
-        var kept = KeptCertificates(
-            used: used.backends.flatMap(\.ownCertificates), fresh: [], cause: cause, isServer: false,
-            now: Int(System.wallMilliseconds() / 1_000))
-        func choose(_ settings: inout TLSClientSettings) {
-            if let fresh = settings.certificate { settings.certificate = kept.choose([fresh], []).first }
-        }
-        for index in backends.indices {
-            if var settings = backends[index].settings.tls {
-                choose(&settings)
-                backends[index].settings.tls = settings
-            }
-            if case .own(var settings) = backends[index].checkTLS {
-                choose(&settings)
-                backends[index].checkTLS = .own(settings)
-            }
-        }
-        source.awaitingConsent.doubted.formUnion(kept.awaitingConsent.doubted)
-        return kept.reasons
+    /// Why even a reload would keep certificates of `used` in place of this configuration's; nil if it wouldn't.
+    package func objection(toReplacingCertificatesOf used: Configuration) -> String? {
+        let now = Int(System.wallMilliseconds() / 1_000)
+        return KeptCertificates(found: source.certificates, inUse: used.source.certificates, for: .reload, now: now)
+            .heldBack.problem
     }
 }
 
 extension Configuration.Backend {
-    /// The client certificates that are presented to the backend's servers.
-    var ownCertificates: [TLSCertificate] { tlsClients.compactMap(\.certificate) }
+    /// The client certificates that are presented to the backend's servers, and by its health check.
+    var ownCertificates: [TLSCertificate] {
+        var all = [settings.tls]
+        if case .own(let settings) = checkTLS { all.append(settings) }
+        return all.compactMap { $0?.certificate }
+    }
 }
 
 extension Configuration {
     /// Replaces the certificates and TLS settings, and keeps everything else.
     package mutating func adoptCertificates(of fresh: Configuration) {
         certificates = fresh.certificates
+        source.certificates = fresh.source.certificates
+        source.heldBack = fresh.source.heldBack
         // The files decide which routed names need an order.
         orderedSites = fresh.orderedSites + discovery.sites.orders
         for index in frontends.indices where fresh.frontends.indices.contains(index) {

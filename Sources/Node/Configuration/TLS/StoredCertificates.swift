@@ -1,5 +1,5 @@
-// StoredCertificates: a copy of the certificates, private keys and CAs in use, in the data directory. It exists only while
-// the node holds a certificate file back, so that a start doesn't load that file. These functions block.
+// StoredCertificates: a copy of the certificates, private keys and CAs in use, in the data directory. With it, a start
+// loads no file that the node holds back, and loses no revocation list. These functions block.
 //
 //   SHA-256 of the rest | format | entries | certificates (file, PEM) | CA bundles (file, PEM)
 
@@ -21,7 +21,7 @@ package struct StoredCertificates: Sendable {
     package var exists: Bool { Disk.mode(of: path) != nil }
 
     /// nil if there is no copy, or if it is damaged.
-    package func read() -> CertificatesInUse? {
+    package func read() -> CertificateSet? {
         guard let bytes = try? disk.read(path, limit: Self.bytesMax) else { return nil }
         let content = Array(bytes.dropFirst(Self.digestBytes))
         var reader = ByteReader(content)
@@ -30,24 +30,51 @@ package struct StoredCertificates: Sendable {
         let certificates = reader.list { (file: $0.string(limit: Self.bytesMax), pem: $0.block(limit: Self.bytesMax)) }
         let bundles = reader.list { (file: $0.string(limit: Self.bytesMax), pem: $0.block(limit: Self.bytesMax)) }
         guard reader.finished else { return nil }
-        return try? CertificatesInUse(
-            stored: Set(entries), certificates.map { try TLSCertificate($0.file, pem: $0.pem) },
+        return try? Self.set(
+            entries, certificates.map { try TLSCertificate($0.file, pem: $0.pem) },
             bundles.map { try CABundle($0.file, pem: $0.pem) })
     }
 
+    /// The format doesn't name roles. If a file has both, the certificate for frontends comes first.
+    private static func set(_ entries: [[String]], _ certificates: [TLSCertificate], _ bundles: [CABundle])
+        -> CertificateSet
+    {
+        var set = CertificateSet()
+        let byFile = Dictionary(grouping: certificates, by: \.file)
+        var seen: Set<String> = []
+        let files = certificates.map(\.file).filter { seen.insert($0).inserted }
+        for paths in entries {
+            guard let path = paths.first else { continue }
+            let directory = path.hasSuffix("/") ? path : path + "/"
+            let own = byFile[path] != nil ? [path] : files.filter { $0.hasPrefix(directory) }
+            for isServer in [true, false] {
+                let found = own.compactMap { isServer ? byFile[$0]?.first : byFile[$0]?.last }
+                set.certificates[.init(paths: paths, isServer: isServer)] = found.map { .success($0) }
+            }
+        }
+        for bundle in bundles {
+            for isServer in [true, false] {
+                set.caBundles[.init(paths: [bundle.file], isServer: isServer)] = .success(bundle)
+            }
+        }
+        return set
+    }
+
     /// Replaces the copy atomically and durably. Only the node's user can read it.
-    package func write(_ used: CertificatesInUse) throws(DiskError) {
+    package func write(_ used: CertificateSet) throws(DiskError) {
         var writer = ByteWriter()
         writer.byte(Self.format)
-        writer.list(used.entries.sorted { $0.lexicographicallyPrecedes($1) }) { writer, paths in
+        writer.list(Set(used.certificates.keys.map(\.paths)).sorted { $0.lexicographicallyPrecedes($1) }) {
+            writer, paths in
             writer.list(paths) { $0.string($1) }
         }
-        writer.list(used.certificates) { writer, certificate in
+        writer.list(used.usable(isServer: true) + used.usable(isServer: false)) { writer, certificate in
             writer.string(certificate.file)
             writer.string(certificate.pem)
         }
         var files: Set<String> = []
-        writer.list(used.caBundles.filter { files.insert($0.file).inserted }) { writer, bundle in
+        let bundles = CertificateSet.sorted(used.caBundles.keys).compactMap(used.caBundle)
+        writer.list(bundles.filter { files.insert($0.file).inserted }) { writer, bundle in
             writer.string(bundle.file)
             writer.string(bundle.pem + bundle.revocationPEM)
         }

@@ -13,6 +13,9 @@ final class Proposals: Component {
         switch event {
         case .propose(let command, let proposer): propose(command, proposer, view)
         case .request(let request, let ticket): changeServer(request, ticket, view)
+        case .core(.log(let note)):
+            guard let author = note.request.flatMap({ waiting[$0]?.ticket?.author }), !author.isEmpty else { return }
+            announce(.attributed(note, author: author))
         case .core(.answer(let request, let outcome)):
             let proposer = waiting.removeValue(forKey: request) ?? .nobody
             switch (proposer, outcome) {

@@ -11,7 +11,7 @@ final class AgreedCertificates: Component {
     private let scout: any ScoutDriver
     private let dataPlane: any DataPlaneDriver
     private var decoder: DocumentDecoder
-    private var credentials: (digest: UInt64, key: UInt64) = (0, 0)
+    private var credentials = CredentialsDigest()
     @Output private var state: AgreedState
 
     init(_ drivers: Drivers, _ output: Output<AgreedState>) {
@@ -44,18 +44,16 @@ final class AgreedCertificates: Component {
     }
 
     override func addMetrics(to row: inout NodeRow, _ view: NodeView) {
-        (row[.dnsCredentials], row[.dnsCredentialsKey]) = credentials
+        row[.dnsCredentials] = credentials.content
+        row[.dnsCredentialsKey] = credentials.key
     }
 
     override func addFacts(to situation: inout Situation, _ view: NodeView) {
-        let differing = view.otherMembers.filter { member in
-            guard let row = view.freshMetrics(of: member) else { return false }
-            return row[.dnsCredentialsKey] == credentials.key && row[.dnsCredentials] != credentials.digest
-        }
+        let differing = view.nodes(differingFrom: credentials, .dnsCredentials, key: .dnsCredentialsKey)
         let error = view.configuration.witness == nil ? view.configuration.acme.dns?.credentials.problem : nil
         if error != nil || !differing.isEmpty {
             situation.facts.append(
-                DNSCredentialsFact(node: view.name(view.me), error: error, others: differing.map(view.name)))
+                DNSCredentialsFact(node: view.name(view.me), error: error, others: differing))
         }
         let late = view.support(for: WireVersion.documents).lacking
         if !late.isEmpty, !view.configuration.orderedSites.isEmpty { situation.late = late.map(view.name) }
@@ -78,15 +76,9 @@ final class AgreedCertificates: Component {
 }
 
 extension Configuration {
-    /// Gossip isn't encrypted, so the digest is keyed, and comparable only between nodes with the same first key.
-    fileprivate var dnsCredentialsDigest: (digest: UInt64, key: UInt64) {
-        guard let values = acme.dns?.credentials.values, !values.isEmpty, let key = gossip.keys.first, witness == nil
-        else { return (0, 0) }
-        func digest(_ lines: [String]) -> UInt64 {
-            let text = "triad dns credentials 1\n\(lines.sorted().joined(separator: "\n"))"
-            return UInt64(HMAC(key: key).tag(Array(text.utf8)).number(0, count: 4) ?? 0)
-        }
-        return (digest(values.map { "\($0)=\($1)" }), digest([]))
+    fileprivate var dnsCredentialsDigest: CredentialsDigest {
+        guard let values = acme.dns?.credentials.values, witness == nil else { return CredentialsDigest() }
+        return CredentialsDigest(of: values.map { "\($0)=\($1)" }, label: "dns credentials", in: self)
     }
 
     /// The ACME challenge types that the frontends can serve, best first. The CA connects to port 443 or 80, which may

@@ -69,7 +69,9 @@ final class Containers: Component {
         let before = exchange(&served, with: Self.served(in: view.configuration))
         for (names, what) in [(before.subtracting(served), "no longer served"), (served.subtracting(before), "served")]
         where !names.isEmpty {
-            record(.containers, "\(what): \(names.sorted().listed(atMost: Self.eventsMax))")
+            let summary = "\(what): \(names.sorted().listed(atMost: Self.eventsMax))"
+            record(.containers, summary)
+            announce(.containersApplied(summary: summary))
         }
     }
 }

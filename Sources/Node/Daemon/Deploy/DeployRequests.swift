@@ -193,7 +193,7 @@ final class DeployRequests: Component {
             writer.field("ok", true)
             writer.field("text", status?.summary ?? "backend \(backend) has no deploy")
             status?.write(to: &writer)
-            writer.field("warning", view.core.table.deploys[backend].flatMap { sharingWarning($0.plan, view) })
+            writer.field("warning", view.core.table.deploys[backend].flatMap { warning(about: $0, view) })
             writer.field("alreadyUndone", isAlreadyUndone)
             writer.array("notes") { writer in for note in endingStates(in: backend, view) { writer.element(note) } }
             writer.array("inUse") { writer in
@@ -215,6 +215,11 @@ final class DeployRequests: Component {
         let old = Set(deploy.plan.ids(.old))
         return view.servers.site.servers(of: backend).filter { $0.operatorState != .ready && old.contains($0.id) }
             .map { $0.endOfState(because: "the deploy replaces it; the new servers start as ready") }
+    }
+
+    private func warning(about deploy: Deploy, _ view: NodeView) -> String? {
+        let texts = [deploy.progress.refusalWarning, sharingWarning(deploy.plan, view)].compactMap(\.self)
+        return texts.isEmpty ? nil : texts.joined(separator: "; ")
     }
 
     private func sharingWarning(_ plan: Deploy.Plan, _ view: NodeView) -> String? {

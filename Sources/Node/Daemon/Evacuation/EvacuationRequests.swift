@@ -92,6 +92,7 @@ final class EvacuationRequests: Component {
         } else if agreed == nil, contents.isUnknown {
             let text =
                 "no node or server is on \(machine); give a server's IP address, or one of the nodes \(view.configuration.memberNames)"
+                + " (these are ids, not host names: the node at \(view.node.address) is \(view.node.id))"
             // A node that has just started knows only the servers in its file.
             respond(ticket, view.hasQuorum ? 404 : 503, view.hasQuorum ? text : lackOfQuorum(view))
         } else {

@@ -15,8 +15,8 @@ final class AbilityReports: Component {
     private var own = Abilities()
     /// What the core was last told.
     private var passedOn: [MemberID: Abilities] = [:]
-    /// The default routes that this node has had since its start, apart from those that come and go with the VIP.
-    private var knownRoutes = Abilities()
+    /// The VIPs that have had a route since this node started, apart from routes that come and go with the VIP.
+    private var routedAsStandby: Set<SocketAddress> = []
     /// Whether each bucket of names resolves; nil after the names or their answers have changed.
     private var nameBuckets: [Int: Bool]?
 
@@ -48,19 +48,26 @@ final class AbilityReports: Component {
     override func addMetrics(to row: inout NodeRow, _ view: NodeView) {
         row[.presentAbilities] = own.present
         row[.absentAbilities] = own.absent
+        row[.followsVIPRoutes] = 1
     }
 
     private func addRoutes(_ view: NodeView) {
-        guard machine.knowsRoutes else { return }
+        if !view.core.holdsAddress, !view.core.keepsFlows {
+            routedAsStandby.formUnion(view.paths.replyRoutes.filter { $0.route != nil }.map(\.vip))
+        }
         let others = view.otherMembers.filter { !view.isWitness($0) }
-        for (isIPv6, route) in PathTargets.defaultRoutes(machine, view) {
+        let hasOlderPeer = others.contains { view.metrics(of: $0)?[.followsVIPRoutes] == 0 }
+        // A node that never had a route has local clients, even if other nodes have a default route for another purpose.
+        for (isIPv6, replies) in Dictionary(grouping: view.paths.replyRoutes.filter(\.hasExisted), by: \.vip.isIPv6) {
             let ability: Ability = isIPv6 ? .ipv6Route : .ipv4Route
-            if route != nil {
-                if !view.core.holdsAddress, !view.core.keepsFlows { knownRoutes[ability] = true }
-                own[ability] = true
+            let lost = replies.filter { $0.route == nil }.map(\.vip)
+            if lost.isEmpty {
+                // An older version doesn't see a route that only the VIP has, and would blame itself for lacking it.
+                if !hasOlderPeer || machine.defaultRoute(isIPv6: isIPv6, from: nil) != nil { own[ability] = true }
                 own[isIPv6 ? .ipv6NextHop : .ipv4NextHop] = view.paths.nextHopResponds[isIPv6]
-            } else if knownRoutes[ability] == true || others.allSatisfy({ view.abilities(of: $0)[ability] == true }) {
-                // Otherwise the site's clients are local, and some node has a default route for another purpose.
+            } else if !routedAsStandby.isDisjoint(with: lost)
+                || others.allSatisfy({ view.abilities(of: $0)[ability] == true })
+            {
                 own[ability] = false
             }
         }

@@ -6,7 +6,6 @@ import NodeNetlink
 import NodeStatus
 import NodeSupport
 import Proxy
-import Synchronization
 
 final class FlowSharing: Component {
     private enum Timing {
@@ -23,31 +22,29 @@ final class FlowSharing: Component {
         static let cutOff: Duration = .seconds(3)
     }
 
-    /// Only the running scan uses it.
-    private final class LastScan: Sendable {
-        let slots = Mutex(FlowSlots())
-    }
-
-    private static let changesPerStep = 4096
+    /// The most reports of workers, and the most entries of a scan, that one step handles.
+    private static let reportsPerStep = 2048
+    private static let scannedPerStep = 4096
 
     private let dataPlane: any DataPlaneDriver
     private let table: any ConnectionTable
-    private let scanning: BackgroundTask<[FlowChange]>
+    private let scanning: BackgroundTask<[FlowRecord]?>
     private let tickling: BackgroundTask<String?>
-    private let lastScan = LastScan()
-    private var flows = FlowLog()
+    private var flows = FlowList()
+    private var wantsReports = false
     /// Each sender is valid for one run of its peer and one of this node.
     private var senders: [MemberID: (boots: [UInt64], sender: FlowSender)] = [:]
-    /// The changes of the last scan that aren't in `flows` yet.
-    private var pending: ArraySlice<FlowChange> = []
     /// When the last scan began, and the proxy's connection counters at that time.
     private var scanned = (at: Instant(nanoseconds: 0), accepted: 0, open: 0)
     private var scanPause = Duration.zero
     /// This node has given up the VIPs since the last scan began. Its drain must start with a current count.
     private var hasYielded = false
+    /// This node has served the VIPs since it last emptied its list.
+    private var hasServed = false
     /// Since when another node has owned the VIPs and sent this one none of their packets.
     private var cutOffAt: Instant?
     private var peers = PeerConnections()
+    private var lastStep = Instant(nanoseconds: 0)
     private var nextStep = Instant(nanoseconds: 0)
     private var isBusy = false
 
@@ -63,16 +60,25 @@ final class FlowSharing: Component {
     override func step(_ event: NodeEvent, _ view: NodeView) {
         switch event {
         case .tick:
-            if let changes = scanning.take() {
+            if assign(!view.configuration.vips.isEmpty, to: &wantsReports) {
+                dataPlane.setReportingConnections(wantsReports)
+            }
+            if let result = scanning.take() {
                 let pause = scanned.at.duration(to: view.now) * Timing.scanFactor
                 scanPause = min(max(pause, Timing.scanPause.lowerBound), Timing.scanPause.upperBound)
-                (pending, nextStep) = (changes[...], view.now)
+                if let result { flows.endScan(found: result) }
+                nextStep = view.now
             }
             guard view.now >= nextStep else { return }
+            lastStep = view.now
+            let hadReports = takeReports(view)
             if !scanning.isPending { collect(view) }
-            isBusy = sendChanges(view) || !pending.isEmpty
+            isBusy = sendChanges(view) || hadReports || flows.isMerging
             tickleLostFlows(view)
             nextStep = view.now.advanced(by: isBusy ? Timing.busy : peers.isWatching ? Timing.watching : Timing.idle)
+        case .ready(.workers) where wantsReports:
+            nextStep = min(nextStep, lastStep.advanced(by: Timing.busy))
+            isBusy = true
         case .core(.yield): (hasYielded, nextStep) = (true, view.now)
         case .bulletin(.flows(.delta(let delta)), let member, let boot):
             send(.flows(.received(upTo: peers.receive(delta, from: member, boot: boot, now: view.now))), to: [member])
@@ -83,60 +89,86 @@ final class FlowSharing: Component {
     }
 
     override func addMetrics(to row: inout NodeRow, _ view: NodeView) {
-        (row[.sharesFlows], row[.vipConnections]) = (1, UInt64(flows.count))
+        (row[.sharesFlows], row[.vipConnections]) = (1, UInt64(flows.scannedCount))
     }
 
     override func addStatus(to report: inout StatusReport, _ view: NodeView) {
         if view.configuration.vips.isEmpty { return }
         report.updateNodes(view) { node, member in
             let reported = view.freshMetrics(of: member).flatMap { $0[.sharesFlows] == 1 ? $0[.vipConnections] : nil }
-            node.vipConnections = member == view.me ? flows.count : reported.map { Int(clamping: $0) }
+            node.vipConnections = member == view.me ? flows.scannedCount : reported.map { Int(clamping: $0) }
         }
     }
 
     // MARK: This node's connections
 
-    private func collect(_ view: NodeView) {
-        if !pending.isEmpty {
-            flows.apply(pending.prefix(Self.changesPerStep))
-            pending = pending.dropFirst(Self.changesPerStep)
-        } else if view.core.holdsAddress || view.core.keepsFlows || view.canaryPath.serving != nil {
-            cutOffAt = nil
-            let age = scanned.at.duration(to: view.now)
-            guard age >= scanPause || hasYielded else { return }
-            let (accepted, open) = (dataPlane.totals[.accepted], dataPlane.connections)
-            let hasChanged = open != scanned.open || open > 0 && accepted != scanned.accepted
-            // The surplus belongs to other programs, or is still closing. An operator waits for a former owner's count.
-            guard hasChanged || view.core.keepsFlows || flows.count > open || age >= Timing.quietScanPause else {
-                return
+    /// Packets for the VIPs reach this node.
+    private func isServing(_ view: NodeView) -> Bool {
+        view.core.holdsAddress || view.core.keepsFlows || view.canaryPath.serving != nil
+    }
+
+    /// - Returns: whether there were any, so that more may be waiting.
+    private func takeReports(_ view: NodeView) -> Bool {
+        let reachesClients = isServing(view)
+        if reachesClients { hasServed = true }
+        let reports = dataPlane.drainConnectionReports(limit: Self.reportsPerStep)
+        if reports.isEmpty { return false }
+        // Otherwise another program has put the address on this machine, and the connections are not the cluster's.
+        guard hasServed else { return true }
+        let vips = view.vips.hosts
+        for report in reports where vips.contains(where: { $0.hasSameHost(as: report.local) }) {
+            if report.isOpen {
+                flows.insert(FlowRecord(report))
+            } else if reachesClients {
+                // A client that can't get the FIN still needs its tickle.
+                flows.remove(FlowRecord(report))
             }
-            (scanned.accepted, scanned.open) = (accepted, open)
-            scan(view.vips.hosts, now: view.now)
-        } else if flows.count > 0 {
+        }
+        return true
+    }
+
+    private func collect(_ view: NodeView) {
+        if flows.isMerging {
+            flows.continueMerge(limit: Self.scannedPerStep)
+        } else if isServing(view) {
+            cutOffAt = nil
+            scanIfDue(view)
+        } else if hasServed {
             // Without an owner the VIPs may return here, and the connections would continue.
             cutOffAt = view.isOwnedElsewhere || view.configuration.vips.isEmpty ? cutOffAt ?? view.now : nil
             guard let cutOffAt, cutOffAt.duration(to: view.now) >= Timing.cutOff else { return }
-            dataPlane.abandon(view.vips.hosts)
-            scan([], now: view.now)
+            if flows.log.count > 0 { dataPlane.abandon(view.vips.hosts) }
+            hasServed = false
+            flows.beginScan()
+            flows.endScan(found: [])
         }
     }
 
-    private func scan(_ vips: [SocketAddress], now: Instant) {
-        (scanned.at, hasYielded) = (now, false)
-        scanning.start { [table, lastScan] in
-            table.flows(at: vips).map { found in lastScan.slots.withLock { $0.update(to: found) } } ?? []
-        }
+    private func scanIfDue(_ view: NodeView) {
+        let age = scanned.at.duration(to: view.now)
+        guard age >= scanPause || hasYielded else { return }
+        let accepted = dataPlane.totals[.accepted]
+        let open = dataPlane.connections
+        let hasChanged = open != scanned.open || accepted != scanned.accepted
+        // The surplus belongs to other programs, or is still closing.
+        let hasSurplus = max(flows.log.count, flows.scannedCount) > open
+        // An operator waits for a former owner's count.
+        guard hasChanged || hasSurplus || view.core.keepsFlows || age >= Timing.quietScanPause else { return }
+        scanned = (view.now, accepted, open)
+        hasYielded = false
+        flows.beginScan()
+        scanning.start { [table, vips = view.vips.hosts] in table.flows(at: vips) }
     }
 
     /// - Returns: whether a peer still lacks changes.
     private func sendChanges(_ view: NodeView) -> Bool {
-        guard flows.version > 0 else { return false }
+        guard flows.log.version > 0 else { return false }
         var isSending = false
         for member in view.peers(with: .sharesFlows) where view.isAlive(member) {
             let boots = [view.boots[member.index], view.boot]
             var sender = senders[member].flatMap { $0.boots == boots ? $0.sender : nil } ?? FlowSender()
-            guard sender.isBehind(flows) else { continue }
-            for delta in sender.deltas(of: flows, now: view.now) { send(.flows(.delta(delta)), to: [member]) }
+            guard sender.isBehind(flows.log) else { continue }
+            for delta in sender.deltas(of: flows.log, now: view.now) { send(.flows(.delta(delta)), to: [member]) }
             (senders[member], isSending) = ((boots, sender), true)
         }
         return isSending
@@ -166,5 +198,12 @@ final class FlowSharing: Component {
         }
         guard round.rounds == 1, view.members.contains(round.member) else { return }
         log(.info, "resetting the connections that \(view.name(round.member)) no longer serves: \(round.flows.count)")
+    }
+}
+
+extension FlowRecord {
+    fileprivate init(_ report: ConnectionReport) {
+        func endpoint(_ end: SocketAddress) -> Endpoint { Endpoint(high: end.high, low: end.low, port: end.port) }
+        self.init(client: endpoint(report.remote), vip: endpoint(report.local), isIPv6: report.local.isIPv6)
     }
 }

@@ -5,7 +5,7 @@
 //           ▲                                         │                               │
 //           └──────────── it gets packets again ──────┴───────────────────────────────┘
 //
-// The connections of a node that has restarted are lost at once.
+// The connections of a node that has restarted are lost at once. If a lost list grows, the tickles start again.
 
 import Gossip
 
@@ -51,8 +51,12 @@ struct PeerConnections {
     /// - Returns: the version to acknowledge.
     mutating func receive(_ delta: FlowDelta, from member: MemberID, boot: UInt64, now: Instant) -> UInt64 {
         track(member, boot: boot, now: now)
+        let known = peers[member]?.flows.version ?? 0
         peers[member, default: Peer(boot: boot)].flows.receive(delta)
-        return peers[member]?.flows.version ?? 0
+        let version = peers[member]?.flows.version ?? 0
+        // A node that resumes reports the connections that its kernel accepted while it was frozen.
+        if version > known, delta.changes.contains(where: { $0.record != nil }) { peers[member]?.isLost = false }
+        return version
     }
 
     /// - Parameters:
@@ -99,6 +103,7 @@ struct PeerConnections {
     }
 
     private mutating func lose(_ peer: Peer, of member: MemberID, now: Instant) {
+        lost.removeAll { $0.member == member && $0.boot == peer.boot }
         if lost.count == Limits.membersMax { lost.removeFirst() }
         lost.append(Lost(member: member, boot: peer.boot, flows: peer.flows, since: now, dueAt: now))
     }

@@ -60,7 +60,7 @@ final class LinuxMachine: Machine {
         statusPort.tls = configuration.statusTLS
         let addresses = node.statusAddresses(host: configuration.status.address)
         if let error = statusPort.listeners.listen(at: addresses, reactor: inputs.reactor).first { throw error }
-        let workers = configuration.workers ?? max(1, sysconf(Int32(_SC_NPROCESSORS_ONLN)))
+        let workers = configuration.workers ?? processor.usableProcessors
         dataPlane = try DataPlane(configuration.ownProxySettings(workers: workers))
         scout = ScoutLink(
             node: start.me.index, of: start.core.configuration.roster.count, token: InputSource.scout.token)
@@ -202,6 +202,14 @@ final class LinuxMachine: Machine {
     var knowsRoutes: Bool { routes != nil }
 
     func route(to host: SocketAddress) -> LinkCheck.Route? { routes?.route(to: host) }
+
+    func defaultRoute(isIPv6: Bool, from source: SocketAddress?) -> LinkCheck.Route? {
+        routes?.defaultRoute(isIPv6: isIPv6, from: source)
+    }
+
+    func routingTablesReader(sources: [SocketAddress], routers: [SocketAddress]) -> @Sendable () -> RoutingTables? {
+        { try? RoutingTables(sources: sources, routers: routers) }
+    }
 
     func has(_ addresses: [SocketAddress]) -> Bool {
         guard var watch = try? AddressWatch(), let entries = try? watch.listAddresses() else { return false }

@@ -7,6 +7,7 @@ import CLinux
 import Glibc
 import Gossip
 import NodeAdminServer
+import NodeAlerts
 import NodeConfiguration
 import NodeFence
 import NodeFirewall
@@ -39,6 +40,8 @@ final class LinuxNode {
         if file.hasPrivateKeys { System.forbidCoreDumps() }
 
         clinux_return_large_blocks()
+        // Each worker's tables are large and mostly untouched, so every one would take a huge page.
+        clinux_disable_huge_pages()
         signals = try SignalDescriptor.open([SIGTERM, SIGINT, SIGHUP, SIGUSR1])
         let (inputs, reporter) = (try Inputs(), try Reporter())
         let storage = try Storage(directory: file.data, identity: "\(file.cluster)/\(node)")
@@ -68,14 +71,17 @@ final class LinuxNode {
             statusPort: machine.statusPort, dataPlane: dataPlane, scout: machine.scout, machine: machine,
             connections: KernelConnections(), installation: LocalInstallation(), peers: HTTPPeerTransport(tasks),
             inspectors: Inspectors(dataPlane: dataPlane, machine: LinuxInspector(), histories: HTTPPeerHistories()),
-            reporter: reporter, writeLog: Console.errorIfReady)
+            alerts: SystemAlertSender(), reporter: reporter, writeLog: Console.errorIfReady)
         loop = ControlLoop(start, drivers)
 
         for note in storage.notes { loop.perform(.log(.warning, note)) }
         let port = loop.view.node.statusPort
         loop.perform(
             .log(.info, "triad \(Version.text), node \(node) of cluster \(file.cluster), status on port \(port)"))
-        if let former { loop.perform(.record(.restarted, former.text(frontends: file.frontends.map(\.name)), .error)) }
+        if let former {
+            loop.perform(.record(.restarted, former.text(frontends: file.frontends.map(\.name)), .error))
+            loop.perform(.announce(.recoveredFromCrash))
+        }
         for warning in file.warnings { loop.perform(.log(.warning, warning.description)) }
     }
 

@@ -44,9 +44,21 @@ struct ProcessorLimit {
     private var samplesSinceShortage = Self.samplesKept
     private var stolenShares: [Double] = []
 
+    /// The number of threads that the process can keep busy, given its CPU affinity and its quota.
+    var usableProcessors: Int {
+        let allowed = Int(clinux_allowed_processors())
+        return Self.usable(allowed: allowed > 0 ? allowed : Self.processors, quota: strictestGroup?.processors)
+    }
+
+    static func usable(allowed: Int, quota: Double?) -> Int { min(allowed, quota.map { Int($0.rounded(.up)) } ?? .max) }
+
+    private var strictestGroup: (processors: Double, standstills: Int)? {
+        folders.compactMap(Self.limit).min { $0.processors < $1.processors }
+    }
+
     /// Once a second.
     mutating func poll() {
-        let group = folders.compactMap(Self.limit).min { $0.processors < $1.processors }
+        let group = strictestGroup
         var now = Counts(standstills: group?.standstills ?? 0, rested: ProcessorShare.restedNanoseconds)
         (now.stolen, now.ticks) = Self.stolen(Self.text("/proc/stat"))
         // Skip the sample in which a quota appears or disappears: its counter isn't comparable.

@@ -59,6 +59,11 @@ struct LinuxInspector: MachineInspector {
         try ProposedVIPCheck.conflict(of: vips, members: members)
     }
 
+    func reachesAny(of servers: [SocketAddress]) -> Bool {
+        let end = System.deadline(afterMs: 2_000)
+        return servers.contains { System.bootNanoseconds() < end && HTTPCall(timeoutMs: 500).canConnect(to: $0) }
+    }
+
     func checkBinary(file: String?, data: String) throws(PeerRequestError) {
         if let file { try InstalledBinary.checkSettings(in: file) }
         try InstalledBinary.checkData(in: data)

@@ -33,7 +33,12 @@ package enum RunCommand {
         let folder = NodeFolder(of: config)
         if let node = arguments["node"] { return run(config: config, node: node) }
         guard folder.file == Disk.absolute(config), let node = folder.node else {
-            switch Configuration.loadExplaining(config) {
+            let stored = NodeFile(locating: config)
+            let loaded = stored.load(for: .start)
+            // The usual file doesn't name the node if it is invalid or outdated.
+            let isUsual = (try? loaded.get()).map { $0.source.readPath == nil } ?? false
+            if !isUsual, let node = stored.recordedNode { return run(config: config, node: node) }
+            switch loaded {
             case .success(let file) where file.nodes.count == 1: return run(config: config, node: file.nodes[0].id)
             case .success(let file):
                 throw UsageError("--node ID is missing (or set TRIAD_NODE); the file has \(file.memberNames)")

@@ -20,7 +20,7 @@ private func makeFeatures(_ start: NodeStart, _ drivers: Drivers, _ outputs: Out
         Links(machine, outputs.links),
         FenceControl(machine, outputs.gateProblem),
         PortProbing(drivers, outputs.ports),
-        PacketLoss(drivers, outputs.paths),
+        PacketLoss(start, drivers, outputs.paths),
         Gateway(machine, outputs.reachesGateway),
         Platforms(tasks, outputs.platforms),
 
@@ -83,6 +83,7 @@ private func makeObservers(_ start: NodeStart, _ drivers: Drivers, _ outputs: Ou
         JournalKeeper(drivers, outputs.events),
         JournalKeeper(drivers, outputs.failedRequests),
         RequestSearches(drivers),
+        Alerting(drivers),
         PeerDiagnosis(start.gossip, formerBoot: drivers.storage.formerBoot),
         PeerStatusPorts(drivers.scout),
         RemovedNodes(drivers.scout),

@@ -67,7 +67,7 @@ final class ControlLoop {
         case .ready(.gossip): return receiveDatagrams()
         case .ready(.tasks): return schedule.recordChange()
         // Flow replication is too frequent for a tick each time.
-        case .ready(.kernel), .bulletin(.mirror, _, _): break
+        case .ready(.kernel), .bulletin(.mirror, _, _), .bulletin(.flows, _, _): break
         default: schedule.recordChange()
         }
         deliver(event)
@@ -181,6 +181,7 @@ final class ControlLoop {
             deliver(.metricsCollected(row))
         case .needsTick: break
         case .exit(let reason):
+            deliver(.stopped(reason))
             drivers.machine.fence?.finish()
             exit = reason
         }
@@ -244,7 +245,8 @@ final class ControlLoop {
             } else if let late = view.log.events.last {
                 deliver(.recordedLate(late))
             }
-            if note.kind == .vipAcquired { publish(view.recordMove()) }
+            if note.kind == .vipAcquired { deliver(.vipAcquired(peek { $0.roles.completeMove(now: $0.now) })) }
+            if note.kind == .vipReleased { deliver(.vipReleased) }
         default: break
         }
         deliver(.core(effect))
@@ -325,13 +327,5 @@ extension NodeView {
         let lastContactAt = owner.flatMap { $0 == me ? nil : core.lastContactAt($0) }
         roles.observe(leader: leader, owner: owner, ownerContactAt: lastContactAt, now: now)
         return before != (roles.leader, roles.owner)
-    }
-
-    /// Records the failover time when this node has just acquired the VIP.
-    fileprivate mutating func recordMove() -> StatusEvent? {
-        guard let move = roles.completeMove(now: now) else { return nil }
-        let (from, span) = (name(move.from), JSONWriter.text(move.after.milliseconds, decimals: 0))
-        return log.add(
-            .vipMoved, "\(from) → \(node.id): \(span)ms after \(from) was last heard with the VIP", about: .vip)
     }
 }

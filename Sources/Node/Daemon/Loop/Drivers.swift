@@ -4,6 +4,7 @@
 import Gossip
 import NodeAdminAPI
 import NodeAdminServer
+import NodeAlerts
 import NodeCertificates
 import NodeConfiguration
 import NodeFence
@@ -30,6 +31,7 @@ struct Drivers {
     let installation: any Installation
     let peers: any PeerTransport
     let inspectors: Inspectors
+    let alerts: any AlertSender
     let reporter: Reporter
     /// Returns false if the line was dropped.
     let writeLog: (String) -> Bool
@@ -113,6 +115,8 @@ protocol DataPlaneDriver: AnyObject, Sendable {
     func stalledFrontends() -> [StalledFrontend]
     func drainSuspicions() -> [(id: String, isOutlier: Bool)]
     func drainNotices() -> [ProxyNotice]
+    func setReportingConnections(_ isReporting: Bool)
+    func drainConnectionReports(limit: Int) -> [ConnectionReport]
     func reopenLog()
     func stop()
 }
@@ -205,6 +209,9 @@ protocol Machine: AnyObject {
     /// False if the kernel can't be asked for routes.
     var knowsRoutes: Bool { get }
     func route(to host: SocketAddress) -> LinkCheck.Route?
+    func defaultRoute(isIPv6: Bool, from source: SocketAddress?) -> LinkCheck.Route?
+    /// Returns work for a background task. Its result is nil if the kernel can't be asked now.
+    func routingTablesReader(sources: [SocketAddress], routers: [SocketAddress]) -> @Sendable () -> RoutingTables?
     /// Whether the interfaces have all these addresses.
     func has(_ addresses: [SocketAddress]) -> Bool
     /// Why this machine can't set up the VIPs or bind the node's ports in `file`.

@@ -17,6 +17,8 @@ indirect enum NodeEvent {
 
     /// The first event, before the node sends anything.
     case started
+    /// The previous run has crashed, and started this one. It follows `started`.
+    case recoveredFromCrash
     case secondElapsed
     /// Something may have changed, a deadline has passed, or a background task has a result.
     case tick
@@ -26,6 +28,11 @@ indirect enum NodeEvent {
     case core(Effect)
     /// The fence is about to get the first order to hold the VIP.
     case acquiringVIP
+    /// The fence has added the VIP. There is no move if this node has seen no other owner since it last had the VIP.
+    case vipAcquired(RoleHistory.Move?)
+    case vipReleased
+    /// The process ends after this turn.
+    case stopped(NodeExit)
     case bulletin(Bulletin, from: MemberID, boot: UInt64)
     /// A member was heard at another address.
     case gossipMoved
@@ -80,6 +87,8 @@ indirect enum NodeEvent {
     // MARK: Results from component to component
 
     case decided(Proposer, Outcome)
+    /// An operator's request to this node has become an entry of the cluster's log.
+    case attributed(LogEvent, author: String)
     case documentWritten(DocumentChange, DocumentWriter, DocumentResult)
     case procedureFinished(UInt64, ChangeOutcome)
     case answer(Query, PeerResult)
@@ -95,7 +104,8 @@ indirect enum NodeEvent {
     case gossipCounted(from: MemberID, PathRound)
     /// - Parameter isRebuilt: servers may have been added or removed.
     case serversPublished(isRebuilt: Bool)
-    case reloadFinished(problem: String?)
+    /// - Parameter changes: nil unless a setting in use has changed.
+    case reloadFinished(problem: String?, changes: String?)
     case installFailed(String)
     case candidatePrepared(session: UInt64, Result<Candidate, ChangeError>)
     case certificateFilesChanged
@@ -103,6 +113,8 @@ indirect enum NodeEvent {
     case agreedCertificatesChanged
     /// `NodeView.containers` has changed.
     case containersChanged
+    /// The data plane serves other containers than before, or has refused them.
+    case containersApplied(summary: String)
     case problemsFound(Findings)
     /// The load of each backend with `autoscale`, once a second.
     case loadsMeasured([String: Double])
@@ -181,6 +193,14 @@ enum Proposer {
     case request(AdminTicket)
     /// An operator, with the response to a success.
     case client(AdminTicket, code: Int, text: String)
+
+    var ticket: AdminTicket? {
+        switch self {
+        case .deploy(_, let ticket): ticket
+        case .request(let ticket), .client(let ticket, _, _): ticket
+        case .nobody, .documents, .overrides, .reset: nil
+        }
+    }
 }
 
 enum ScoutRequester: CaseIterable {

@@ -37,6 +37,13 @@ extension NodeView {
         }
     }
 
+    /// The peers whose metrics show other credentials.
+    func nodes(differingFrom own: CredentialsDigest, _ content: NodeField, key: NodeField) -> [String] {
+        otherMembers.filter { member in
+            freshMetrics(of: member).map { $0[key] == own.key && $0[content] != own.content } ?? false
+        }.map(name)
+    }
+
     func isEvacuated(_ member: MemberID) -> Bool { core.isEvacuated(member) }
 
     /// Without a VIP, only `/ready` keeps clients away from an evacuated node.

@@ -18,7 +18,7 @@ final class ConfigurationLoader: Sendable {
         case certificates(PreparedConfiguration, areAgreed: Bool)
         case containers(PreparedConfiguration)
         /// nil: the files that await consent are the same as before.
-        case unchangedCertificates(error: String?, FilesAwaitingConsent?)
+        case unchangedCertificates(error: String?, HeldBackCertificates?)
         case candidate(session: UInt64, Result<Candidate, ChangeError>)
     }
 
@@ -45,22 +45,17 @@ final class ConfigurationLoader: Sendable {
     }
 
     func readFile(
-        after previous: FileProposal, _ keyring: Keyring, _ servers: AgreedServers?, cause: CertificateReading
+        after previous: FileProposal, _ keyring: Keyring, _ servers: AgreedServers?, for purpose: LoadingPurpose
     ) -> Outcome {
-        // A deploy hook learns from a failed `triad reload` that its certificate is damaged.
-        let loaded = if case .reload = cause { NodeFile(used).load() } else { NodeFile(used).loadRevision() }
-        switch loaded {
+        switch NodeFile(used).load(for: purpose) {
         case .failure(let problems): return .invalidFile(Self.text(problems))
         case .success(let fresh):
             if let objection = used.objection(toFilesOf: fresh) { return .invalidFile(objection) }
             var before = used
-            var after = used.after(fresh, connectionsMax: connectionsMax, cause: cause)
+            var after = used.after(fresh, connectionsMax: connectionsMax)
             keyring.remember(after.gossip.keys, in: used.data)
             let keys = after.whatNeedsRestart(comparedTo: fresh)
-            // Standby nodes take the owner's digest as consent to its certificate files, so it must describe those in use.
-            let served =
-                after.source.certificateProblem == nil ? fresh : fresh.keepingCertificates(of: used, cause: cause)
-            after.adoptDigests(of: served, without: Configuration.sections(named: keys))
+            after.adoptDigests(of: fresh, without: Configuration.sections(named: keys))
             before.vips = previous.vips
             var preview: ServerPreview?
             // A revision was judged before the cluster agreed on it.
@@ -80,8 +75,8 @@ final class ConfigurationLoader: Sendable {
 
     func prepareCandidate(_ session: UInt64, _ held: FilesAwaitingConsent, text: () throws -> [UInt8]) -> Outcome {
         let result = Result {
-            let fresh = try Configuration.read(text(), of: used.file, keeping: CertificatesInUse(used)).get()
-            var after = used.after(fresh, connectionsMax: connectionsMax, cause: .revision(held))
+            let fresh = try NodeFile(used).load(text(), for: .revision(held)).get()
+            var after = used.after(fresh, connectionsMax: connectionsMax)
             // Sticky cookies are signed with the keys, and must stay valid on the other nodes.
             after.gossip.keys = used.gossip.keys
             return Candidate(after, agreed: used, workers: workers, inputs)
@@ -92,35 +87,30 @@ final class ConfigurationLoader: Sendable {
     /// Rereads the certificates that the configuration in use names.
     /// - Parameter ownersDigest: the configuration digest of the VIP's owner; nil on the owner itself.
     func readCertificates(ownersDigest: UInt64?) -> Outcome {
-        var reader = ConfigurationReader(file: used.file) { Environment.variable($0) }
-        // Neither a damaged address list nor another certificate's file may hold up a renewed certificate.
-        reader.addressFiles = used.source.addressFiles
-        reader.certificatesInUse = CertificatesInUse(used)
-        reader.allowsBadDNSCredentials = true
-        let result = reader.read(used.source.text)
-        let unreadable = reader.skippedCertificates.map { Self.text($0.explained(by: used.source.namedFiles)) }
-        switch result {
-        case .failure(let problems):
-            return .unchangedCertificates(
-                error: unreadable ?? Self.text(problems.explained(by: used.source.namedFiles)), nil)
-        case .success(let fresh):
-            var after = used
-            after.adoptCertificates(of: fresh)
-            // A standby sees few SNI names but may have to serve all of them soon. Only the owner knows which are in use.
-            let isOwners = ownersDigest.map { UInt64(fresh.digest, radix: 16) == $0 } ?? false
-            let asked = Configuration.askedNames.lately
-            let isStandby = ownersDigest != nil
-            let standing = isStandby || asked.isEmpty ? used.servedCertificates.flatMap(\.names) : asked
-            after.keepCertificates(of: used, cause: .renewal(asked: isOwners ? [] : standing), unreadable: unreadable)
-            // Standby nodes take the owner's digest as confirmation that all of these files are good.
-            if after.source.certificateProblem != nil { after.adoptDigests(of: used, without: []) }
-            guard
-                (after.certificates, after.frontends, after.backends) != (
-                    used.certificates, used.frontends, used.backends
-                )
-            else { return .unchangedCertificates(error: after.source.certificateProblem, after.source.awaitingConsent) }
-            return certificates(of: after, areAgreed: false)
+        // A standby sees few SNI names but may have to serve all of them soon. Only the owner knows which are in use.
+        let asked = Configuration.askedNames.lately
+        let protected = ownersDigest != nil || asked.isEmpty ? used.servedCertificates.flatMap(\.names) : asked
+        let file = NodeFile(used)
+        var fresh: Configuration
+        switch file.load(used.source.text, for: .renewal(asked: protected)) {
+        case .failure(let problems): return .unchangedCertificates(error: Self.text(problems), nil)
+        case .success(let loaded): fresh = loaded
         }
+        // The owner's digest describes the certificates that it serves. It consents to the loss of names by serving these.
+        if let ownersDigest, !fresh.source.heldBack.awaitingConsent.names.isEmpty,
+            case .success(let accepted) = file.load(used.source.text, for: .renewal(asked: [])),
+            UInt64(accepted.digest, radix: 16) == ownersDigest
+        {
+            fresh = accepted
+        }
+        var after = used
+        after.adoptCertificates(of: fresh)
+        guard
+            (after.certificates, after.frontends, after.backends) != (used.certificates, used.frontends, used.backends)
+        else {
+            return .unchangedCertificates(error: fresh.source.heldBack.problem, fresh.source.heldBack)
+        }
+        return certificates(of: after, areAgreed: false)
     }
 
     func prepare(_ agreed: [TLSCertificate]) -> Outcome {

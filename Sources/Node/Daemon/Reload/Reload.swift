@@ -25,8 +25,6 @@ struct ReloadState {
     var problem: String?
     /// The hash of the last file that was rejected for its effect on the servers, until a reload succeeds.
     var refusedText: String?
-    /// Whether the last successful reload changed a setting in use.
-    var hasChanges = false
     /// The node doesn't use all of its certificate files.
     var holdsBackCertificates = false
     /// The file is being read or checked.
@@ -39,18 +37,6 @@ final class Reload: Component {
     /// In order of priority.
     private enum Job: CaseIterable { case file, candidate, certificateFiles, agreedCertificates, containers }
 
-    /// The last reading of the certificate files.
-    private struct CertificateState {
-        /// Why some of them aren't used.
-        var error: String?
-        var retryAt = Instant(nanoseconds: 0)
-        /// The configuration digest that the VIP's owner had then.
-        var ownersDigest: UInt64?
-    }
-
-    /// Rejected certificates are reread, since one may have become valid, or the one in use may expire.
-    private static let certificateRetry = Duration.seconds(300)
-
     private static let checkTimeout = Duration.seconds(4)
 
     private let scout: any ScoutDriver
@@ -59,9 +45,7 @@ final class Reload: Component {
     private let statusPort: any StatusPortDriver
     private let keyring: Keyring
     private let task: BackgroundTask<ConfigurationLoader.Outcome>
-    /// Tools like certbot don't notify Triad.
-    private var certificateFiles: FileWatcher
-    private var saver: CertificateSaver
+    private var certificates: CertificateFiles
     @Output private var state: ReloadState
     private var waiting: Set<Job> = []
     private var installing: ConfigurationLoader.Outcome?
@@ -72,19 +56,13 @@ final class Reload: Component {
     private var canary: (session: CanarySession, text: @Sendable (String) throws -> [UInt8])?
     /// The changed settings that need a restart.
     private var awaitsRestart: [String] = []
-    private var certificates = CertificateState()
-    private var awaitingConsent = FilesAwaitingConsent()
-    /// `ReloadState.requested` when the file was last read.
-    private var requestsSeen = 0
 
     init(_ start: NodeStart, _ drivers: Drivers, _ output: Output<ReloadState>) {
         (machine, dataPlane, statusPort) = (drivers.machine, drivers.dataPlane, drivers.statusPort)
         (keyring, task, _state) = (start.keyring, BackgroundTask("reload", on: drivers.tasks), output)
         scout = drivers.scout
-        certificateFiles = FileWatcher(interval: .seconds(2), waitsForAll: true, on: drivers.tasks)
-        certificateFiles.watch(start.configuration.source.files)
-        saver = CertificateSaver(data: start.configuration.data, on: drivers.tasks)
-        if saver.hasCopy { waiting = [.certificateFiles] }
+        certificates = CertificateFiles(start.configuration, on: drivers.tasks)
+        if certificates.hasCopy { waiting = [.certificateFiles] }
         super.init()
         switch start.editedFile {
         case .accepted(let ending): recordEndedStates(of: ending)
@@ -99,7 +77,7 @@ final class Reload: Component {
         record(.reload, "the file can't be used; this node uses its last good configuration: \(error)", level: .error)
     }
 
-    override func deadline(now: Instant) -> Instant? { earlier(certificateFiles.deadline, checking?.until) }
+    override func deadline(now: Instant) -> Instant? { earlier(certificates.deadline, checking?.until) }
 
     override func step(_ event: NodeEvent, _ view: NodeView) {
         switch event {
@@ -120,17 +98,15 @@ final class Reload: Component {
         case .healthChanged: reviewDeferredFile(view)
         case .secondElapsed:
             reviewDeferredFile(view)
-            guard certificates.error != nil else { return }
-            // The owner may have accepted the files.
-            guard view.now >= certificates.retryAt || certificates.ownersDigest != view.ownersDigest else { return }
-            certificates.retryAt = view.now.advanced(by: Self.certificateRetry)
-            waiting.insert(.certificateFiles)
+            if certificates.pollRetry(ownersDigest: view.ownersDigest, now: view.now) {
+                waiting.insert(.certificateFiles)
+            }
         case .configurationChanged(.file), .configurationChanged(.certificates), .configurationChanged(.containers):
             finishInstalling(view)
         case .installFailed(let reason): abortInstalling(reason, view)
         case .tick:
             defer { saveCertificates(view) }
-            if !certificateFiles.poll(now: view.now).isEmpty { announce(.certificateFilesChanged) }
+            if certificates.pollChanges(now: view.now) { announce(.certificateFilesChanged) }
             if checking != nil { return finishChecking(view) }
             // The next job must see this one's effects.
             guard let outcome = task.take() else { return startNext(view) }
@@ -142,7 +118,7 @@ final class Reload: Component {
 
     override func addFacts(to situation: inout Situation, _ view: NodeView) {
         situation.facts.append(
-            FileFact(problem: state.problem, certificateProblem: certificates.error, awaitsRestart: awaitsRestart))
+            FileFact(problem: state.problem, certificateProblem: certificates.problem, awaitsRestart: awaitsRestart))
     }
 
     private func startNext(_ view: NodeView) {
@@ -161,10 +137,9 @@ final class Reload: Component {
                 view.hasQuorum
                 ? ConfigurationLoader.AgreedServers(table: view.core.table, names: view.names, log: view.revisions.log)
                 : nil
-            let isRequested = assign(state.requested, to: &requestsSeen)
-            let cause: CertificateReading = isRequested ? .reload : .revision(awaitingConsent)
+            let purpose = certificates.beginReload(requests: state.requested)
             let isStarted = task.start { [keyring, file = view.file] in
-                loader.readFile(after: file, keyring, servers, cause: cause)
+                loader.readFile(after: file, keyring, servers, for: purpose)
             }
             state.isUnderWay = isStarted
             if isStarted { return }
@@ -173,11 +148,11 @@ final class Reload: Component {
             guard view.servers.canary.loading == .loading, let (session, text) = canary, let hash = session.text else {
                 break
             }
-            let held = awaitingConsent
+            let held = certificates.awaitingConsent
             if task.start({ loader.prepareCandidate(session.id, held) { try text(hash) } }) { return }
             announce(.candidatePrepared(session: session.id, .failure(ChangeError(description: noThread))))
         case .certificateFiles:
-            certificates.ownersDigest = view.ownersDigest
+            certificates.beginRenewal(ownersDigest: view.ownersDigest)
             if task.start({ [owners = view.ownersDigest] in loader.readCertificates(ownersDigest: owners) }) { return }
             setCertificateError(noThread, view)
         case .containers:
@@ -201,9 +176,7 @@ final class Reload: Component {
         case .containers(let prepared):
             installing = outcome
             announce(.install(prepared, from: .containers))
-        case .unchangedCertificates(let error, let files):
-            awaitingConsent = files ?? awaitingConsent
-            setCertificateError(error, view)
+        case .unchangedCertificates(let error, let heldBack): setCertificateError(error, heldBack: heldBack, view)
         case .candidate(let session, let result): announce(.candidatePrepared(session: session, result))
         // Another reload was requested meanwhile, so this result may be out of date.
         case _ where waiting.contains(.file): break
@@ -266,11 +239,10 @@ final class Reload: Component {
         case .file(let file, let prepared, let keys):
             announce(.discard(exchange(&statusPort.tls, with: prepared.statusTLS)))
             recordHeldBackFiles(of: prepared.configuration, view)
-            certificateFiles.watch(file.source.files)
+            certificates.watch(file.source.files)
             if view.configuration.hasPrivateKeys { System.forbidCoreDumps() }
             awaitsRestart = keys
             announce(.discard(exchange(&state.lastRead, with: file)))
-            state.hasChanges = prepared.changes != Configuration.noChanges
             var text = prepared.changes
             for state in prepared.preview?.endedStates.prefix(5) ?? [] { text += "; \(state)" }
             if !keys.isEmpty {
@@ -279,7 +251,7 @@ final class Reload: Component {
             if view.vips.fileDiffers, file.nodes.count > 1 {
                 text += "; the VIPs change once a majority of the nodes has this file"
             }
-            finish(problem: nil, changes: text)
+            finish(problem: nil, changes: text, hasEffect: prepared.changes != Configuration.noChanges)
         default: break
         }
     }
@@ -288,40 +260,40 @@ final class Reload: Component {
         switch installing.take() {
         case .certificates(_, areAgreed: true):
             record(.certificate, "agreed certificates can't be used; the old ones stay: \(reason)", level: .error)
-        case .containers: record(.containers, "changed containers can't be served: \(reason)", level: .error)
+        case .containers:
+            let summary = "changed containers can't be served: \(reason)"
+            record(.containers, summary, level: .error)
+            announce(.containersApplied(summary: summary))
         case .certificates: setCertificateError(reason, view)
         default: finish(problem: reason)
         }
     }
 
-    private func finish(problem: String?, changes: String = "") {
+    private func finish(problem: String?, changes: String = "", hasEffect: Bool = false) {
         state.problem = problem
         state.isUnderWay = false
         if problem == nil { state.refusedText = nil }
         let text = problem.map { "nothing changed, \($0)" } ?? changes
         record(.reload, text, level: problem == nil ? .info : .error)
         for ticket in exchange(&tickets, with: []) { respond(ticket, problem == nil ? 200 : 409, text) }
-        announce(.reloadFinished(problem: problem))
+        announce(.reloadFinished(problem: problem, changes: hasEffect ? changes : nil))
     }
 
     private func recordHeldBackFiles(of configuration: Configuration, _ view: NodeView) {
-        awaitingConsent = configuration.source.awaitingConsent
-        setCertificateError(configuration.source.certificateProblem, view)
+        let heldBack = configuration.source.heldBack
+        setCertificateError(heldBack.problem, heldBack: heldBack, view)
     }
 
     private func saveCertificates(_ view: NodeView) {
-        guard let failure = saver.poll(view.configuration, holdsBack: state.holdsBackCertificates) else { return }
+        guard let failure = certificates.pollSaving(view.configuration.source.certificates) else { return }
         record(.reload, failure, level: .error)
     }
 
     /// - Parameter error: why some certificate files aren't used; nil: all are.
-    private func setCertificateError(_ error: String?, _ view: NodeView) {
-        certificates.retryAt = view.now.advanced(by: Self.certificateRetry)
+    private func setCertificateError(_ error: String?, heldBack: HeldBackCertificates? = nil, _ view: NodeView) {
         state.holdsBackCertificates = error != nil
-        saver.invalidate()
-        let text = error.map { String($0.cut(toBytes: EventLog.textBytesMax)) }
-        guard assign(text, to: &certificates.error) else { return }
-        guard let text else { return record(.reload, "the certificate files are valid again") }
+        guard certificates.record(problem: error, heldBack, now: view.now, wallMs: view.wallMs) else { return }
+        guard let text = certificates.problem else { return record(.reload, "the certificate files are valid again") }
         record(.reload, "certificates have changed and can't be used; the old ones stay: \(text)", level: .error)
     }
 }

@@ -20,7 +20,7 @@ final class Restartability: Component {
         /// configuration's text has changed since. Blocks.
         func vouches(for read: Configuration, _ current: [FileState], _ file: NodeFile) -> Bool {
             let named = current.dropFirst().filter { $0.path != file.usual && $0.path != file.standIn }
-            return fact == RestartFact() && read.source.certificateProblem == nil && named.allSatisfy(files.contains)
+            return fact == RestartFact() && read.source.heldBack.problem == nil && named.allSatisfy(files.contains)
                 && read.source.files.allSatisfy { $0 == FileState($0.path) }
                 && (try? file.read().text) == read.source.text
         }
@@ -28,6 +28,8 @@ final class Restartability: Component {
 
     /// An error may end without a change of these files, as when the machine gets its address back.
     private static let retry = Duration.seconds(30)
+    /// Longer than the watcher takes, so that most reloads cause one inspection.
+    private static let afterReload = Duration.seconds(6)
 
     private let installation: any Installation
     private let task: BackgroundTask<Inspection>
@@ -47,6 +49,8 @@ final class Restartability: Component {
             watcher.watch(last.files)
         // `Reload` watches the certificates in use, since there may be thousands.
         case .certificateFilesChanged: inspectAt = view.now
+        // The watcher misses a file that a revision has created, and that is lost before the next poll.
+        case .reloadFinished(problem: nil, _): inspectAt = inspectAt ?? view.now.advanced(by: Self.afterReload)
         case .tick:
             // A repair counts at once.
             if !watcher.poll(now: view.now, isUrgent: last.fact != RestartFact()).isEmpty { inspectAt = view.now }
@@ -100,23 +104,22 @@ final class Restartability: Component {
 }
 
 extension Installation {
-    /// Follows `NodeFile.start`, but writes nothing.
     /// - Parameter file: what loading the file would give, if that is known.
     func restartFact(_ used: Configuration, node: String, file: Configuration? = nil) -> RestartFact {
         var fact = RestartFact()
-        var loaded = file.map { .success($0) } ?? NodeFile(used).load(isStarting: true)
-        if case .failure(let problems) = loaded {
-            let error = problems.all.first?.description
-            let file = NodeFile(used)
-            loaded = Configuration.read(used.source.text, of: file.usual, keeping: file.storedCertificates.read())
-            if case .success = loaded { fact.fileError = error } else { fact.failureReason = error }
+        let stored = file.map { NodeFile($0) } ?? NodeFile(locating: used.file)
+        let start = stored.startingConfiguration(node: node, known: file)
+        guard case .success(let configuration) = start.configuration else {
+            fact.failureReason = start.fileError
+            return fact
         }
-        guard case .success(let configuration) = loaded else { return fact }
+        fact.fileError = start.fileError
+        let leavesStandIn = used.source.readPath != nil && configuration.source.readPath == nil
+        fact.dropsRevisions = leavesStandIn && configuration.digest != used.digest && start.problem == nil
         fact.failureReason = startupError(configuration, node: node)
         if used.acme.dns?.credentials.problem == nil { fact.dnsError = configuration.acme.dns?.credentials.problem }
-        var judged = configuration
-        judged.keepCertificates(of: used, cause: .reload, unreadable: nil)
-        fact.heldBackCertificates = judged.source.certificateProblem
+        if used.alerts?.urls.problem == nil { fact.alertsError = configuration.alerts?.urls.problem }
+        fact.heldBackCertificates = configuration.objection(toReplacingCertificatesOf: used)
         return fact
     }
 

@@ -165,7 +165,7 @@ final class JournalKeeper: Component {
             state.journal.expire(before: policy.expiryMs)
             state.journal.erase { !policy.isOn || policy.refusing.contains($0.origin) }
         } else if state.journal.lastNumber != before.journal.lastNumber {
-            state.timeline = Timeline(state.journal.records.compactMap(KeptEvent.init))
+            state.timeline = Timeline(KeptEvent.all(in: state.journal.records))
         }
         return state
     }

@@ -9,21 +9,28 @@ final class MoveRecorder: Component {
     /// Why this node is handing over.
     private var motive: HandoverMotive?
     private var fenceDiedAt: Instant?
+    /// This node has the VIP by force, or has yet to release it to the elected leader.
+    private var holdsByForce = false
     /// The last owner other than this node, and when it was last heard with the VIP.
     private var watched: (member: MemberID, at: Instant)?
 
     override func step(_ event: NodeEvent, _ view: NodeView) {
         switch event {
         case .core(.handoverWanted): motive = motive ?? view.core.handoverMotive
+        case .core(.log(let note)) where note.kind == .forced:
+            if view.core.isForced { holdsByForce = true } else { keep(view.event(.admin, note.text)) }
         case .fence(.died): fenceDiedAt = view.now
-        case .recorded(let event) where event.kind == EventKind.vipAcquired.rawValue:
+        case .vipAcquired(let move):
             motive = nil
-            keep(arrival(of: view.me, after: view.roles.lastOther, view), isUrgent: true)
+            if let move { logMove(move, view) }
+            keep(arrival(of: view.me, after: move, view), isUrgent: true)
             watched = (view.me, view.now)
-        case .recorded(let event) where event.kind == EventKind.vipReleased.rawValue:
+        case .vipReleased:
             keep(departure(view), isUrgent: true)
             motive = nil
+            holdsByForce = view.core.isForced
         case .tick:
+            if view.leads { holdsByForce = view.core.isForced }
             // The handover has failed.
             if view.leads, !view.move.isActive { motive = nil }
             watchEarlierVersions(view)
@@ -31,15 +38,19 @@ final class MoveRecorder: Component {
         }
     }
 
-    private func arrival(of owner: MemberID, after former: (member: MemberID, at: Instant)?, _ view: NodeView)
-        -> KeptEvent
-    {
+    private func logMove(_ move: RoleHistory.Move, _ view: NodeView) {
+        let from = view.name(move.from)
+        let gap = JSONWriter.text(move.gap.milliseconds, decimals: 0)
+        record(.vipMoved, "\(from) → \(view.node.id): \(gap)ms after \(from) was last heard with the VIP", about: .vip)
+    }
+
+    private func arrival(of owner: MemberID, after move: RoleHistory.Move?, _ view: NodeView) -> KeptEvent {
         var event = view.event(.vipAcquired, "", about: view.name(owner))
         event.term = view.core.term
-        if let former {
-            event.former = view.name(former.member)
-            event.gapMs = Int64(former.at.duration(to: view.now).wholeMilliseconds)
-            event.reason = guess(about: former.member, lastHeardAt: former.at, view)
+        if let move {
+            event.former = view.name(move.from)
+            event.gapMs = Int64(move.gap.wholeMilliseconds)
+            event.reason = guess(about: move.from, lastHeardAt: move.lastHeardAt, view)
         }
         if owner == view.me, view.core.isForced { event.reason = .forced }
         return event
@@ -59,7 +70,8 @@ final class MoveRecorder: Component {
     private func watchEarlierVersions(_ view: NodeView) {
         guard let owner = view.owner, owner == view.leader else { return }
         if let watched, watched.member != owner, view.metrics(of: owner)?[.eventsJournal] == 0 {
-            keep(arrival(of: owner, after: watched, view), key: "owner \(view.name(owner)) \(view.core.term)")
+            let move = RoleHistory.Move(from: watched.member, lastHeardAt: watched.at, now: view.now)
+            keep(arrival(of: owner, after: move, view), key: "owner \(view.name(owner)) \(view.core.term)")
         }
         watched = (owner, owner == view.me ? view.now : view.core.lastContactAt(owner) ?? view.now)
     }
@@ -68,10 +80,18 @@ final class MoveRecorder: Component {
         func released(_ reason: Reason, _ details: String = "") -> KeptEvent {
             view.event(.vipReleased, of: view.me, reason, details)
         }
+        func reconfigured(_ text: String) -> KeptEvent {
+            var event = released(.reconfigured)
+            event.text = text
+            return event
+        }
         let lease = view.configuration.gossip.lease
         if let link = view.lostLink { return released(.linkLost, " on \(link)") }
         if let exit = view.move.exit { return released(exit == .stop ? .stopped : .restarted) }
         if view.configuration.vips.isEmpty { return released(.reconfigured) }
+        if holdsByForce, !view.core.isForced { return released(.quorumRestored) }
+        if !view.roster.votes(view.me) { return reconfigured("was removed from the cluster") }
+        if view.isWitness(view.me) { return reconfigured("became a node that only votes (`votesOnly`)") }
         switch motive {
         case .requested: return released(view.isEvacuated(view.me) ? .evacuated : .requested)
         case .priority: return released(.priority)

@@ -47,14 +47,9 @@ final class PresenceRecorder: Component {
             recordStall(view)
             checkMembers(view)
         case .tick: tendFile(view)
-        case .core(.startAgain): recordEnd(.restarted, view)
-        case .recorded(let event):
-            switch EventKind(rawValue: event.kind) {
-            case .restarted: hasCrashed = true
-            case .stopped: recordEnd(view.move.exit == .stop ? .stopped : .restarted, view)
-            case .vipAcquired: postponeEnd(view)
-            default: break
-            }
+        case .stopped(let exit): recordEnd(exit == .stop ? .stopped : .restarted, view)
+        case .vipAcquired: postponeEnd(view)
+        case .recoveredFromCrash: hasCrashed = true
         default: break
         }
     }

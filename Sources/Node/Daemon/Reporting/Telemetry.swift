@@ -25,6 +25,7 @@ final class Telemetry: Component {
     private let machine: any Machine
     @Output private var state: TelemetryState
     private var losses = Array(repeating: LossMeter(), count: Limits.memberSlotsMax)
+    private var clocks = Array(repeating: ClockWatch(), count: Limits.memberSlotsMax)
     private var processor: ProcessorFact?
     /// A frontend that most clients can't connect to.
     private var shutOut: String?
@@ -82,6 +83,7 @@ final class Telemetry: Component {
             guard let row = rows.first(where: { $0.name.isEmpty }) else { return }
             state.metrics.record([row], from: sender.index, boot: boot, now: view.now)
             let totals = NodeRow(row)
+            compareClock(of: sender, wallMs: Int64(clamping: totals[.wallMs]), view)
             losses[sender.index].record(sent: totals[.datagramsSent], received: gossip.receivedUntilTotals[sender] ?? 0)
             if let (sent, received) = losses[sender.index].latest {
                 announce(.gossipCounted(from: sender, PathRound(sent: sent, received: received)))
@@ -97,6 +99,12 @@ final class Telemetry: Component {
         }
     }
 
+    private func compareClock(of peer: MemberID, wallMs: Int64, _ view: NodeView) {
+        guard wallMs > 0 else { return clocks[peer.index] = ClockWatch() }
+        let mayHaveWaitedInSocket = view.hasStalled(within: .seconds(1)) && view.lastStall >= .seconds(1)
+        if !mayHaveWaitedInSocket { clocks[peer.index].record(offsetMs: wallMs - view.wallMs, now: view.now) }
+    }
+
     override func addMetrics(to row: inout NodeRow, _ view: NodeView) {
         func milliseconds(_ span: Duration?) -> UInt64 { UInt64(max(0, span?.milliseconds ?? 0)) }
         func held(_ holding: RoleHistory.Holding) -> UInt64 {
@@ -108,12 +116,15 @@ final class Telemetry: Component {
         (row[.version], row[.wireVersion], row[.readsProblems]) = (Version.number, UInt64(WireVersion.current), 1)
         (row[.stateIndex], row.stateDigest) = (view.core.appliedIndex, view.core.table.digest)
         row[.shutOut] = view.configuration.frontends.firstIndex { $0.name == shutOut }.map { UInt64($0 + 1) } ?? 0
+        row[.wallMs] = UInt64(clamping: view.wallMs)
         if let processor { row.processor = processor }
     }
 
     override func addFacts(to situation: inout Situation, _ view: NodeView) {
+        var clockFact = ClockFact(node: view.node.id)
         for member in view.members {
             guard let row = view.freshMetrics(of: member) else { continue }
+            clockFact.offsetsMs[view.name(member)] = clocks[member.index].offsetMs
             var (processor, fact) = (row.processor, PeerProblemsFact(node: view.name(member)))
             processor.node = view.name(member)
             situation.facts.append(processor)
@@ -122,6 +133,7 @@ final class Telemetry: Component {
             if frontends.indices.contains(index) { fact.shutOut = frontends[index].name }
             if member != view.me, !fact.reported.isEmpty || fact.shutOut != nil { situation.peerProblems.append(fact) }
         }
+        situation.facts.append(clockFact)
     }
 
     override func addStatus(to report: inout StatusReport, _ view: NodeView) {

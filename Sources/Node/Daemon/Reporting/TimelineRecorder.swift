@@ -33,9 +33,10 @@ final class TimelineRecorder: Component {
     override func step(_ event: NodeEvent, _ view: NodeView) {
         switch event {
         case .core(.log(let note)): recordAgreed(note, view)
-        case .recorded(let event) where event.kind == EventKind.containers.rawValue && view.hasCaughtUp:
-            keep(view.event(.containers, "containers: \(event.text)"))
-        case .recorded(let event) where event.kind == EventKind.stopped.rawValue:
+        case .attributed(let note, let author): recordAuthor(author, of: note, view)
+        case .containersApplied(let summary) where view.hasCaughtUp:
+            keep(view.event(.containers, "containers: \(summary)"))
+        case .stopped:
             for event in outages?.finish() ?? [] { keep(event, isUrgent: true) }
         case .problemsFound(let findings): watchOutages(findings, view)
         case .tick:
@@ -43,7 +44,7 @@ final class TimelineRecorder: Component {
             guard let (watch, records) = watching.take() else { return }
             outages = watch
             if !records.isEmpty { announce(.keep(.events, records, isUrgent: false)) }
-        case .reloadFinished(problem: nil): recordReload(view)
+        case .reloadFinished(problem: nil, let changes): recordReload(changes, view)
         case .secondElapsed: recordRevisions(view)
         default: break
         }
@@ -51,8 +52,9 @@ final class TimelineRecorder: Component {
 
     private func watchOutages(_ findings: Findings, _ view: NodeView) {
         guard let before = outages else { return }
+        let knowsHealth = view.hasQuorum || view.core.isForced
         // A node that has just started has yet to check its servers.
-        let hasClients = view.servesClients && view.hasQuorum && view.uptime > PeerFact.settlingTime
+        let hasClients = view.servesClients && knowsHealth && view.uptime > PeerFact.settlingTime
         let isStarted = watching.start { [nowMs = view.wallMs] in
             var watch = before
             let events = watch.step(findings, hasClients: hasClients, nowMs: nowMs)
@@ -71,8 +73,7 @@ final class TimelineRecorder: Component {
         let kind = EventKind(note.kind)
         var event = view.event(kind, note.text, atMs: note.atMs > 0 ? note.atMs : nil)
         event.backend = note.subject?.backendName ?? ""
-        // The text tells apart the entries of a cluster that was rebuilt.
-        let key = note.entry.map { "entry \($0) \(note.text.cut(toBytes: 40))" }
+        let key = note.journalKey
         switch (kind, note.subject) {
         case (.serverUp, .server(let id)), (.serverDown, .server(let id)):
             let reason = view.core.table[id].flatMap { $0.health == .up || $0.reason.isEmpty ? nil : $0.reason }
@@ -83,10 +84,18 @@ final class TimelineRecorder: Component {
             // Each step replaces the one before.
             guard let deploy = view.core.table.deploys[event.backend] else { return }
             if !deploy.plan.options.note.isEmpty { event.note = ", \"\(deploy.plan.options.note)\"" }
-            keep(event, key: "deploy \(event.backend) \(deploy.id)", rank: note.entry ?? 0)
+            keep(event, key: deploy.journalKey, rank: note.entry ?? 0)
         case (.evacuation, .server), (.names, _): break
         default: if key != nil { keep(event, key: key) }
         }
+    }
+
+    private func recordAuthor(_ author: String, of note: LogEvent, _ view: NodeView) {
+        // A deploy has one row, which names the operator who began it.
+        let deploy = note.subject?.backendName.flatMap { view.core.table.deploys[$0] }
+        guard let key = deploy?.id == note.entry ? deploy?.journalKey : note.journalKey else { return }
+        let record = Journal.Record(author: author, of: key, origin: view.node.id, atMs: view.wallMs)
+        announce(.keep(.events, [record], isUrgent: false))
     }
 
     private func recordRevisions(_ view: NodeView) {
@@ -96,15 +105,14 @@ final class TimelineRecorder: Component {
     }
 
     /// A reload knows more about the changes than the revision does.
-    private func recordReload(_ view: NodeView) {
+    private func recordReload(_ changes: String?, _ view: NodeView) {
         let isNewFile = assign(view.configuration.source.hash, to: &fileHash)
-        guard view.reload.hasChanges, let reload = view.log.events.last(where: { $0.kind == EventKind.reload.rawValue })
-        else { return }
+        guard let changes else { return }
         guard let revision = view.revisions.log?.last, revision.text == fileHash,
             isNewFile || revision.number != lastRevision
-        else { return keep(view.event(.reload, "reloaded the file: \(reload.text)", about: view.node.id)) }
+        else { return keep(view.event(.reload, "reloaded the file: \(changes)", about: view.node.id)) }
         // A node that was away loads several revisions at once.
-        if revision.number - lastRevision <= 1 { keep(revision, changes: reload.text, rank: 1, view) }
+        if revision.number - lastRevision <= 1 { keep(revision, changes: changes, rank: 1, view) }
     }
 
     private func keep(_ revision: Revision, changes: String, rank: UInt64, _ view: NodeView) {
@@ -139,24 +147,11 @@ extension NodeView {
     }
 }
 
-extension KeptEvent {
-    init?(_ record: Journal.Record) { self.init(payload: record.payload, node: record.origin, atMs: record.atMs) }
+extension LogEvent {
+    /// The text tells apart the entries of a cluster that was rebuilt.
+    fileprivate var journalKey: String? { entry.map { "entry \($0) \(text.cut(toBytes: 40))" } }
+}
 
-    func record(key: String?, rank: UInt64 = 0) -> Journal.Record {
-        Journal.Record(
-            key: key ?? "\(node) \(atMs) \(kind.rawValue) \((subject.isEmpty ? text : subject).cut(toBytes: 200))",
-            rank: rank, origin: node, atMs: atMs, groups: [family.rawValue, subject.isEmpty ? backend : subject],
-            payload: payload)
-    }
-
-    /// The start and the end of something share their room, so that both are dropped at about the same time.
-    private var family: EventKind {
-        switch kind {
-        case .serverUp: .serverDown
-        case .nodeUp: .nodeDown
-        case .problemOver: .problem
-        case .vipReleased: .vipAcquired
-        default: kind
-        }
-    }
+extension Deploy {
+    fileprivate var journalKey: String { "deploy \(plan.backend) \(id)" }
 }

@@ -74,7 +74,7 @@ final class Revisions: Component {
             guard query.sender == .follower, case .asking(let awaited) = phase else { return }
             if case .success(.progress(let progress)) = result { input.peerProgress?.append(progress) }
             if awaited > 1 { phase = .asking(awaited: awaited - 1) } else { reconcile(view) }
-        case .reloadFinished(let problem):
+        case .reloadFinished(let problem, _):
             needsPass = true
             finishReload(problem, view)
         case .tick: tick(view)

@@ -23,6 +23,8 @@ struct ServerState {
     var held = HeldServers()
     /// Replaces the agreed state while this node is forced to own the VIP.
     var forced: ForcedTable?
+    /// Replaces it from the start until the core applies its log.
+    var stored: StoredDrains?
     /// The workers have been sent every change.
     var isPublished = false
     var candidate: Candidate?
@@ -75,7 +77,9 @@ final class Servers: Component {
     override func deadline(now: Instant) -> Instant? { unpublished == .entries ? publishAt : nil }
 
     override func step(_ event: NodeEvent, _ view: NodeView) {
+        if let stored = state.stored, view.core.appliedIndex > stored.snapshotIndex { use(stored: nil, view) }
         switch event {
+        case .started: use(stored: StoredDrains(view.core), view)
         case .tick:
             if view.core.isForced != (state.forced != nil) { rebuild(view) }
             if state.candidate != nil, let servers = canaryTask.take() { adopt(servers) }
@@ -137,6 +141,14 @@ final class Servers: Component {
         let inputs = inputs(view)
         let rebuilt = state.site.refresh(backends, of: view.configuration, inputs)
         recordEndedStates(of: state.list.endedStates(among: former))
+        noteChange(.list, of: backends + rebuilt)
+    }
+
+    private func use(stored: StoredDrains?, _ view: NodeView) {
+        guard let backends = (stored ?? state.stored)?.backends.sorted() else { return }
+        state.stored = stored
+        let inputs = inputs(view)
+        let rebuilt = state.site.refresh(backends, of: view.configuration, inputs)
         noteChange(.list, of: backends + rebuilt)
     }
 
@@ -337,7 +349,8 @@ final class Servers: Component {
 extension NodeView {
     func serverInputs(checks: Prober.Views) -> ServerInputs {
         ServerInputs(
-            table: servers.forced?.table ?? core.table, names: names, checks: checks, revision: servers.revision)
+            table: servers.forced?.table ?? servers.stored?.table ?? core.table, names: names, checks: checks,
+            revision: servers.revision)
     }
 }
 

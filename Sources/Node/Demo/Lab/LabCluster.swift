@@ -381,10 +381,10 @@ final class LabCluster {
         return LabLoad(process: process, log: "\(log).requests")
     }
 
-    /// Stops a client with SIGINT, and returns all its results.
+    /// Stops a client with SIGINT, waits for its open requests, and returns all its results.
     func stop(_ load: LabLoad) throws -> [LoadResult] {
         lab.signal(load.process, SIGINT, group: false)
-        _ = try lab.waitForEnd(load.process, seconds: 10)
+        _ = try lab.waitForEnd(load.process, seconds: 60)
         return load.results()
     }
 

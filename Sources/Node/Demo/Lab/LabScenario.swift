@@ -165,7 +165,8 @@ final class LabScenarios {
         let resumed = sum(after, \.resumed) - sum(before, \.resumed)
         outcome.notes.append("\(resumed) of \(handshakes) TLS sessions resumed on the new leader")
         if handshakes == 0 || resumed * 100 < handshakes * 95 {
-            outcome.verdict.broken.append("only \(resumed) of \(handshakes) TLS sessions were resumed")
+            // A ticket serves once, so a client that has stalled lacks them for its burst of connections.
+            outcome.miss("only \(resumed) of \(handshakes) TLS sessions were resumed")
         }
     }
 

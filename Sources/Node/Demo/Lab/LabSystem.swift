@@ -224,11 +224,12 @@ enum LabSystem {
         return pid
     }
 
-    /// A minimal environment, so that the user's TRIAD_… variables don't reach the lab's nodes.
+    /// A minimal environment, so that the user's TRIAD_… variables, except the number of workers, don't reach the
+    /// lab's nodes.
     private static var childEnvironment: [String] {
         // Times that `ip -ts` prints are read back as UTC.
         var environment = ["PATH=\(searchPath)", "TZ=UTC", "LANG=C.UTF-8"]
-        for name in ["HOME", "LD_LIBRARY_PATH", "TERM"] {
+        for name in ["HOME", "LD_LIBRARY_PATH", "TERM", "TRIAD_WORKERS"] {
             if let value = getenv(name) { environment.append("\(name)=\(String(cString: value))") }
         }
         return environment

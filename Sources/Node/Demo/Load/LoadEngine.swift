@@ -1,5 +1,5 @@
 // LoadEngine: sends requests at a constant rate and records each outcome. It is open-loop: start times depend only on
-// the rate, never on earlier responses.
+// the rate, never on earlier responses. `LoadClock` deals with stalls of this client.
 //
 // One thread, one reactor; nothing blocks. Every request ends with a response, a failure or a timeout.
 //
@@ -59,10 +59,9 @@ struct LoadEngine: ~Copyable {
         var channel = Channel.none
         var generation: UInt32 = 0
         var state = State.free
-        /// The current request's number, start time and deadline.
+        /// The current request's number and start time.
         var request = -1
         var start: UInt64 = 0
-        var deadline: UInt64 = 0
         var served = 0
         var isSecondTry = false
         var input: [UInt8] = []
@@ -70,6 +69,7 @@ struct LoadEngine: ~Copyable {
     }
 
     private struct Deadline {
+        /// In `LoadClock.runningTime`.
         var at: UInt64
         var slot: Int
         var request: Int
@@ -86,6 +86,7 @@ struct LoadEngine: ~Copyable {
     private var idle: [(slot: Int, generation: UInt32)] = []
     private var open = 0
     private var active = 0
+    private var clock = LoadClock(begin: 0, intervalNs: 0)
     private var deadlines: [Deadline] = []
     private var deadlinesFirst = 0
     private let connector: LoadConnector
@@ -100,7 +101,8 @@ struct LoadEngine: ~Copyable {
         let fields = [("User-Agent", "triad-load"), ("Accept", "*/*")]
         requestBytes = clientRequest(options.path, host: options.host, fields, closes: options.usesNewConnections)
         let connector = try LoadConnector(isSecure: options.isSecure, serverName: options.serverName)
-        let reactor = try Reactor()
+        // One wait returns all events, so that no request expires while its response is unread.
+        let reactor = try Reactor(eventsMax: LoadOptions.Limit.connections + 1)
         let signals = (try? SignalDescriptor.open([SIGINT, SIGTERM])) ?? -1
         try reactor.registerForReading(signals, Token(kind: Kind.signal, slot: 0))
         var log: Int32 = -1
@@ -123,37 +125,33 @@ struct LoadEngine: ~Copyable {
         let end = options.seconds.map { begin + UInt64($0 * 1e9) } ?? .max
         let total =
             options.isClosedLoop ? Int.max : options.seconds.map { Int(($0 * options.rate).rounded()) } ?? Int.max
-        var started = 0
+        clock = LoadClock(begin: begin, intervalNs: options.intervalNs)
         var reports = 1
         var isStopping = false
         while true {
             let now = System.bootNanoseconds()
-            while options.isClosedLoop, !isStopping, started < total, active < options.connections {
-                start(request: started)
-                started += 1
+            while options.isClosedLoop, !isStopping, active < options.connections { startRequest() }
+            while !isStopping, !options.isClosedLoop, clock.started < total, clock.nextStart <= now {
+                metrics.lagMax = max(metrics.lagMax, now - clock.scheduledStart)
+                startRequest()
             }
-            var due = begin + UInt64(Double(started) * options.intervalNs)
-            while !isStopping, !options.isClosedLoop, started < total, due <= now {
-                metrics.lagMax = max(metrics.lagMax, now - due)
-                start(request: started)
-                started += 1
-                due = begin + UInt64(Double(started) * options.intervalNs)
-            }
-            expire(now)
             if now >= begin + UInt64(reports) * 1_000_000_000 {
                 report(line(second: reports))
                 reports += 1
             }
             flushLog()
-            let isEnding = isStopping || started == total || (options.isClosedLoop && now >= end)
+            let isEnding = isStopping || clock.started == total || (options.isClosedLoop && now >= end)
             if isEnding { isStopping = true }
             if isEnding, active == 0 {
                 if !second.isEmpty || !secondFailures.isEmpty { report(line(second: reports)) }
                 return
             }
             var wake = begin + UInt64(reports) * 1_000_000_000
-            if !isEnding, !options.isClosedLoop { wake = min(wake, due) }
-            if deadlinesFirst < deadlines.count { wake = min(wake, deadlines[deadlinesFirst].at) }
+            if !isEnding, !options.isClosedLoop { wake = min(wake, clock.nextStart) }
+            let polledAt = clock.runningTime(now: System.bootNanoseconds())
+            if deadlinesFirst < deadlines.count {
+                wake = min(wake, now + min(deadlines[deadlinesFirst].at -| polledAt, LoadClock.pollNs))
+            }
             let count = reactor.wait(timeoutMs: wake > now ? Int32((wake - now + 999_999) / 1_000_000) : 0)
             for index in 0..<count {
                 let (token, readiness) = reactor.event(at: index)
@@ -164,6 +162,7 @@ struct LoadEngine: ~Copyable {
                     handle(token.slot, readiness)
                 }
             }
+            expire(polledAt)
         }
     }
 
@@ -178,8 +177,10 @@ struct LoadEngine: ~Copyable {
 
     // MARK: request lifecycle
 
-    private mutating func start(request: Int) {
+    private mutating func startRequest() {
         let now = System.bootNanoseconds()
+        let request = clock.started
+        clock.countStart(now: now)
         active += 1
         let slot: Int
         if !options.usesNewConnections, open >= options.connections, let used = acquireIdle() {
@@ -194,10 +195,10 @@ struct LoadEngine: ~Copyable {
         }
         connections[slot].request = request
         connections[slot].start = now
-        connections[slot].deadline = now + UInt64(options.timeoutMs) * 1_000_000
         connections[slot].isSecondTry = false
         connections[slot].response = LoadResponse()
-        deadlines.append(Deadline(at: connections[slot].deadline, slot: slot, request: request))
+        let deadline = clock.runningTime(now: now) + UInt64(options.timeoutMs) * 1_000_000
+        deadlines.append(Deadline(at: deadline, slot: slot, request: request))
         if connections[slot].state == .idle {
             connections[slot].state = .waiting
             send(slot)

@@ -57,6 +57,12 @@ struct LoadResult: Equatable, Sendable {
     var outcome: LoadOutcome
     var who: String?
 
+    /// A visitor notices a longer wait.
+    static let promptNs: UInt64 = 250_000_000
+
+    /// The request succeeded, but not promptly.
+    var isDelayed: Bool { outcome.isSuccess && end - start > Self.promptNs }
+
     /// `START END OUTCOME WHO`, as `--log` writes it.
     var line: String { "\(start) \(end) \(outcome.name) \(who ?? "-")\n" }
 
@@ -169,6 +175,7 @@ struct LoadOutages: Sendable {
 struct LoadMetrics: Sendable {
     private(set) var requests = 0
     private(set) var failed = 0
+    private(set) var delayed = 0
     private(set) var reconnected = 0
     /// Idle connections that the peer closed without notice.
     var dropped = 0
@@ -196,6 +203,7 @@ struct LoadMetrics: Sendable {
         if result.outcome.isSuccess {
             latencies.add((result.end - result.start) / 1000)
             Self.count(result.who ?? "?", in: &servers)
+            if result.isDelayed { delayed += 1 }
             if result.outcome == .reconnected { reconnected += 1 }
             if let last = lastSuccess, result.end > last {
                 longestWithoutSuccess = max(longestWithoutSuccess, result.end - last)
@@ -243,6 +251,10 @@ struct LoadMetrics: Sendable {
             requests == failed
             ? "latency: unknown, because no request succeeded\n"
             : "latency: p50 \(latency(0.5)), p99 \(latency(0.99)), max \(Self.milliseconds(latencies.maximum * 1000))\n"
+        if delayed > 0 {
+            let slowest = Self.milliseconds(latencies.maximum * 1000)
+            text += "delayed: \(delayed) took over \(Self.milliseconds(LoadResult.promptNs)), the slowest \(slowest)\n"
+        }
         if handshakes > 0 { text += "TLS: \(handshakes) handshakes, \(resumed) of them resumed\n" }
         for outage in outages.all {
             let length = Self.milliseconds((outage.end ?? now) - outage.start)

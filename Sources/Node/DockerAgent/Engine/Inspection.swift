@@ -28,6 +28,8 @@ struct Inspection: Sendable, Equatable {
         let address: SocketAddress
         /// Where the server listens. It differs from `address` for a published port.
         let server: SocketAddress
+        /// `docker.avoidLoopback` is set, but the connection still comes from the address that it goes to.
+        var looksLocal = false
         var needsRelay = true
         /// In a shared network stack: the inodes of the container's listening sockets.
         var sockets: Set<UInt32> = []
@@ -241,6 +243,13 @@ struct Inspection: Sendable, Equatable {
             + "add a bridge network, and name it in traefik.docker.network"
     }
 
+    /// A warning for a container that is reached although the operator doesn't want it to trust Triad as a local client.
+    var caution: String? {
+        guard container.finding == .usable, accepted.values.contains(where: \.looksLocal) else { return nil }
+        return "warning: on the host's network it sees its own address as the client's, so a rule such as Apache's "
+            + "`Require local` admits everyone; remove such rules, or give it a bridge network"
+    }
+
     /// The ways to a port, the best first.
     /// - Parameters:
     ///   - bound: the host's addresses at which a port has listeners.
@@ -252,14 +261,15 @@ struct Inspection: Sendable, Equatable {
         let host = settings.host
         var own = container.usesHostNetwork ? Array([[host], Self.loopback, bound(port)].joined()) : run.addresses
         // A connection to one of the host's own addresses also comes from that address.
-        if container.usesHostNetwork, settings.avoidsLoopback {
-            own = Array([bridges(), own].joined()).filter { !$0.isLoopback }
-        }
+        let looksLocal = container.usesHostNetwork && settings.avoidsLoopback
+        if looksLocal { own = Array([bridges(), own].joined()).filter { !$0.isLoopback } }
         func forwarded(_ address: SocketAddress) -> Target {
             let outer = address.isAny && address.isIPv6 == host.isIPv6 ? host.at(address.port) : address
             return Target(address: outer, server: own.first?.at(port) ?? outer)
         }
-        var all = (isRootless ? [] : own).map { Target(address: $0.at(port), server: $0.at(port)) }
+        var all = (isRootless ? [] : own).map {
+            Target(address: $0.at(port), server: $0.at(port), looksLocal: looksLocal)
+        }
         for var target in run.published[port, default: []].map(forwarded) {
             // Only the relay would notice that a port of a shared network stack has changed hands.
             target.needsRelay =

@@ -182,12 +182,10 @@ struct SwitchCheck {
 
     /// Reads a file whose keys and credentials needn't exist yet.
     static func reader(of path: String) -> ConfigurationReader {
-        var reader = ConfigurationReader(file: path) {
+        ConfigurationReader(file: path, for: .start) {
             ["TRIAD_GOSSIP_KEY", "TRIAD_TOKEN"].contains($0)
                 ? Base64.encode(RandomKey.bytes()) : Environment.variable($0)
         }
-        reader.allowsBadDNSCredentials = true
-        return reader
     }
 
     private static func json(_ containers: [ContainerStatus], _ losses: [SwitchLoss]) -> String {

@@ -64,6 +64,9 @@ package enum FenceLines {
         return "\(network)/\(vip.prefix) dev \(vip.interface) metric \(subnetMetric)"
     }
 
+    /// The priority of the policy rule that selects the table of `vip.routes`.
+    package static let routesPriority: UInt32 = 8401
+
     /// Adds the routes of `vip.routes`. IPv4 routes apply only to packets from the VIP: they are in a separate table,
     /// which is consulted after all main routes except the default route. One `ip` process accepts rules for IPv4 only,
     /// so IPv6 routes go into the main table with a high metric.
@@ -75,7 +78,10 @@ package enum FenceLines {
             }
         }
         let rule = "rule add from \(vip.address.host)"
-        let rules = ["\(rule) lookup main suppress_prefixlength 0 pref 8400", "\(rule) lookup \(table(vip)) pref 8401"]
+        let rules = [
+            "\(rule) lookup main suppress_prefixlength 0 pref 8400",
+            "\(rule) lookup \(table(vip)) pref \(routesPriority)",
+        ]
         return rules
             + vip.routes.map { "\(replace($0, vip)) table \(table(vip))" + ($0.metric.map { " metric \($0)" } ?? "") }
     }
@@ -84,7 +90,7 @@ package enum FenceLines {
     static func clearRoutes(of vip: FenceAddress) -> [String] {
         if vip.address.isIPv6 { return [] }
         let rule = "rule del from \(vip.address.host)"
-        return ["\(rule) pref 8400", "\(rule) pref 8401", "route flush table \(table(vip))"]
+        return ["\(rule) pref 8400", "\(rule) pref \(routesPriority)", "route flush table \(table(vip))"]
     }
 
     private static func replace(_ route: FenceRoute, _ vip: FenceAddress) -> String {

@@ -118,6 +118,8 @@ struct FlowMirror: Sendable {
     /// As the owner: when it took over, or last received a flow from its predecessor.
     private var inheritedAt: Instant
     private var isFit = false
+    /// `isFit` when this node last knew an owner.
+    private var wasFit = false
     private var nextReport: Instant
     private var effects: [Effect] = []
     private var nextIndex = 0
@@ -277,7 +279,7 @@ struct FlowMirror: Sendable {
         } else if role == .standby, theirs < term, owner.member != sender {
             return false
         }
-        streamCount += 1
+        streamCount &+= 1
         stream = Stream(number: streamCount, sender: sender, boot: boot, term: theirs, lastContactAt: now)
         sweep = 0..<0
         return true
@@ -331,10 +333,12 @@ struct FlowMirror: Sendable {
 
     private mutating func updateFitness(now: Instant) {
         let waited = owner.since.duration(to: now)
+        defer { if role != .standby || owner.member != nil { wasFit = isFit } }
         guard role == .standby else { return isFit = true }
         guard let member = owner.member else {
-            // Without an owner no flows begin, and the best-informed node must be able to take over.
-            isFit = isFit || waited > Timing.report && ranking(now: now).better.isEmpty
+            // Without an owner no flows begin, and the best-informed node must be able to take over. A node that is cut off
+            // takes itself for that, until it hears the others again.
+            isFit = wasFit || waited > Timing.report && ranking(now: now).better.isEmpty
             if isFit, syncedAt != nil { syncedAt = now }
             return
         }

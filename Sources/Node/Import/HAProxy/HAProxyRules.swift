@@ -216,7 +216,8 @@ struct HAProxyRules {
         if let edited = action.editedHeader, earlier.contains(where: { $0.name.lowercased() == edited }) {
             slips.append("only the server's own values are edited, not those that earlier lines set or add")
         }
-        if !isWidened, condition.isWiderInRefusals, action.members.first == HAProxyAction.refused {
+        let ignoresCase = [HAProxyAction.refused, "answer: 404"].contains(action.members.first)
+        if !isWidened, condition.isWiderInRefusals, ignoresCase {
             isWidened = true
             slips.append(
                 "this and later deny rules ignore case and a trailing slash: denying /a also denies /A/, "

@@ -148,16 +148,18 @@ package struct Examiner: Sendable {
     private mutating func judgeCertificates(of effective: Configuration) throws {
         let regressions = node.configuration.certificateRegressions(in: effective, now: Int(node.wallMs / 1_000))
         if !proposal.isAtOnce, !isRollback {
-            if let faulty = regressions.first(where: { $0.kind != .doubtful }) {
+            if let faulty = regressions.first(where: { $0.kind == .served || $0.kind == .heldBack }) {
                 throw ChangeError(description: faulty.text)
             }
-            if let doubtful = regressions.first, !proposal.hasConsent {
+            if let doubtful = regressions.first(where: { $0.kind == .doubtful }), !proposal.hasConsent {
                 throw ChangeError(description: "\(doubtful.text), or add --yes if this one is trusted")
             }
         }
         let kept = "the last good certificate stays in use"
-        findings.warnings += regressions.prefix(5).map { $0.kind == .heldBack ? "\(kept): \($0.text)" : $0.text }
-        if let problem = effective.source.certificateProblem { findings.warnings.append("\(kept): \(problem)") }
+        // Other changes have a plan, which names older certificates.
+        let shown = regressions.filter { $0.kind != .older || proposal.isAtOnce || isRollback }
+        findings.warnings += shown.prefix(5).map { $0.kind == .heldBack ? "\(kept): \($0.text)" : $0.text }
+        if let problem = effective.source.heldBack.problem { findings.warnings.append("\(kept): \(problem)") }
     }
 
     // MARK: Servers and VIPs

@@ -65,11 +65,8 @@ package struct FileChanges: Sendable, Equatable {
     func preview<Value>(
         _ text: [UInt8], of file: NodeFile, _ body: (Result<Configuration, ConfigurationProblems>) throws -> Value
     ) throws -> Value {
-        var reader = ConfigurationReader(file: file.usual) { Environment.variable($0) }
-        // A damaged list that comes with the change is an error.
         let written = Set(paths.map { Disk.target(of: Disk.absolute("\(file.folder)/\($0)")) })
-        reader.allowsLastGoodList = { !written.contains(Disk.target(of: Disk.absolute($0))) }
-        reader.certificatesInUse = file.certificatesInUse
+        var reader = file.reader(for: .revision(writes: written))
         if byPath.isEmpty { return try body(reader.read(text)) }
         let (home, copy) = (Disk.absolute(file.folder), "\(file.history.folder)/\(UInt32.random(in: 1...UInt32.max))")
         defer { Self.removeTree(copy) }

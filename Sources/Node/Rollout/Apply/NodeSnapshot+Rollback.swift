@@ -2,7 +2,7 @@
 // consent. These functions block.
 //
 // A rollback undoes changes of the file, and a deploy isn't one. So a backend whose deploy it would undo keeps its present
-// `servers`, unless the operator passes --overwrite.
+// `servers`, unless leaving them is a repair or the operator passes --overwrite.
 
 import Gossip
 import NodeConfiguration
@@ -14,7 +14,8 @@ extension NodeSnapshot {
     func keepingDeployedServers(in text: [UInt8], _ proposal: Proposal) throws -> [UInt8] {
         // The examination reports why a configuration can't be loaded.
         guard !agreed.deploys.all.isEmpty, let target = try? load(text, proposal) else { return text }
-        return try target.text(keepingDeployedServersOf: configuration, agreed)
+        return try target.text(
+            keepingDeployedServersOf: configuration, agreed, reachesAny: inspectors.machine.reachesAny)
     }
 
     /// - Parameters:
@@ -35,21 +36,23 @@ extension NodeSnapshot {
         let running = agreed.deploys.all.filter(\.isRunning).map(\.plan).filter { plan in
             new.backends.contains { $0.name == plan.backend && $0.serversDigest != plan.fileDigest }
         }
-        let replaced = Set(running.map(\.backend) + new.undoneDeploys(of: configuration, agreed).map(\.backend))
+        let undone = new.undoneDeploys(of: configuration, agreed).filter(\.isServing)
+        let replaced = Set(running.map(\.backend) + undone.map(\.backend))
         if !replaced.isEmpty, !isForced { throw Self.refusal(of: target, replacing: replaced.sorted()) }
-        guard proposal.text != target.text else { return [] }
-
-        let original = try load(try content(target.text, .text, from: target.node), proposal)
-        let kept = original.undoneDeploys(of: configuration, agreed)
-        let hasEffect = changesFiles || TextDifference.changesSettings(from: configuration.source.text, to: text)
-        guard hasEffect || isForced else { throw Self.refusal(of: target, replacing: kept.map(\.backend)) }
-        return kept.map { change in
-            let isDown = !change.before.contains { $0.isEligible && $0.health == .up }
-            let next =
-                isDown
-                ? ", and none of them is up; `triad rollback \(target.number) --overwrite` returns to the revision's servers"
-                : "; `triad deploy \(change.backend) --back` undoes a deploy"
-            return "backend \(change.backend) keeps its deployed servers\(next)"
+        var kept: [String] = []
+        if proposal.text != target.text {
+            let original = try load(try content(target.text, .text, from: target.node), proposal)
+            kept = zip(original.backends, new.backends).filter { $0.serversDigest != $1.serversDigest }.map(\.0.name)
+            let hasEffect = changesFiles || TextDifference.changesSettings(from: configuration.source.text, to: text)
+            guard hasEffect || isForced else { throw Self.refusal(of: target, replacing: kept) }
+        }
+        let after = ServerList(configuration: new, table: agreed.following(new))
+        return zip(after.names, after.backends).compactMap { name, servers in
+            // The operator may expect a rollback to end the outage of a deploy that no file has recorded.
+            let isFailingDeploy = servers.contains { $0.origin == .deploy } && !servers.areServing
+            guard kept.contains(name) || isFailingDeploy else { return nil }
+            let state = servers.areServing ? "" : ", although none of them serves clients"
+            return "backend \(name) keeps its deployed servers\(state); `triad deploy \(name) --back` undoes a deploy"
         }
     }
 
@@ -69,8 +72,10 @@ extension Configuration {
     }
 
     /// This configuration's text, in which each backend whose deploy it would undo has the `servers` of `used`.
-    func text(keepingDeployedServersOf used: Configuration, _ table: BackendTable) throws -> [UInt8] {
-        let undone = undoneDeploys(of: used, table)
+    func text(
+        keepingDeployedServersOf used: Configuration, _ table: BackendTable, reachesAny: ([SocketAddress]) -> Bool
+    ) throws -> [UInt8] {
+        let undone = undoneDeploys(of: used, table).filter { !$0.isRepair(reachesAny: reachesAny) }
         if undone.isEmpty { return source.text }
         var editor = try JSON5Editor(SavedText.decode(source.text))
         let present = try JSON5Editor(SavedText.decode(used.source.text))

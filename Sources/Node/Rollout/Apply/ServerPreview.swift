@@ -41,8 +41,8 @@ package struct ServerPreview: Sendable {
     private let changes: [ServerChange]
     /// By backend: `Deploy.rejected`.
     private let rejected: [String: [String]]
-    /// By backend: `ServerChange.relisted`. Only a reload has no plan that asks about these.
-    private let relisted: [String: [String]]
+    /// The backends that would return to servers that a deploy has replaced.
+    private let returning: Set<String>
     /// The backends that are judged.
     private let judged: Set<String>
     private let label: String
@@ -59,9 +59,7 @@ package struct ServerPreview: Sendable {
         after = ServerList(configuration: new, table: kept.relocated(from: old, to: new).following(new))
         changes = ServerChange.all(from: old, before, to: new, after)
         rejected = Dictionary(table.deploys.all.map { ($0.plan.backend, $0.rejected) }) { first, _ in first }
-        relisted = Dictionary(
-            (scope == .overridden ? changes : []).map { ($0.backend, $0.relisted(table)) }
-        ) { first, _ in first }
+        returning = Set(changes.filter { !$0.before.isEmpty && !$0.relisted(table).isEmpty }.map(\.backend))
         let moved = changes.filter { $0.lost.contains(where: \.isUp) }.filter { change in
             scope != .overridden
                 || change.before.contains {
@@ -199,14 +197,22 @@ package struct ServerPreview: Sendable {
         }
         var reasons = failures(of: servers, in: name, isEmpty: isEmpty)
         if reasons.isEmpty { reasons = change.flatMap(stoppedReplacement).map { [$0] } ?? [] }
-        if !reasons.isEmpty {
-            let isEvacuated = servers.contains { $0.evacuatedWith != nil }
-            let step = isEvacuated && isOutage ? "Run `triad restore` first" : "Start or fix these servers first"
-            return Harm(isOutage: isOutage, reasons: reasons, remedy: "\(step), or correct the file\(keeping)")
-        }
-        guard let returning = relisted[name], !returning.isEmpty else { return nil }
-        let reason = "backend \(name) would return to \(returning.listed(atMost: 3)), which a deploy has replaced"
-        return Harm(isOutage: false, reasons: [reason], remedy: "Use `triad deploy` to return to them\(keeping)")
+        if reasons.isEmpty { return isOutage ? change.flatMap(futileReturn) : nil }
+        let isEvacuated = servers.contains { $0.evacuatedWith != nil }
+        let step = isEvacuated && isOutage ? "Run `triad restore` first" : "Start or fix these servers first"
+        return Harm(isOutage: isOutage, reasons: reasons, remedy: "\(step), or correct the file\(keeping)")
+    }
+
+    /// The deployed servers may only be restarting. After a return to stopped ones, their outage would last.
+    private func futileReturn(_ change: ServerChange) -> Harm? {
+        let stopped = change.gained.filter { view(of: $0)?.verdict == .down }.prefix(3).map(describe)
+        guard returning.contains(change.backend), !stopped.isEmpty else { return nil }
+        let reason =
+            "backend \(change.backend) would return to stopped servers, which a deploy has replaced: "
+            + stopped.joined(separator: "; ")
+        return Harm(
+            isOutage: false, reasons: [reason],
+            remedy: "Start or fix these servers first, or correct the file; \(change.remedy)")
     }
 
     /// A server that the change removes from a judged backend passes this node's own check.

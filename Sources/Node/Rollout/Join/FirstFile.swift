@@ -1,6 +1,7 @@
 // FirstFile: the initial configuration of a cluster: short, commented, and meant to be edited.
 
 import Glibc
+import NodeConfiguration
 import NodeSupport
 import Proxy
 
@@ -118,6 +119,8 @@ package struct FirstFile {
             \(nodes)  ],
             \(vip)  gossip: { keyFile: "gossip.key" },
               status: { \(statusPort.map { "port: \($0), " } ?? "")tokenFile: "admin.token" },
+              // Tells you by mail or chat when a problem begins or ends: see `triad manual alerts`.
+              // \(Configuration.AlertsSection.example),
             \(keys)\(containers ?? servers.map(Self.balancing) ?? Self.checks)
             }
 

@@ -232,11 +232,12 @@ package struct JoinServer: Sendable {
         let keys = configuration.gossip.keys.map { Base64.encode($0) + "\n" }.joined()
         var secrets = [(name: json["gossip"]["keyFile"].text, bytes: Array(keys.utf8))]
         let tokens = [json["status"]["tokenFile"]] + json["status"]["tokens"].elements.map { $0["file"] }
-        // The operator provides DNS credentials that are in another directory.
-        let dns = [json["acme"]["dns"]["credentialsFile"]].compactMap(\.text).filter {
+        // The operator provides credentials that are in another directory.
+        let credentials = [json["acme"]["dns"]["credentialsFile"], json["alerts"]["urlsFile"]].compactMap(\.text).filter
+        {
             CarriedFiles.isPath(String($0.trimmingPrefix("\(snapshot.file.folder)/")))
         }
-        for name in tokens.compactMap(\.text) + dns {
+        for name in tokens.compactMap(\.text) + credentials {
             let path = ConfigurationReader(file: configuration.file) { _ in nil }.resolve(name)
             secrets.append((name, try Disk().read(path, limit: 64 << 10)))
         }

@@ -17,7 +17,7 @@ extension Comparison {
         if relisted.isEmpty { return nil }
         let text =
             "backend \(change.backend) would return to \(relisted.listed(atMost: 4)), which a deploy has replaced; "
-        return Plan.Change(kind: .deploy, text: text + change.remedy, isDisruptive: true)
+        return Plan.Change(kind: .deploy, text: text + change.remedy, isDisruptive: change.isServing)
     }
 
     private func staleStateChanges(_ table: BackendTable) -> [Plan.Change] {
@@ -54,8 +54,10 @@ extension Comparison {
             if deploy.isRunning, after.serversDigest != deploy.plan.fileDigest {
                 return change("; its changed `servers` may replace these after the deploy", isDisruptive: true)
             }
-            if servers.contains(where: { $0.backend == name && $0.replacesDeployed }) {
-                return change("; its changed `servers` would replace these as soon as they are up", isDisruptive: true)
+            if let replacement = servers.first(where: { $0.backend == name && $0.replacesDeployed }) {
+                return change(
+                    "; its changed `servers` would replace these as soon as they are up",
+                    isDisruptive: replacement.isServing)
             }
             let remains = deploy.isRunning || following?.deploys[name]?.overridesFile == true
             return change(

@@ -153,6 +153,21 @@ extension Comparison {
         return [Plan.Change(kind: .adminToken, text: text, isDisruptive: after == nil)]
     }
 
+    /// No client notices this, but `triad rollback` can't undo it.
+    var requestLogChanges: [Plan.Change] {
+        let (before, after) = (old.configuration.log, new.configuration.log)
+        guard before.keepsRequests, let kept = before.keep else { return [] }
+        let text: String
+        if !after.keepsRequests || after.keep == nil {
+            text = "the failed requests that are saved on disk would be deleted"
+        } else if let keep = after.keep, keep < kept {
+            text = "saved requests that are older than the new log.keep would be deleted"
+        } else {
+            return []
+        }
+        return [Plan.Change(kind: .setting, text: text)]
+    }
+
     /// The nodes that would join or leave the cluster.
     var memberChanges: [Plan.Change] {
         let (before, after) = (Set(old.configuration.nodes.map(\.id)), Set(new.configuration.nodes.map(\.id)))

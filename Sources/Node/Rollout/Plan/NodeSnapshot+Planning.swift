@@ -31,6 +31,8 @@ extension NodeSnapshot {
                 return Plan.Change(text, can: Impact.altersGuard)
             } + Self.edits(findings), outdated: findings.filter(\.value.isFromEarlierVersion).keys.sorted())
         plan.notes += missing
+        let regressions = configuration.certificateRegressions(in: new, now: Int(wallMs / 1_000))
+        plan.warnings += regressions.filter { $0.kind == .older }.map(\.text.printable)
         return plan
     }
 

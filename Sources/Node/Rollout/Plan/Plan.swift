@@ -43,7 +43,7 @@ package struct Plan: Sendable {
     /// Every key that differs, whatever the samples show.
     private(set) var keys: [KeyChange] = []
     /// The warnings of `triad check` that only the new configuration has.
-    private(set) var warnings: [String] = []
+    var warnings: [String] = []
     /// Notes on effects of this change that the plan can't predict.
     var notes: [String] = []
     /// The estimated number of requests and TCP connections that the samples represent.
@@ -76,6 +76,7 @@ package struct Plan: Sendable {
         changes = tally.changes + samples.flatMap { comparison.rateLimitChanges(in: $0, total: tally.total) }
         changes.sort { $0.share != $1.share ? $0.share > $1.share : $0.text < $1.text }
         changes += comparison.adminChanges + comparison.memberChanges + comparison.containerChanges
+        changes += comparison.requestLogChanges
         changes +=
             comparison.unusedListenerChanges(tally.localAddresses) + comparison.serverChanges(table)
             + comparison.evacuationChanges(table) + comparison.selectionChanges(table)

@@ -75,8 +75,16 @@ struct ServerChange: Sendable {
             .sorted()
     }
 
+    var isServing: Bool { before.areServing }
+
     /// The change removes deployed servers that the file doesn't list, or brings back servers that a deploy has replaced.
     func undoesDeploy(_ table: BackendTable) -> Bool { replacesDeployed || !relisted(table).isEmpty }
+
+    /// Whether the change leaves servers that serve nobody for others that may work.
+    /// - Parameter reachesAny: tells whether one of the servers is running.
+    func isRepair(reachesAny: ([SocketAddress]) -> Bool) -> Bool {
+        !isServing && (!pendingNames.isEmpty || reachesAny(gained.filter { !$0.isBackup }.map(\.address)))
+    }
 
     var keepsAddresses: Bool { Set(before.map(\.address)) == Set(after.map(\.address)) }
 
@@ -126,6 +134,9 @@ extension ActiveServer {
 }
 
 extension [ActiveServer] {
+    /// One of them serves clients, or hasn't been checked yet. A backup server is usually a maintenance page.
+    var areServing: Bool { contains { $0.isEligible && !$0.isBackup && $0.health != .down } }
+
     /// The servers whose addresses the others lack.
     func absent(from others: [ActiveServer]) -> [ActiveServer] {
         let addresses = Set(others.map(\.address))

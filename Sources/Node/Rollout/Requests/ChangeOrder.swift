@@ -45,11 +45,9 @@ package struct ChangeOrder: Sendable {
 }
 
 extension ChangeOrder {
-    /// For example `anna (10.0.0.9)`.
     static func author(_ fields: inout AdminFields, _ client: AdminClient) throws(AdminRequest.ParseError) -> String {
         let name = (try fields.text("from") ?? "").printable
-        let author = client.address.isEmpty ? name : "\(name.isEmpty ? "an operator" : name) (\(client.address))"
-        return String(author.cut(toBytes: Revision.Limit.fromBytes))
+        return String(RequestOrigin.author(name, at: client.address).cut(toBytes: Revision.Limit.fromBytes))
     }
 
     init(_ fields: inout AdminFields, _ verb: ChangeRequest.Verb, _ client: AdminClient, atMs: Int64 = 0)

@@ -62,8 +62,11 @@ package enum InstalledBinary {
             throw PeerRequestError(
                 description: "the installed binary can't start with an address list: \(error.printable)")
         }
-        // A node starts despite a bad line in its DNS credentials.
-        let settings = errors.filter { !($0.contains("acme.dns.credentialsFile: ") && $0.contains(": line ")) }
+        // A node starts despite a bad line in its credentials.
+        let settings = errors.filter { error in
+            let isOfCredentials = error.contains("acme.dns.credentialsFile: ") || error.contains("alerts.urlsFile: ")
+            return !(isOfCredentials && error.contains(": line "))
+        }
         let marks = [WirePhrase.unknown, WirePhrase.expected].map { ": \($0) " } + newerFormErrors
         guard let error = settings.first(where: { line in marks.contains { line.contains($0) } }) else { return }
         throw PeerRequestError(

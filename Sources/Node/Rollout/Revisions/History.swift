@@ -88,6 +88,13 @@ package struct History: Sendable {
         (try? disk.read(recordPath, limit: 64 << 10)).flatMap { NodeRecord($0) }
     }
 
+    /// When the record was written, in nanoseconds since 1970; 0 if there is none.
+    var recordedAtNs: Int128 {
+        var facts = stat()
+        guard stat(recordPath, &facts) == 0 else { return 0 }
+        return Int128(facts.st_mtim.tv_sec) * 1_000_000_000 + Int128(facts.st_mtim.tv_nsec)
+    }
+
     func write(_ record: NodeRecord) throws(DiskError) {
         _ = try disk.makeDirectory(folder)
         try disk.replace(recordPath, with: record.bytes)

@@ -2,7 +2,7 @@
 //
 //     the usual file, which the command line names       edited by operators, replaced by revisions
 //     data/triad.json5                                    a stand-in if the usual file is read-only, until that is edited
-//     the last good configuration (`History`)             only at startup, when neither can be used
+//     the last good configuration (`History`)             only at startup, when the one that applies can't be used
 //
 // Relative paths always resolve against the usual file's directory. This code reads and writes files: never on the
 // control thread.
@@ -36,21 +36,37 @@ package struct NodeFile: Sendable {
         used = configuration
     }
 
-    var certificatesInUse: CertificatesInUse? { used.map(CertificatesInUse.init) }
-
     /// The directory that relative paths in the configuration resolve against.
     var folder: String { Disk.parent(of: usual) }
 
     /// The node's record; an empty one if the stored record belongs to another node or file.
     func record(of node: String) -> NodeRecord {
         let empty = NodeRecord(node: node, file: Disk.absolute(usual))
-        return history.record.flatMap { ($0.node, $0.file) == (empty.node, empty.file) ? $0 : nil } ?? empty
+        guard let stored = history.record else { return recoveredRecord(of: node) ?? empty }
+        return (stored.node, stored.file) == (empty.node, empty.file) ? stored : empty
     }
+
+    /// Replaces a lost or damaged record if there is a stand-in, or the node would return to its outdated usual file.
+    private func recoveredRecord(of node: String) -> NodeRecord? {
+        // Only a file with a revision's text is a stand-in: `data` may be a folder with other configurations.
+        guard Disk.target(of: standIn) != Disk.target(of: usual),
+            let text = try? disk.read(standIn, limit: JSON5.Limit.bytes),
+            history.bytes(History.hash(text), .text) != nil
+        else { return nil }
+        var record = NodeRecord(node: node, file: Disk.absolute(usual))
+        record.standsFor = usualHash
+        return record
+    }
+
+    private var usualHash: String { (try? disk.read(usual, limit: JSON5.Limit.bytes)).map(History.hash) ?? "" }
+
+    /// The record of whichever node has run here.
+    private var anyRecord: NodeRecord? { history.record ?? recoveredRecord(of: "") }
 
     /// The text of the effective file, and its path.
     package func read() throws(DiskError) -> (text: [UInt8], readPath: String) {
-        if let text = standInText(history.record) { return (text, standIn) }
-        return (try disk.read(usual, limit: JSON5.Limit.bytes), usual)
+        let path = effectivePath(anyRecord)
+        return (try disk.read(path, limit: JSON5.Limit.bytes), path)
     }
 
     /// Throws unless the effective file still has the text that the node has loaded.
@@ -60,32 +76,42 @@ package struct NodeFile: Sendable {
             description: "the configuration file on \(node) was edited but not loaded; run `triad reload` there")
     }
 
-    /// Parses and validates the effective file.
-    /// - Parameter isStarting: accept what only a starting node accepts, and prefer the stored certificates.
-    package func load(isStarting: Bool = false) -> Result<Configuration, ConfigurationProblems> {
-        guard let text = standInText(history.record) else { return loadUsual(isStarting: isStarting) }
-        let stored = isStarting ? storedCertificates.read() : nil
-        return Configuration.read(text, of: usual, readPath: standIn, keeping: stored)
+    /// A reader for any text that this node is to use.
+    package func reader(for purpose: LoadingPurpose) -> ConfigurationReader {
+        var inUse = used.map { FilesInUse($0) } ?? FilesInUse()
+        if case .start = purpose { inUse = FilesInUse(stored: storedCertificates.read()) }
+        return ConfigurationReader(file: usual, for: purpose, inUse: inUse) { Environment.variable($0) }
     }
 
-    /// Loads the effective file like `load`, but a certificate file that was damaged while in use is no error.
-    package func loadRevision() -> Result<Configuration, ConfigurationProblems> {
-        guard let text = standInText(history.record) else {
-            return Configuration.loadExplaining(usual, asNode: true, keeping: certificatesInUse)
+    /// Parses and validates `text`, or else the effective file.
+    package func load(_ text: [UInt8]? = nil, for purpose: LoadingPurpose) -> Result<
+        Configuration, ConfigurationProblems
+    > {
+        guard let text else { return load(anyRecord, for: purpose) }
+        var reader = reader(for: purpose)
+        return reader.read(text).explained(by: reader.namedFiles)
+    }
+
+    private func load(_ record: NodeRecord?, for purpose: LoadingPurpose) -> Result<
+        Configuration, ConfigurationProblems
+    > {
+        let path = effectivePath(record)
+        var reader = reader(for: purpose)
+        switch reader.read(from: path).explained(by: reader.namedFiles) {
+        case .success(var configuration):
+            configuration.source.readPath = path == usual ? nil : path
+            return .success(configuration)
+        case .failure(var problems):
+            for index in problems.all.indices { problems.all[index].file = path }
+            return .failure(problems)
         }
-        return Configuration.read(text, of: usual, readPath: standIn, keeping: certificatesInUse)
     }
 
-    private func loadUsual(isStarting: Bool) -> Result<Configuration, ConfigurationProblems> {
-        let stored = isStarting ? storedCertificates.read() : nil
-        return Configuration.loadExplaining(usual, asNode: true, isStarting: isStarting, keeping: stored)
-    }
-
-    /// nil: the usual file applies. Editing the usual file always overrides the stand-in.
-    private func standInText(_ record: NodeRecord?) -> [UInt8]? {
-        guard let record, let former = record.standsFor, record.file == Disk.absolute(usual) else { return nil }
-        if let now = try? disk.read(usual, limit: JSON5.Limit.bytes), History.hash(now) != former { return nil }
-        return try? disk.read(standIn, limit: JSON5.Limit.bytes)
+    /// The stand-in applies until the usual file is edited, even if it is damaged: the usual file is outdated.
+    private func effectivePath(_ record: NodeRecord?) -> String {
+        guard let record, let former = record.standsFor, record.file == Disk.absolute(usual) else { return usual }
+        if let now = try? disk.read(usual, limit: JSON5.Limit.bytes), History.hash(now) != former { return usual }
+        return standIn
     }
 
     /// Replaces the configuration text; the next reload uses it.
@@ -98,7 +124,7 @@ package struct NodeFile: Sendable {
             if Disk.target(of: standIn) != target { try disk.remove(standIn) }
             return nil
         } catch {
-            let former = (try? disk.read(usual, limit: JSON5.Limit.bytes)).map(History.hash) ?? ""
+            let former = usualHash
             try disk.replace(standIn, with: text)
             return former
         }
@@ -132,106 +158,104 @@ extension NodeFile {
         package var configuration: Result<Configuration, ConfigurationProblems>
         /// Why the file can't be used, if the last good configuration is used instead.
         package var problem: String?
+        /// The file's first error, if it is invalid.
+        package var fileError: String?
     }
 
+    /// Completes the writes that a crash has interrupted, and loads the configuration.
     /// - Parameter node: the node's id.
     package static func start(_ usual: String, node: String) -> Start {
-        var found = Configuration.loadExplaining(usual, asNode: true, isStarting: true)
-        let file = NodeFile(usual, data: (try? found.get().data) ?? dataDirectory(of: usual))
+        let file = NodeFile(locating: usual)
         var record = file.record(of: node)
         // A crash between two files may have left a new certificate beside the old key.
-        let hasWritten = record.unfinished != nil && (try? file.finishWriting(&record)) != nil
-        if hasWritten || file.storedCertificates.exists { found = file.loadUsual(isStarting: true) }
-        if let text = file.standInText(record) {
-            let standIn = Configuration.read(
-                text, of: usual, readPath: file.standIn, keeping: file.storedCertificates.read())
-            if case .success = standIn { return Start(configuration: standIn) }
+        try? file.finishWriting(&record)
+        let start = file.startingConfiguration(node: node)
+        file.restoreLostStandIn(record)
+        return start
+    }
+
+    /// A reload needs the stand-in, and no operator has a copy of it.
+    private func restoreLostStandIn(_ record: NodeRecord) {
+        guard effectivePath(record) != usual, access(standIn, F_OK) != 0,
+            let text = record.running.flatMap({ history.bytes($0, .text) })
+        else { return }
+        try? disk.replace(standIn, with: text)
+    }
+
+    /// Finds the data directory as a starting node does, even if the usual file is invalid.
+    package init(locating usual: String) { self.init(usual, data: Self.dataDirectory(of: usual)) }
+
+    /// The id of the node that last ran with this file.
+    package var recordedNode: String? { history.record.flatMap { $0.file == Disk.absolute(usual) ? $0.node : nil } }
+
+    /// What a start uses: the effective file, or else the last good configuration. Writes nothing.
+    /// - Parameter known: what loading the effective file would give, if that is known.
+    package func startingConfiguration(node: String, known: Configuration? = nil) -> Start {
+        let record = record(of: node)
+        var start = Start(configuration: known.map { .success($0) } ?? load(record, for: .start))
+        let problem: String
+        switch start.configuration {
+        case .failure(let problems):
+            problem = problems.description
+            start.fileError = problems.all.first?.description
+        case .success(let configuration):
+            guard configuration.source.hash == record.refused else { return start }
+            problem = "a reload found that it would replace working servers; `triad reload` checks it again"
         }
-        guard let problem = problem(with: found, record), let former = file.lastGood(record) else {
-            return Start(configuration: found)
-        }
-        return Start(configuration: .success(former), problem: problem)
+        guard let former = lastGood(record) else { return start }
+        start.configuration = .success(former)
+        start.problem = problem
+        return start
     }
 
     /// The last good configuration; nil if there is none, or if it no longer loads.
     func lastGood(_ record: NodeRecord) -> Configuration? {
         guard let text = record.running.flatMap({ history.bytes($0, .text) }) else { return nil }
-        return try? Configuration.read(text, of: usual, keeping: storedCertificates.read()).get()
+        return try? load(text, for: .start).get()
     }
 
-    private static func problem(with file: Result<Configuration, ConfigurationProblems>, _ record: NodeRecord)
-        -> String?
-    {
-        switch file {
-        case .failure(let problems): problems.description
-        case .success(let configuration) where configuration.source.hash == record.refused:
-            "a reload found that it would replace working servers; `triad reload` checks it again"
-        case .success: nil
-        }
-    }
-
-    /// The data directory: `TRIAD_DATA`, else `data` in the configuration file at `usual`, else the default. This must
-    /// work for an invalid file too, because the last good configuration is stored in that directory.
+    /// `TRIAD_DATA`, else `data` in the configuration file at `usual`, else the default.
     private static func dataDirectory(of usual: String) -> String {
         if let path = Environment.variable("TRIAD_DATA"), !path.isEmpty { return Disk.absolute(path) }
-        let text = (try? Disk().read(usual, limit: JSON5.Limit.bytes)).flatMap { try? SavedText.decode($0) } ?? ""
+        let bytes = (try? Disk().read(usual, limit: JSON5.Limit.bytes)) ?? []
+        let text = (try? SavedText.decode(bytes)) ?? String(decoding: bytes, as: UTF8.self)
         let reader = ConfigurationReader(file: usual) { Environment.variable($0) }
-        return named(in: text).map { Disk.absolute(reader.resolve($0)) } ?? Configuration.dataDirectory
+        if let value = JSON5.parse(Array(text.utf8)).value {
+            return JSONValue(value)["data"].text.map { Disk.absolute(reader.resolve($0)) }
+                ?? Configuration.dataDirectory
+        }
+        // After a syntax error, a match may be in a comment, and name a directory that the node has left.
+        let candidates = dataValues(in: text).map { Disk.absolute(reader.resolve($0)) } + [Configuration.dataDirectory]
+        let own = candidates.filter { NodeFile(usual, data: $0).recordedNode != nil }
+        return own.max { History(data: $0).recordedAtNs < History(data: $1).recordedAtNs }
+            ?? Configuration.dataDirectory
     }
 
-    /// Searches the text for the first `data: "…"` and returns the value. No parser is used, so syntax errors
-    /// elsewhere don't matter.
-    private static func named(in text: String) -> String? {
+    /// The value of each `data: "…"` in a text that can't be parsed.
+    private static func dataValues(in text: String) -> [String] {
+        var values: [String] = []
         var rest = text[...]
         while let found = rest.firstRange(of: "data") {
             rest = rest[found.upperBound...]
             let value = rest.drop { "\"' \t".contains($0) }
             let quoted = value.dropFirst().drop(while: \.isWhitespace)
             guard value.first == ":", let quote = quoted.first, quote == "\"" || quote == "'" else { continue }
-            return String(quoted.dropFirst().prefix { $0 != quote })
+            values.append(String(quoted.dropFirst().prefix { $0 != quote && !$0.isNewline }))
         }
-        return nil
+        return values
     }
 }
 
-extension Configuration {
-    /// Loads a file like `load`, and names the sandbox or the owner if that is why a file can't be read.
-    /// - Parameter fallback: a directory in which to look for files that are missing beside the configuration.
-    /// - Parameter asNode: replace a damaged address list with the node's last good copy. That is the default inside the
-    ///   systemd service, where `triad check` precedes each reload.
-    /// - Parameter isStarting: without such a copy, accept the ambiguous lines that earlier versions accepted. Also
-    ///   accept unusable DNS credentials.
-    package static func loadExplaining(
-        _ file: String, fallback: String? = nil, asNode: Bool = ServiceUnit.isOwn, isStarting: Bool = false,
-        keeping certificatesInUse: CertificatesInUse? = nil
-    ) -> Result<Configuration, ConfigurationProblems> {
-        var reader = ConfigurationReader(file: file) { Environment.variable($0) }
-        reader.allowsLastGoodList = { _ in asNode }
-        reader.certificatesInUse = certificatesInUse
-        (reader.allowsAmbiguousLists, reader.allowsBadDNSCredentials) = (isStarting, isStarting)
-        reader.readPath = { path in
-            guard let fallback, Disk.mode(of: path) == nil, let name = Disk.relative(path, to: Disk.parent(of: file)),
-                Disk.mode(of: "\(fallback)/\(name)") != nil
-            else { return path }
-            return "\(fallback)/\(name)"
-        }
-        let result = reader.read()
-        return result.mapError { $0.explained(by: reader.namedFiles) }
-    }
-
-    /// Parses `text` as if it were the content of the configuration file.
-    /// - Parameter readPath: the path where the text really is, if that differs.
-    package static func read(
-        _ text: [UInt8], of file: String, readPath: String? = nil, keeping certificatesInUse: CertificatesInUse? = nil
-    ) -> Result<Configuration, ConfigurationProblems> {
-        var reader = ConfigurationReader(file: file) { Environment.variable($0) }
-        reader.allowsLastGoodList = { _ in true }
-        reader.allowsBadDNSCredentials = true
-        reader.certificatesInUse = certificatesInUse
-        return reader.read(text).map { configuration in
-            var placed = configuration
-            placed.source.readPath = readPath
-            return placed
+extension Result<Configuration, ConfigurationProblems> {
+    /// Names the sandbox or the owner if that is why a file can't be read.
+    package func explained(by files: [NamedFile]) -> Self {
+        switch self {
+        case .failure(let problems): return .failure(problems.explained(by: files))
+        case .success(var configuration):
+            let errors = configuration.source.heldBack.errors
+            if errors.isEmpty { return self }
+            configuration.source.heldBack.errors = ConfigurationProblems(errors).explained(by: files).all
+            return .success(configuration)
         }
     }
 }

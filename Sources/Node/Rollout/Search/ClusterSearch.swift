@@ -74,16 +74,31 @@ package struct ClusterSearch: Sendable {
         return StatusResponse(200, type: "application/json", body: writer.bytes + [10])
     }
 
+    /// Gives the row of a connection the fields of a request, because scripts expect them in every row. It happens here,
+    /// so that it also covers the rows of journals and of nodes with another version.
+    private static func withAllFields(_ json: String) -> String {
+        // Quotes within values are escaped, so these texts can only be names.
+        func has(_ name: String) -> Bool { json.utf8.firstRange(of: "\"\(name)\":".utf8) != nil }
+        guard !has("method"), has("ms") else { return json }
+        let host = has("host") ? "" : #","host":null"#
+        let timed = json.replacing(#""ms":{"#, with: #""ms":{"head":0,"response":null,"#, maxReplacements: 1)
+        let line = #""method":"","target":"","version":"","requestId":"","status":0"#
+        return #"\#(timed.dropLast()),\#(line)\#(host),"userAgent":null,"referer":null}"#
+    }
+
     private func writeList(_ found: [SearchResult], to writer: inout JSONWriter) {
         let requests = found.flatMap(\.requests).sorted { $0.timeMs < $1.timeMs }
         let kept = RequestSite.priorities(requests.map(\.site)).prefix(search.limit).sorted()
-        writer.array("requests") { writer in for index in kept { writer.element(json: requests[index].json) } }
+        writer.array("requests") { writer in
+            for index in kept { writer.element(json: Self.withAllFields(requests[index].json)) }
+        }
         let omitted: Int = found.reduce(requests.count -| kept.count) { $0 +| $1.omitted }
         let lost: Int = found.reduce(0) { $0 +| $1.lost }
         writer.field("omitted", omitted)
         writer.field("lost", lost)
         writer.array("notes") { writer in
-            for node in nodes {
+            let hasFoundID = search.filter.id != nil && !requests.isEmpty
+            for node in nodes where !hasFoundID {
                 guard let ms = results[node]?.uptimeMs, ms < search.filter.sinceMs ?? Self.recentStartMs else {
                     continue
                 }

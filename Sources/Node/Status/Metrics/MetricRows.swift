@@ -65,6 +65,12 @@ package enum NodeField: Int, RowField, CaseIterable {
     case presentAbilities, absentAbilities, spreadsEchoes
     /// The state of the node's journals: see `JournalKeeper`. 0 from versions without journals.
     case eventsJournal, requestsJournal
+    /// The time of day in milliseconds since 1970; 0 from versions that don't send it.
+    case wallMs
+    /// The node's `AlertMachine.Standing`, and the `CredentialsDigest` of its URLs; 0 without `alerts`.
+    case alertsWorking, alertsReporting, alertURLs, alertURLsKey
+    /// 1 from a node whose `Abilities` include the routes that apply only to packets from a VIP.
+    case followsVIPRoutes
 
     package static let count = allCases.count
 

@@ -10,12 +10,26 @@ package struct RoleHistory: Sendable {
         package var since: Instant
     }
 
+    /// A move of the VIP, as far as another node than the former owner can see it.
+    package struct Move: Sendable, Equatable {
+        package let from: MemberID
+        /// When the former owner was last heard with the VIP, and the time since then.
+        package let lastHeardAt: Instant
+        package let gap: Duration
+
+        package init(from: MemberID, lastHeardAt: Instant, now: Instant) {
+            self.from = from
+            self.lastHeardAt = lastHeardAt
+            gap = max(.zero, lastHeardAt.duration(to: now))
+        }
+    }
+
     package private(set) var leader: Holding
     package private(set) var owner: Holding
     /// The current owner, or else the last known one.
     package private(set) var lastOwner: MemberID?
     /// The last owner other than this node, and when it was last seen owning the VIP.
-    package private(set) var lastOther: (member: MemberID, at: Instant)?
+    private var lastOther: (member: MemberID, at: Instant)?
     /// When each member's fence last reported that its main process had exited.
     package var exits: [MemberID: Instant] = [:]
     /// The minimum remaining lease time before a renewal, since the last `resetLeaseLow`.
@@ -35,10 +49,10 @@ package struct RoleHistory: Sendable {
         if let owner, let ownerContactAt { lastOther = (owner, ownerContactAt) }
     }
 
-    /// Call this when acquiring the VIP. Returns the previous owner and the time since it was last seen; nil if none.
-    package mutating func completeMove(now: Instant) -> (from: MemberID, after: Duration)? {
+    /// Call this when acquiring the VIP. Returns nil if no other node has had it since the last call.
+    package mutating func completeMove(now: Instant) -> Move? {
         defer { lastOther = nil }
-        return lastOther.map { ($0.member, max(.zero, $0.at.duration(to: now))) }
+        return lastOther.map { Move(from: $0.member, lastHeardAt: $0.at, now: now) }
     }
 
     /// Records the remaining lease time just before a possible renewal.

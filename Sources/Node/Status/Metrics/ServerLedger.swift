@@ -39,8 +39,6 @@ package struct ServerLedger: Sendable {
     private var counted: [ServerMetrics?] = []
     private var rows: [MetricRow] = []
     private var meters: [String: OutcomeMeter] = [:]
-    /// See `Findings.failures`.
-    private var failures: [String: UInt64] = [:]
     /// The row that the next bulletin begins with.
     private var nextRow = 0
     private var certificates = CachedCertificateFact()
@@ -58,7 +56,6 @@ package struct ServerLedger: Sendable {
     /// - Returns: this second's encoded bulletins. Servers are reported in rotation if they don't all fit.
     package mutating func close(_ second: ServerSecond, _ own: Metrics) -> [[UInt8]] {
         lastMinute.record(own.frontends, own.totals, clients: own.frontendClients, now: second.now)
-        failures = own.backends.mapValues { UInt64(clamping: $0[.failed] + $0[.gaveUp]) }.filter { $0.value > 0 }
         let names = second.servers.backends.joined().map(\.name)
         if names != self.names || second.servers.names != backends {
             (self.names, backends) = (names, second.servers.names)
@@ -119,7 +116,7 @@ package struct ServerLedger: Sendable {
         var findings = Findings(situation.problems(backends, certificates), backends)
         (findings.shared, findings.shutOut) = (situation.shared(certificates), lastMinute.shutOut)
         findings.busy = lastMinute.busy
-        findings.failures = failures
+        findings.requests = meters.mapValues(\.own)
         return findings
     }
 

@@ -13,6 +13,8 @@ struct ClientWatch: Sendable {
         static let requests = 4.0
         /// A client stands out with this share of the recent failures.
         static let outlierShare = 0.3
+        /// It must also have failed more than once. Otherwise each visitor of a quiet site's broken page would stand out.
+        static let outlierFailures = 1.01
         /// More than one outlier is excused only if there are this many clients for each.
         static let clientsPerOutlier = 5
         /// The other clients are served if the mean error rate of this many of the latest is below this share.
@@ -35,6 +37,8 @@ struct ClientWatch: Sendable {
     private var second = 0
     /// The most recently active comes last.
     private var clients: [Client] = []
+
+    var hasSingleClient: Bool { clients.count == 1 }
 
     /// Returns this second's isolated failures.
     mutating func step(_ counted: ClientGroups) -> Tally<ClientEvent> {
@@ -76,7 +80,7 @@ struct ClientWatch: Sendable {
     /// The groups that have most of the recent failures.
     private var outliers: [Int] {
         let failures = clients.reduce(0) { $0 + $1.recentFailures }
-        let heavy = clients.filter { $0.recentFailures > failures * Limit.outlierShare }
+        let heavy = clients.filter { $0.recentFailures > max(failures * Limit.outlierShare, Limit.outlierFailures) }
         let worstFirst = heavy.sorted { $0.recentFailures > $1.recentFailures }
         return worstFirst.prefix(max(1, clients.count / Limit.clientsPerOutlier)).map(\.group)
     }

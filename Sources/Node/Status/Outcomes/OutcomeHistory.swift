@@ -41,23 +41,24 @@ struct OutcomeHistory: Sendable {
 
     /// Responses of one kind without a long pause.
     private struct Run {
+        var pauseMax = RecentWork.window * 2
         var count: UInt64 = 0
         var first = Instant(nanoseconds: 0)
         var last = Instant(nanoseconds: 0)
 
         var isSteady: Bool { first.duration(to: last) >= OutcomeHistory.steadySpan }
 
-        func continues(at now: Instant) -> Bool { count > 0 && last.duration(to: now) <= RecentWork.window * 2 }
+        func continues(at now: Instant) -> Bool { count > 0 && last.duration(to: now) <= pauseMax }
 
         mutating func add(_ responses: UInt64, at now: Instant) {
-            if !continues(at: now) { self = Run(first: now) }
+            if !continues(at: now) { self = Run(pauseMax: pauseMax, first: now) }
             count = count +| responses
             last = now
         }
     }
 
     private var recent = Recent<ClientOutcomes>()
-    private var failures = Run()
+    private var failures = Run(pauseMax: .milliseconds(FailureRun.pauseMs))
     private var servedInRow: UInt64 = 0
     private var successes = Run()
     /// The 4xx responses since the last success.

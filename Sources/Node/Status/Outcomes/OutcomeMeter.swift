@@ -15,6 +15,7 @@ struct OutcomeMeter: Sendable {
     private var clients = ClientWatch()
     /// nil until the backend has had a request.
     private var totals: ClientOutcomes?
+    private(set) var own = OwnRequests()
 
     /// Returns the rows to send. The first one ever is all zeros, as the recipients' baseline.
     mutating func step(_ metrics: BackendMetrics, hasHTTPCheck: Bool) -> [ClientOutcomes] {
@@ -31,6 +32,12 @@ struct OutcomeMeter: Sendable {
                 prompt: grown(.promptResponses), late: grown(.lateResponses),
                 responses: grown(.responses1, .responses2, .responses3, .responses4), waiting: counted[.waiting]),
             hasHTTPCheck: hasHTTPCheck)
+        own.isBackedUp = watch.isBackedUp
+        own.totals.add(
+            OwnRequests.Counts(
+                served: UInt64(grown(.served)), failed: UInt64(grown(.failed, .gaveUp)),
+                isolated: UInt64(isolated[.failed] + impatient),
+                probes: clients.hasSingleClient ? UInt64(grown(.responses4)) : 0))
         var row = totals ?? .idle
         for (field, metric) in Self.copied { row[field] += UInt64(grown(metric)) }
         let queueErrors = grown(.queueFull, .queueTimeouts)

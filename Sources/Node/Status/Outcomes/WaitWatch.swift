@@ -57,6 +57,9 @@ struct WaitWatch: Sendable {
     /// A second without events would change nothing of consequence.
     var isIdle: Bool { window.isEmpty && longPolls < 1 }
 
+    /// More requests wait than usual, and none got a prompt response in the last second. A hang begins like this.
+    var isBackedUp: Bool { lull.seconds > 0 && window.last?.waiting ?? 0 > lull.usualWaiting }
+
     /// - Parameter hasHTTPCheck: the health check would notice a frozen server.
     mutating func step(_ second: Second, hasHTTPCheck: Bool) {
         longPolls -= longPolls / Double(Limit.habitSeconds)

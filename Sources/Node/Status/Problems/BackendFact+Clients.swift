@@ -9,18 +9,27 @@ extension BackendFact {
     private static let failuresInRowMin: UInt64 = 8
 
     var clientProblem: Problem? {
-        if let unserved { return Problem(.outage, unserved) }
+        if let unserved {
+            let cause = outage ?? withNetworkCause("the servers sent no valid response")
+            return Problem(.outage, unserved).harming(Problem.Harm(cause: cause))
+        }
         guard let level = clientLevel else { return nil }
         let lately = clients.lately.withoutIsolated
-        if lately[.unanswered] +| lately[.overdue] > lately[.failed] {
+        let isMostlyWaiting = lately[.unanswered] +| lately[.overdue] > lately[.failed]
+        let harm = Problem.Harm(
+            cause: withNetworkCause(
+                isMostlyWaiting || lately[.overdue] > 0 ? "the servers hung or were overloaded" : pastCause),
+            share: lately[.overdue] > 0 ? 1 : lately.failedShare ?? 0)
+        if isMostlyWaiting {
             let why = networkCause.map { ", \($0)" } ?? "; \(overloadAdvice)"
-            return Problem(level, "clients of backend \(name) get no response: \(waits)\(why)")
+            return Problem(level, "clients of backend \(name) get no response: \(waits)\(why)").harming(harm)
         }
         let extent =
             clients.failuresInRow >= Self.failuresInRowMin && clients.confirmedShare < Self.failedMin.warning
             ? "the last \(clients.failuresInRow) requests failed"
             : "\(StatusText.share(lately.failedShare ?? 0)) of the requests failed in the \(ServerOutcomes.windowName)"
         return Problem(level, Self.outage(of: name, "\(extent)\(someServers), \(networkCause ?? failureCause)"))
+            .harming(harm)
     }
 
     /// A scanner, or a client that sends what the application can't handle. Draining a server wouldn't help.
@@ -29,7 +38,7 @@ extension BackendFact {
         guard clients.areFailuresIsolated, share >= Self.failedMin.warning else { return nil }
         return Problem(
             .warning,
-            "one client of backend \(name) gets errors while others are served: \(clients.lately[.isolated]) of its requests "
+            "\(Problem.oneClientMark) backend \(name) gets errors while others are served: \(clients.lately[.isolated]) of its requests "
                 + "failed in the \(ServerOutcomes.windowName)\(someServers); `triad requests --failed` shows them")
     }
 
@@ -85,20 +94,45 @@ extension BackendFact {
         lacksAdaptive ? "; with `adaptive: true`, more requests get a timely response" : ""
     }
 
-    /// The commonest way in which requests fail, and the remedy.
-    private var failureCause: String {
+    // MARK: Causes
+
+    private enum Failure {
+        case atServers(statusErrors: UInt64, others: UInt64)
+        case noServer(node: String)
+        case queue
+    }
+
+    private var commonestFailure: Failure {
         let lately = clients.lately
         let withoutServer = lately[.queueErrors] +| lately[.noServer]
         let atServers = lately[.failed] -| withoutServer
         if atServers >= withoutServer {
-            return serverCause(statusErrors: lately[.serverErrors], others: atServers -| lately[.serverErrors])
+            return .atServers(statusErrors: lately[.serverErrors], others: atServers -| lately[.serverErrors])
         }
-        if lately[.noServer] > lately[.queueErrors], let nodeWithoutServer {
-            return
-                "because node \(nodeWithoutServer) had no usable server; see the `server-down` events and its health checks"
-        }
-        guard isLimited else { return "because no server became available in time; check the servers" }
-        return
-            "because all servers were at maxConnections; add servers, or raise the limit if they have spare capacity\(timelyAdvice)"
+        guard lately[.noServer] > lately[.queueErrors], let nodeWithoutServer else { return .queue }
+        return .noServer(node: nodeWithoutServer)
     }
+
+    /// For the status, with the remedy.
+    private var failureCause: String {
+        switch commonestFailure {
+        case .atServers(let statusErrors, let others): serverCause(statusErrors: statusErrors, others: others)
+        case .noServer: "because \(pastCause); see the `server-down` events and its health checks"
+        case .queue where isLimited:
+            "because \(pastCause); add servers, or raise the limit if they have spare capacity\(timelyAdvice)"
+        case .queue: "because \(pastCause); check the servers"
+        }
+    }
+
+    private var pastCause: String {
+        switch commonestFailure {
+        case .atServers(let statusErrors, let others):
+            let culprits = someServers.isEmpty ? "the servers" : failing.map(\.id).listed(atMost: Self.namedMax)
+            return "\(culprits) sent \(statusErrors >= others ? "status 500 and above" : "no valid response")"
+        case .noServer(let node): return "node \(node) had no usable server"
+        case .queue: return isLimited ? "all servers were at maxConnections" : "no server became available in time"
+        }
+    }
+
+    private func withNetworkCause(_ cause: String) -> String { networkCause.map { "requests failed, \($0)" } ?? cause }
 }

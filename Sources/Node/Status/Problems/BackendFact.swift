@@ -32,7 +32,7 @@ package struct BackendFact: Fact {
     private static let slownessMin = (times: 5.0, seconds: 0.05)
     /// The minimum number of responses for a meaningful median.
     private static let answersMin: UInt64 = 5
-    private static let namedMax = 3
+    static let namedMax = 3
 
     package var name: String
     package var servers: [Server]
@@ -99,7 +99,8 @@ package struct BackendFact: Fact {
                 Problem(
                     .warning,
                     "backend \(name)\(Self.degradedMark)\(down.map(\.id).listed(atMost: Self.namedMax)) \(are) down\(why); "
-                        + "\(left) of \(left + down.count) \(left == 1 ? "is" : "are") left", hasEvent: true))
+                        + "\(left) of \(left + down.count) \(left == 1 ? "is" : "are") left", hasEvent: true
+                ).affecting(down.map(\.id)))
         }
         return problems
             + slow.map { server in

@@ -8,6 +8,7 @@ import Proxy
 package struct CertificateFact: Fact {
     /// A certificate that is presented to clients.
     struct Served: Sendable {
+        /// With an objection: only those for which clients get it.
         var names: [String]
         /// Why clients refuse it, with its file and the remedy.
         var objection: String?
@@ -34,13 +35,9 @@ package struct CertificateFact: Fact {
     package let isOwn = true
 
     package var problems: [Problem] {
-        // An invalid certificate does no harm if a valid one covers the same name: clients get the best match.
-        let good = Set(served.filter { $0.objection == nil }.flatMap(\.names))
         var problems = served.compactMap { certificate -> Problem? in
             if let objection = certificate.objection {
-                guard let name = certificate.names.first(where: { !good.contains($0) }) else {
-                    return certificate.names.isEmpty ? Problem(.warning, objection) : nil
-                }
+                guard let name = certificate.names.first else { return Problem(.warning, objection) }
                 return Problem(.outage, "clients refuse the certificate for \(name): \(objection)")
             }
             return certificate.concern.map {
@@ -87,6 +84,7 @@ extension CertificateFact {
         let asked = Configuration.askedNames.lately
         let plans = configuration.orderedSites.map { SitePlan($0, directory: configuration.acme.url, state) }
         let retired = RetiredCertificates(plans, configuration, state, now: now)
+        let refused = Self.refusedNames(certificates, configuration, now: now)
         served = certificates.filter { !retired.unused.contains($0.fingerprint) }.map { certificate in
             guard var concern = certificate.concern(now: now) else { return Served(names: certificate.names) }
             if retired.routed.contains(certificate.fingerprint), let name = certificate.names.first {
@@ -94,15 +92,45 @@ extension CertificateFact {
                     "it is valid until \(certificate.lastDay), and the configuration no longer orders it; "
                     + "add it to `certificates`, or run `triad certificates remove \(name)`"
             }
-            let names = Set(certificate.names)
-            let isAsked = asked.isEmpty || asked.contains { KeptCertificates.has($0, names) }
-            return Served(
-                names: certificate.names, objection: isAsked ? certificate.objection(now: now) : nil, concern: concern)
+            let names = refused[certificate.fingerprint] ?? certificate.names
+            if names.isEmpty, !certificate.names.isEmpty {
+                return Served(names: certificate.names, concern: certificate.isDue(now: now) ? concern : nil)
+            }
+            let own = Set(names)
+            let isAsked = asked.isEmpty || asked.contains { KeptCertificates.has($0, own) }
+            return Served(names: names, objection: isAsked ? certificate.objection(now: now) : nil, concern: concern)
         }
         (agreed, unreadable, hasAged) = (state.problems, state.unreadable, !state.aged.isEmpty)
         (self.late, leftoverRecords) = (late, state.leftoverRecords)
         let clientCAs = configuration.frontends.compactMap { $0.settings.tls?.clientCertificates.caBundle }
         revocations = Set(clientCAs.flatMap { $0.revocationProblems(now: now) }).sorted()
         failing = plans.filter { $0.failures > 0 }.map { ($0.site.names[0], $0.problem) }
+    }
+
+    /// By the fingerprint of each certificate that clients would refuse: the names for which they get it.
+    private static func refusedNames(_ certificates: [TLSCertificate], _ configuration: Configuration, now: Int)
+        -> [String: [String]]
+    {
+        let faulty = Set(certificates.filter { $0.objection(now: now) != nil }.map(\.fingerprint))
+        if faulty.isEmpty { return [:] }
+        var lists = configuration.frontends.compactMap { frontend in
+            frontend.settings.tls.flatMap {
+                frontend.tlsOptions?.settings($0, with: configuration.agreedCertificates).certificates
+            }
+        }
+        // The status port may present the others.
+        let presented = Set(lists.joined().map(\.fingerprint))
+        lists.append(certificates)
+        var refused: [String: [String]] = [:]
+        for (index, list) in lists.enumerated() {
+            let schedule = CertificateSchedule(list)
+            let judged = index == lists.count - 1 ? faulty.subtracting(presented) : faulty
+            for certificate in list where judged.contains(certificate.fingerprint) {
+                refused[certificate.fingerprint, default: []] += certificate.names.filter {
+                    schedule.served(for: $0, at: now).contains(certificate)
+                }
+            }
+        }
+        return refused
     }
 }

@@ -47,7 +47,9 @@ struct HandshakeFact: Fact {
         let detail = "\(StatusText.part(all, of: good + all)) TLS handshakes failed; \(why)"
         guard isolated > all / 2 else { return [Problem(.outage, "\(Self.what(frontend)): \(detail)")] }
         return [
-            Problem(.warning, "one client of frontend \(frontend) can't connect while others are served: \(detail)")
+            Problem(
+                .warning,
+                "\(Problem.oneClientMark) frontend \(frontend) can't connect while others are served: \(detail)")
         ]
     }
 

@@ -55,11 +55,14 @@ package struct LastMinute: Sendable {
     }
 
     /// The start of the shortest window in which `all` grew by `needed`; nil if there is none, or if `failed` didn't
-    /// grow.
+    /// grow lately: on a quiet site, no successes would end the problem that a burst of bots has caused.
     private func window(
         within span: Duration, needed: Int, failed: (Sample) -> Int, all: (Sample) -> Int
     ) -> Sample? {
-        guard let first = samples.first, let last = samples.last, failed(last) > failed(first) else { return nil }
+        guard let last = samples.last,
+            let near = samples.first(where: { $0.at.duration(to: last.at) <= Self.nearSpan }),
+            failed(last) > failed(near)
+        else { return nil }
         let total = all(last)
         return samples.last {
             let age = $0.at.duration(to: last.at)

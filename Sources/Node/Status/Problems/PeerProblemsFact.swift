@@ -33,8 +33,6 @@ package struct PeerProblemsFact: Fact {
     }
 
     private func naming(_ problem: Problem) -> Problem {
-        let name = "node \(node)"
-        return Problem(
-            problem.level, problem.text.replacing("this node", with: name).replacing("this machine", with: name))
+        Problem(problem.level, Problem.naming(node, in: problem.text))
     }
 }

@@ -26,16 +26,28 @@ package struct Problem: Sendable, Equatable {
         package var areFailed: Bool
     }
 
+    /// How the clients of a backend are affected, for the timeline.
+    struct Harm: Sendable, Equatable {
+        /// In the past tense, and without the numbers of one moment.
+        var cause: String
+        /// The recent error rate, 0 to 1.
+        var share = 1.0
+    }
+
     package var level: Level
     package var text: String
     /// Other code logs the start and end of this problem, so `ProblemWatch` skips it.
     var hasEvent = false
     /// The problem concerns one backend, so a large site may have hundreds like it.
     package var isOfBackend = false
+    /// Set if requests of a backend's clients fail or hang, at any level. A single client's failures don't count.
+    var harm: Harm?
     /// The backends that the problem is about. Problems that other nodes report have none.
     package var backends: [String] = []
     /// The page links to these. Problems that other nodes report have none.
     package var requests: Requests?
+    /// The things that are broken, where `what` doesn't name them. Each further one is worth another alert.
+    package var subjects: [String] = []
 
     package init(_ level: Level, _ text: String, hasEvent: Bool = false) {
         (self.level, self.text, self.hasEvent) = (level, text, hasEvent)
@@ -53,10 +65,33 @@ package struct Problem: Sendable, Equatable {
         return problem
     }
 
+    func harming(_ harm: Harm) -> Problem {
+        var problem = self
+        problem.harm = harm
+        return problem
+    }
+
     func linking(to requests: Requests) -> Problem {
         var problem = self
         problem.requests = requests
         return problem
+    }
+
+    func affecting(_ subjects: [String]) -> Problem {
+        var problem = self
+        problem.subjects = subjects
+        return problem
+    }
+
+    /// A wire format, because other nodes send only a problem's text.
+    static let oneClientMark = "one client of"
+
+    /// The other clients are served, so it may be a scanner.
+    package var isOfOneClient: Bool { what.contains(Self.oneClientMark) }
+
+    /// Rewrites a problem's text for readers who aren't on its node.
+    package static func naming(_ node: String, in text: String) -> String {
+        text.replacing("this node", with: "node \(node)").replacing("this machine", with: "node \(node)")
     }
 
     /// The constant part of the text, which identifies the problem.
@@ -72,6 +107,9 @@ package struct Problem: Sendable, Equatable {
         }
         return text
     }
+
+    /// Like `what`, but it stays the same while the clients of a backend alternate between waiting and getting errors.
+    package var incident: String { harm == nil ? what : "clients of backend \(backends.joined()) aren't served" }
 
     /// The rest of the text: cause and remedy. May be empty.
     package var why: String { String(text.dropFirst(what.count).drop { ":; ".contains($0) }) }

@@ -83,8 +83,8 @@ package struct Findings: Sendable, Equatable {
     package var busy: Set<String> = []
     /// A frontend that most clients can't connect to at this node.
     package var shutOut: String?
-    /// By backend, the requests that have failed on this node since its start.
-    var failures: [String: UInt64] = [:]
+    /// By backend.
+    var requests: [String: OwnRequests] = [:]
     /// The backends whose clients get no response right now, whether or not requests have ended.
     var acute: Set<String>
     /// For each backend whose servers are all down, what the checks report.

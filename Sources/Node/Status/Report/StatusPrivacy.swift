@@ -78,7 +78,7 @@ extension StatusEvent {
 
 extension String {
     /// Cuts each configuration error down to its position and key. The rest may quote a secret that was typed in the wrong place.
-    var withoutConfigurationValues: String {
+    package var withoutConfigurationValues: String {
         split(separator: "\n", omittingEmptySubsequences: false).map { line -> String in
             let words = line.split(separator: " ", omittingEmptySubsequences: false)
             guard let position = words.firstIndex(where: \.isFilePosition), position + 1 < words.count else {

@@ -24,8 +24,10 @@ package struct KeptEvent: Sendable, Equatable {
     package var term: UInt64 = 0
     package var former = ""
     package var gapMs: Int64 = 0
-    /// For `problemOver`: the requests that failed on this node.
+    /// For `problemOver`: the requests that failed on this node, and those that it served meanwhile. Older versions
+    /// don't record the latter.
     package var failures: UInt64 = 0
+    package var served: UInt64 = 0
     /// Only readers with credentials see it.
     package var note = ""
 
@@ -46,6 +48,7 @@ package struct KeptEvent: Sendable, Equatable {
         writer.varint(term)
         writer.varint(UInt64(clamping: gapMs))
         writer.varint(failures)
+        if served > 0 { writer.varint(served) }
         return writer.bytes
     }
 
@@ -64,6 +67,7 @@ package struct KeptEvent: Sendable, Equatable {
         term = reader.ordinal()
         gapMs = min(Int64(clamping: reader.varint()), WallTime.msMax)
         failures = reader.ordinal()
+        if reader.remaining > 0 { served = reader.ordinal() }
         if reader.failed { return nil }
     }
 }

@@ -1,125 +1,132 @@
-// OutageWatch: turns the problems at the level `outage` into an event for their start and one for their end. Pure. Called
+// OutageWatch: turns the problems that fail clients into an event for their start and one for their end. Pure. Called
 // once a second.
 //
 // A backend's problem is judged over many seconds, so it begins and ends later than the failures of its clients. The
-// events have the times of those failures.
+// events have the times of those failures (`FailureRun`).
 
 import NodeConfiguration
-import Proxy
 
 package struct OutageWatch: Sendable {
     /// A shorter problem gets no events.
     private static let lastingMs: Int64 = 1_500
-    /// Failures with a longer pause between them are unrelated.
-    private static let pauseMs: Int64 = 3_500
-    /// Failures are counted once a second.
-    private static let countingLagMs: Int64 = 1_500
-    /// Failures that began even earlier than the problem are the backend's usual errors.
-    private static let leadMs: Int64 = 20_000
+    /// The status may take this long to notice that a quiet site fails.
+    private static let historySeconds = 180
 
-    /// The latest run of failures of one backend on this node.
-    private struct Streak {
-        var startMs: Int64
-        var lastMs: Int64
-        /// The node's count before the run, and now.
-        var before: UInt64
-        var count: UInt64
-    }
-
-    private struct Episode {
-        var start: KeptEvent
-        let seenAtMs: Int64
-        let failuresBefore: UInt64
-        var lastHarmMs: Int64?
-        /// When the backend last had no server. Later failures have other causes.
-        var lastAcuteMs: Int64?
+    private struct Report {
+        let sinceMs: Int64
         /// Why the servers went down. Later checks may pass while the servers are still down.
         var downReason: String?
-        var failures: UInt64 = 0
-        var isRecorded = false
+        /// Why the backend last hung or lacked servers. The error rate that lingers afterwards says less.
+        var acuteCause: String?
+    }
+
+    /// An outage whose start has been recorded.
+    private struct Episode {
+        var start: KeptEvent
+        /// nil unless it is a backend's.
+        var run: FailureRun?
+        /// When the status last had the problem.
+        var reportedAtMs: Int64
+        /// The status notices the end of an acute problem without further requests.
+        var wasAcute = false
+
+        /// On a quiet site the problem comes and goes with the requests, so its absence isn't enough.
+        func isOver(nowMs: Int64) -> Bool {
+            guard let run, !wasAcute, !run.isOver else { return true }
+            let isTotal = run.counts.served == 0
+            return nowMs - (isTotal ? run.endMs : reportedAtMs) > FailureRun.pauseMs
+        }
     }
 
     private let node: String
-    private var streaks: [String: Streak] = [:]
-    /// By backend, or by `Problem.what`.
+    private var requests: [String: OwnRequests] = [:]
+    /// By backend, the latest seconds that belong to no episode. Healthy backends have none.
+    private var histories: [String: [FailureRun.Second]] = [:]
+    /// By `Problem.subject`: the problems that the status has now, and the recorded outages.
+    private var reports: [String: Report] = [:]
     private var episodes: [String: Episode] = [:]
 
     package init(node: String) { self.node = node }
 
     /// - Parameter hasClients: the problems affect clients of this node.
     package mutating func step(_ findings: Findings, hasClients: Bool, nowMs: Int64) -> [KeptEvent] {
-        count(findings.failures, nowMs: nowMs)
+        count(findings, hasClients: hasClients, nowMs: nowMs)
         var events: [KeptEvent] = []
-        var current: Set<String> = []
-        for problem in findings.problems where hasClients && problem.level == .outage {
-            let backend = problem.isOfBackend ? problem.backends.first : nil
-            let subject = backend ?? problem.what
-            guard current.insert(subject).inserted else { continue }
-            var episode = episodes[subject] ?? begin(problem, backend: backend, nowMs: nowMs)
-            let isAcute = backend.map(findings.acute.contains) ?? true
-            if isAcute, let backend {
-                episode.downReason = episode.downReason ?? findings.downReasons[backend]
-                episode.start.text = episode.downReason ?? problem.why
-            }
-            if isAcute {
-                episode.lastHarmMs = nowMs
-                episode.lastAcuteMs = nowMs
+        let before = exchange(&reports, with: [:])
+        for problem in findings.problems where hasClients && (problem.level == .outage || problem.harm != nil) {
+            let subject = problem.subject
+            guard reports[subject] == nil else { continue }
+            let isAcute = findings.acute.contains(subject)
+            var report = before[subject] ?? Report(sinceMs: nowMs)
+            report.downReason = report.downReason ?? findings.downReasons[subject]
+            if isAcute { report.acuteCause = report.downReason ?? problem.cause }
+            reports[subject] = report
+            let known = episodes[subject]
+            guard var episode = known ?? begin(problem, isAcute: isAcute, sinceMs: report.sinceMs, nowMs: nowMs)
+            else { continue }
+            episode.reportedAtMs = nowMs
+            episode.wasAcute = report.acuteCause != nil
+            if episode.wasAcute || episode.run?.endMs == nowMs {
+                episode.start.text = report.acuteCause ?? problem.cause
             }
             episodes[subject] = episode
-            noteFailures(of: subject, nowMs: nowMs)
-            let isDue = episodes[subject]?.lastHarmMs != nil && nowMs - episode.seenAtMs >= Self.lastingMs
-            if isDue, !episode.isRecorded {
-                episodes[subject]?.isRecorded = true
-                events.append(episode.start)
-            }
+            if known == nil { events.append(episode.start) }
         }
-        // The last failures are counted after the problem has ended.
-        for subject in episodes.keys where !current.contains(subject) { noteFailures(of: subject, nowMs: nowMs) }
-        return events + end { !current.contains($0) }
-    }
-
-    private mutating func noteFailures(of subject: String, nowMs: Int64) {
-        guard var episode = episodes[subject], let streak = streaks[subject], streak.lastMs >= episode.start.atMs,
-            nowMs - (episode.lastAcuteMs ?? nowMs) <= Self.countingLagMs
-        else { return }
-        episode.lastHarmMs = max(streak.lastMs, episode.lastHarmMs ?? streak.lastMs)
-        episode.failures = streak.count -| episode.failuresBefore
-        episodes[subject] = episode
+        let over = episodes.filter { reports[$0.key] == nil && (!hasClients || $0.value.isOver(nowMs: nowMs)) }
+        return events + end(over.keys.sorted())
     }
 
     /// Ends the outages of a node that exits.
-    package mutating func finish() -> [KeptEvent] { end { _ in true } }
+    package mutating func finish() -> [KeptEvent] { end(episodes.keys.sorted()) }
 
-    private mutating func count(_ failures: [String: UInt64], nowMs: Int64) {
-        streaks = streaks.filter { failures[$0.key] ?? 0 >= $0.value.count }
-        for (backend, count) in failures where count > streaks[backend]?.count ?? 0 {
-            var streak = Streak(startMs: nowMs, lastMs: nowMs, before: streaks[backend]?.count ?? 0, count: count)
-            if let running = streaks[backend], nowMs - running.lastMs <= Self.pauseMs {
-                streak.startMs = running.startMs
-                streak.before = running.before
+    private mutating func count(_ findings: Findings, hasClients: Bool, nowMs: Int64) {
+        let before = exchange(&requests, with: findings.requests)
+        for backend in findings.acute.union(requests.keys).union(histories.keys) {
+            let own = requests[backend] ?? OwnRequests()
+            let second = FailureRun.Second(
+                atMs: nowMs, counts: own.totals.increase(since: before[backend]?.totals ?? OwnRequests.Counts()),
+                isBackedUp: own.isBackedUp, isAcute: hasClients && findings.acute.contains(backend))
+            if episodes[backend] != nil {
+                episodes[backend]?.run?.add(second)
+            } else if !second.isHealthy || histories[backend] != nil {
+                let history = ((histories[backend] ?? []) + [second]).suffix(Self.historySeconds).drop(
+                    while: \.isHealthy)
+                histories[backend] = history.isEmpty ? nil : Array(history)
             }
-            streaks[backend] = streak
         }
     }
 
-    private func begin(_ problem: Problem, backend: String?, nowMs: Int64) -> Episode {
-        let streak = backend.flatMap { streaks[$0] }
-        let cause = streak.flatMap { nowMs - $0.lastMs <= Self.pauseMs && nowMs - $0.startMs <= Self.leadMs ? $0 : nil }
-        var start = KeptEvent(
-            .problem, backend == nil ? problem.text : problem.why, about: backend ?? problem.what, node: node,
-            atMs: cause?.startMs ?? nowMs)
-        start.backend = backend ?? ""
-        return Episode(start: start, seenAtMs: nowMs, failuresBefore: cause?.before ?? streak?.count ?? 0)
+    /// nil if the problem is no outage yet.
+    private mutating func begin(_ problem: Problem, isAcute: Bool, sinceMs: Int64, nowMs: Int64) -> Episode? {
+        guard nowMs - sinceMs >= Self.lastingMs else { return nil }
+        var start = KeptEvent(.problem, problem.cause, about: problem.subject, node: node, atMs: sinceMs)
+        guard let backend = problem.backend else { return Episode(start: start, reportedAtMs: nowMs) }
+        guard let run = FailureRun(in: histories[backend] ?? [], reportedShare: problem.harm?.share ?? 1, nowMs: nowMs)
+        else { return nil }
+        let isScanner = run.counts.probes > run.counts.served / 2
+        let isSignificant = run.counts.faults >= FailureRun.faultsMin && !isScanner
+        guard problem.level == .outage || isAcute || isSignificant else { return nil }
+        histories[backend] = nil
+        start.atMs = run.startMs
+        start.backend = backend
+        return Episode(start: start, run: run, reportedAtMs: nowMs)
     }
 
-    private mutating func end(where isOver: (String) -> Bool) -> [KeptEvent] {
-        episodes.keys.filter(isOver).sorted().compactMap { subject in
-            guard let episode = episodes.removeValue(forKey: subject), episode.isRecorded else { return nil }
+    private mutating func end(_ subjects: [String]) -> [KeptEvent] {
+        subjects.compactMap { episodes.removeValue(forKey: $0) }.map { episode in
             var event = episode.start
             event.kind = .problemOver
-            event.atMs = max(episode.lastHarmMs ?? 0, event.atMs + 1_000)
-            event.failures = episode.failures
+            event.atMs = max(episode.run?.endMs ?? episode.reportedAtMs, event.atMs + 1_000)
+            event.failures = episode.run?.counts.failed ?? 0
+            event.served = episode.run?.counts.served ?? 0
             return event
         }
     }
+}
+
+extension Problem {
+    fileprivate var backend: String? { isOfBackend ? backends.first : nil }
+    fileprivate var subject: String { backend ?? what }
+    /// The text of the row, which names the backend itself.
+    fileprivate var cause: String { harm?.cause ?? (backend == nil ? text : why) }
 }

@@ -2,6 +2,7 @@
 
 package enum Reason: String, Sendable, CaseIterable {
     case requested, stopped, restarted, evacuated, priority, reconfigured
+    case quorumRestored = "quorum-restored"
     case linkLost = "link-lost"
     case unfit
     case checkFailed = "check-failed"
@@ -13,7 +14,7 @@ package enum Reason: String, Sendable, CaseIterable {
 
     /// An operator or the configuration wanted it.
     package var isPlanned: Bool {
-        [.requested, .stopped, .restarted, .evacuated, .priority, .reconfigured].contains(self)
+        [.requested, .stopped, .restarted, .evacuated, .priority, .reconfigured, .quorumRestored].contains(self)
     }
 
     /// The node's process has ended.
@@ -28,6 +29,7 @@ package enum Reason: String, Sendable, CaseIterable {
         case .evacuated: "got evacuated (`triad evacuate`)"
         case .priority: "handed over to a node of higher priority"
         case .reconfigured: "gave up the VIP, which the configuration no longer had"
+        case .quorumRestored: "gave up the forced VIP, because the cluster had a leader again"
         case .linkLost: "lost the link"
         case .unfit: "became less fit than another node"
         case .checkFailed: "failed a leadership check"

@@ -1,4 +1,4 @@
-// Timeline+Moves: one row for each time that a node took the VIP. Pure.
+// Timeline+Moves: one row for each time that a node took the VIP, and one for a series of short lapses. Pure.
 //
 // The new owner records when it took the VIP, and what it saw of the former owner. The former owner records why it gave
 // the VIP up, or after a restart how its process had ended. That reason replaces the new owner's guess.
@@ -9,8 +9,29 @@ import NodeSupport
 extension Timeline {
     /// How much the clocks of two nodes may differ.
     static let skewMs: Int64 = 2_000
+    /// A longer time without an owner has a row of its own, even if the same node takes the VIP again.
+    private static let lapseMsMax: Int64 = 5_000
 
     static func moves(_ events: [KeptEvent]) -> [Row] {
+        series(acquisitions(events), countMin: 2) { earlier, later in
+            earlier.isLapse && later.isLapse && continues(earlier.endMs, at: later.atMs)
+        }.compactMap(folded)
+    }
+
+    private static func folded(_ lapses: [Row]) -> Row? {
+        guard lapses.count > 1, let first = lapses.first, var row = lapses.last else { return lapses.first }
+        let totalMs = lapses.compactMap(\.durationMs).reduce(0, +)
+        let causes = Reason.allCases.filter { reason in lapses.contains { $0.reason == reason } }.map(\.predicate)
+        row.text =
+            "the VIP, \(lapses.count) times, last at \(StatusText.date(max(0, row.atMs))) UTC, in all \(StatusText.age(totalMs)) "
+            + "without an owner: \(row.from ?? "") \(causes.joined(separator: " or ")), and took it again"
+        row.atMs = first.atMs
+        row.durationMs = totalMs
+        row.occurrences = lapses
+        return row
+    }
+
+    private static func acquisitions(_ events: [KeptEvent]) -> [Row] {
         // Terms order the owners even if their clocks disagree.
         let arrivals = events.filter { $0.kind == .vipAcquired }.sorted { ($0.term, $0.atMs) < ($1.term, $1.atMs) }
         let ends = Dictionary(
@@ -69,7 +90,9 @@ extension Timeline {
         if known == nil, reason == .unreachable { why += "; only \(from) can tell why" }
         if arrival.reason == .forced { why += "; \(arrival.subject) \(Reason.forced.predicate)" }
         let gap = "\(gapMs.map(StatusText.age) ?? "some time") without an owner"
-        let isPlanned = reason.isPlanned && arrival.reason != .forced
+        // The former owner's reason is still on its way, or its version records none, as during an upgrade.
+        let isUnexplainedHandover = known == nil && guess == .unknown
+        let isPlanned = (reason.isPlanned || isUnexplainedHandover) && arrival.reason != .forced
         // No node was ready to take over: a handover takes milliseconds, and a standby has seen the former owner.
         let lackedStandby = gapMs ?? 0 > skewMs && (isPlanned || arrival.former.isEmpty || arrival.reason == .forced)
         let kind: Row.Kind = lackedStandby ? .outage : isPlanned ? .handover : .failover
@@ -83,6 +106,8 @@ extension Timeline {
         row.to = arrival.subject
         row.reason = reason
         row.durationMs = gapMs
+        let isSameRun = from == arrival.subject && !reason.endsProcess
+        row.isLapse = isSameRun && arrival.reason != .forced && gapMs ?? 0 <= lapseMsMax
         return row
     }
 }

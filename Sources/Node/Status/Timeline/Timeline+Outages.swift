@@ -18,6 +18,7 @@ extension Timeline {
         var endMs: Int64?
         /// nil if the node went down before it had recorded them.
         var failures: UInt64?
+        var served: UInt64 = 0
         /// `failures` lacks no node's count.
         var isCountComplete = false
 
@@ -63,6 +64,7 @@ extension Timeline {
                 parts[index].event.text = event.text
                 parts[index].endMs = event.atMs
                 parts[index].failures = event.failures
+                parts[index].served = event.served
                 parts[index].isCountComplete = true
             }
         }
@@ -79,6 +81,7 @@ extension Timeline {
             // The later part decides, because the end of an earlier one may be lost with its node.
             last.endMs = part.endMs.map { max($0, last.endMs ?? $0) }
             last.failures = sum([last, part])
+            last.served = served([last, part])
             last.isCountComplete = last.isCountComplete && part.isCountComplete
             outages[outages.count - 1] = last
         }
@@ -90,6 +93,8 @@ extension Timeline {
         return counts.isEmpty ? nil : counts.reduce(0) { $0 +| $1 }
     }
 
+    private static func served(_ parts: [Part]) -> UInt64 { parts.reduce(0) { $0 +| $1.served } }
+
     /// One row for the outages of several backends, from the first start to the last end.
     private static func sharedOutage(_ group: [Part]) -> Row? {
         let outages = group.sorted { $0.event.atMs < $1.event.atMs }
@@ -97,6 +102,7 @@ extension Timeline {
         whole.event.backend = outages.map(\.event.backend).sorted().listed(atMost: namesMax)
         whole.endMs = outages.compactMap(\.endMs).max()
         whole.failures = sum(outages)
+        whole.served = served(outages)
         whole.isCountComplete = outages.allSatisfy(\.isCountComplete)
         var row = outage([whole])
         row?.backend = ""
@@ -120,6 +126,9 @@ extension Timeline {
         row.failures = failures
         let bound = series.allSatisfy(\.isCountComplete) ? "" : "at least "
         row.text += "; \(bound)\(StatusText.count(failures, "request")) failed"
+        // The first and the last second of a total outage have some successes too.
+        let successes = served(series)
+        if successes > max(1, failures / 4) { row.text += ", and \(StatusText.short(successes)) were served" }
         return row
     }
 }

@@ -33,6 +33,8 @@ package struct Timeline: Sendable, Equatable {
         package var durationMs: Int64?
         package var failures: UInt64?
         var note = ""
+        /// A running owner lost the VIP for a moment, and took it again.
+        var isLapse = false
         /// The rows that this one stands for, if it sums up repetitions.
         var occurrences: [Row] = []
 
@@ -48,6 +50,9 @@ package struct Timeline: Sendable, Equatable {
             guard let from, let to, from != to else { return nil }
             return (from, to)
         }
+
+        /// A fault took the VIP from its owner. The kind doesn't tell: the restart of a single node is a planned `outage`.
+        package var isUnplanned: Bool { from != nil && kind != .handover && reason?.isPlanned != true }
 
         /// A move is dated by the VIP's arrival, but also covers the time without an owner.
         var startMs: Int64 { move == nil ? atMs : atMs - (durationMs ?? 0) }
@@ -69,7 +74,7 @@ package struct Timeline: Sendable, Equatable {
 
     package init(rows: [Row] = []) {
         self.rows = rows
-        latestMove = rows.last { $0.from != nil }
+        latestMove = rows.last { $0.from != nil && !$0.isLapse }
     }
 
     /// - Parameter events: those of all nodes, oldest first.

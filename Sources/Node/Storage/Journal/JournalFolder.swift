@@ -7,9 +7,12 @@ package struct JournalFolder: JournalDisk {
     private static let finishMsMax = 1_000
 
     private let folder: String
-    private let disk = Disk()
+    private let disk: Disk
 
-    package init(_ folder: String) { self.folder = folder }
+    package init(_ folder: String, on disk: Disk = Disk()) {
+        self.folder = folder
+        self.disk = disk
+    }
 
     private func path(_ name: String) -> String { "\(folder)/\(name)" }
 

@@ -4,6 +4,7 @@
 package enum StateFile: String, CaseIterable {
     case events, keyring
     case failedRequests = "failed-requests"
+    case openAlerts = "open-alerts"
     case lastRun = "last-run"
     case lastGoodCertificates = "last-good-certificates"
 

@@ -1,7 +1,7 @@
 // WebAddress: parses the parts of an HTTPS URL that a client needs (RFC 3986).
 
 package struct WebAddress: Sendable, Equatable {
-    let text: String
+    package let text: String
     package let host: String
     package let port: UInt16
     /// Includes the query.

@@ -41,6 +41,18 @@ extension EventJob {
 
     /// Runs the command and waits for it. The command inherits nothing from this process except `environment`.
     package func run(while isWanted: () -> Bool = { true }) -> End {
+        var answer = OutputTail()
+        return run(&answer, while: isWanted)
+    }
+
+    /// Also returns the beginning of a question's standard output, however the command ends.
+    package func runKeepingOutput() -> (end: End, output: String) {
+        var answer = OutputTail()
+        let end = run(&answer) { true }
+        return (end, String(decoding: answer.head, as: UTF8.self))
+    }
+
+    private func run(_ answer: inout OutputTail, while isWanted: () -> Bool) -> End {
         guard let program = command.first else { return .done("") }
         // A whole command line in one string may hold a password, and anonymous readers see some of these messages.
         let path = access(program, F_OK) == 0 || !program.contains(" ") ? program : "\(program.prefix { $0 != " " }) …"
@@ -58,7 +70,7 @@ extension EventJob {
             if isQuestion { System.close(child.output) }
         }
         let deadline = System.deadline(afterMs: timeoutMs)
-        var (words, answer) = (OutputTail(), OutputTail())
+        var words = OutputTail()
         while System.bootNanoseconds() < deadline, isWanted() {
             let end = Subprocess.end(of: child.process)
             words.listen(child.descriptor)
@@ -84,12 +96,13 @@ extension EventJob {
     }
 }
 
-/// The tail of a command's output.
+/// The tail of a command's output, and its beginning.
 private struct OutputTail {
     static let bytesMax = 512
     /// The most that one poll reads. A command that writes faster blocks.
     static let bytesPerPoll = 64 << 10
 
+    private(set) var head: [UInt8] = []
     private var tail: [UInt8] = []
 
     /// Reads the available output without blocking.
@@ -98,6 +111,7 @@ private struct OutputTail {
         for _ in 0..<(Self.bytesPerPoll / scratch.count) {
             let count = recv(descriptor, &scratch, scratch.count, Int32(MSG_DONTWAIT))
             guard count > 0 else { return }
+            head += scratch.prefix(min(count, scratch.count - head.count))
             tail = Array((tail + scratch.prefix(count)).suffix(Self.bytesMax))
         }
     }

@@ -16,9 +16,13 @@ package enum Terminal {
     /// Whether stdout can be drawn over: a terminal that knows the usual control sequences.
     package static var canRedraw: Bool { Console.isTerminal && Environment.variable("TERM") != "dumb" }
 
-    /// Shows a long text in `less`, or prints it if that is missing or nobody can scroll.
+    /// Shows a long text in `PAGER` or `less`, or prints it if there is no pager or nobody can scroll.
     package static func page(_ text: String) {
-        guard canRedraw, Console.canAsk, Subprocess.find("less") != nil, let pager = popen("less -F", "w") else {
+        let command = Environment.variable("PAGER") ?? "less -F"
+        let program = String(command.trimmed.prefix { $0 != " " })
+        let exists =
+            program.contains("/") ? access(program, X_OK) == 0 : !program.isEmpty && Subprocess.find(program) != nil
+        guard canRedraw, Console.canAsk, exists, let pager = popen(command, "w") else {
             Console.raw(text)
             return
         }

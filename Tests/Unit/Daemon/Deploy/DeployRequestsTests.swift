@@ -5,6 +5,7 @@ import Testing
 @testable import Gossip
 @testable import NodeAdminAPI
 @testable import NodeDaemon
+@testable import Proxy
 
 @Suite struct DeployRequestsTests {
     @Test func oneOfTwoSimultaneousDeploysStarts() throws {
@@ -32,6 +33,21 @@ import Testing
         try cluster.request(.deploy(DeployRequest(.forget, of: "api")))
         #expect(cluster["n1"].addresses == ["10.0.0.21:8080", "10.0.0.22:8080"])
         #expect(cluster["n1"].view.core.table.wireVersion < WireVersion.deploys)
+    }
+
+    @Test(arguments: [10, 50]) func aDeployThatPassesWithManyNew4xxHasAWarning(refused: Int) throws {
+        let cluster = try SimulatedCluster.settled()
+        try cluster.request(.deploy("api", ["10.0.0.31:80"], ["watch": "3s"]))
+        try cluster.run(to: .watching)
+        try cluster.run(for: .seconds(1))
+        var traffic = ServerTraffic()
+        traffic.requests = 100
+        traffic.responses = 100
+        traffic.goodResponses = 100 - refused
+        cluster.owner?.dataPlane.serverTraffic["api/10.0.0.31_80"] = traffic
+        try cluster.run(to: .deployed)
+        let response = try cluster.request(.deploy(DeployRequest(.status, of: "api")), on: cluster.followers[0].id)
+        #expect(response.bodyText.contains(/"warning": ?"many requests got status 4xx/) == (refused == 50))
     }
 
     @Test func aDeployTellsWhichStatesItEnds() throws {

@@ -77,6 +77,9 @@ import Testing
         owner.dataPlane.connections = 1
         try cluster.run { owner.process.delays.isEmpty }
         try cluster.run(for: .milliseconds(200))
+        // Begin just after a row of metrics. A row between the grant and the end of its scan would have the old count.
+        let reportedAt = owner.view.metrics(of: owner.view.me)?[.uptimeMs]
+        try cluster.run { owner.view.metrics(of: owner.view.me)?[.uptimeMs] != reportedAt }
         owner.connections.records = [FlowRecord(client: end, vip: end, isIPv6: false)]
         var request = EvacuationRequest(machine: owner.id)
         request.drainTimeout = .seconds(timeout)

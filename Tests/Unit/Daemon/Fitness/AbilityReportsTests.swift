@@ -6,6 +6,7 @@ import Testing
 @testable import Gossip
 @testable import NodeAdminAPI
 @testable import NodeDaemon
+@testable import NodeNetlink
 @testable import NodeScout
 @testable import NodeSupport
 @testable import Proxy
@@ -96,13 +97,40 @@ import Testing
         #expect(try !cluster.problems().mention("unlike another node"))
     }
 
-    @Test(arguments: [1, 2]) func aNodeThatNeverHadADefaultRouteLacksItOnlyIfAllOthersHaveOne(without: Int) throws {
+    @Test(arguments: [1, 2]) func aNodeThatNeverHadADefaultRouteDoesNotLackIt(without: Int) throws {
         let cluster = try SimulatedCluster(prepare: { node in
             if ["n1", "n2"].prefix(without).contains(node.id) { node.machine.router = nil }
         })
         try cluster.settle()
         try cluster.run(for: .seconds(7))
-        #expect(try cluster.problems().mention("node n1 has no default route") == (without == 1))
+        #expect(try !cluster.problems().mention("has no default route"))
+    }
+
+    @Test(arguments: [false, true]) func aRouterThatNeverRespondedIsMissedOnlyWithoutARP(answersARP: Bool) throws {
+        let router = try #require(SocketAddress(address: "10.0.0.1", port: 0))
+        let cluster = try SimulatedCluster(prepare: { node in
+            let isSilent = node.id == "n1"
+            node.machine.answersEcho = { host, _ in host != router || !isSilent }
+            node.machine.routingTables.isResolved[router] = answersARP || !isSilent
+        })
+        try cluster.settle()
+        try cluster.run(for: .seconds(25))
+        #expect(try cluster.problems().mention("node n1 \(Fault.nextHop.report.text)") == !answersARP)
+    }
+
+    @Test(arguments: [Fault.route, .nextHop]) func onlyTheRouterOfASourceRuleCounts(_ unrelated: Fault) throws {
+        let cluster = try cluster()
+        let owner = try #require(cluster.owner)
+        let router = try #require(SocketAddress(address: "10.0.0.2", port: 0))
+        let route = RoutingTables.SourceRoute(
+            sources: Network(owner.view.vips.hosts[0], prefix: 32), priority: 100, interface: 2, router: router)
+        for node in cluster.nodes { node.machine.routingTables.sourceRoutes = [route] }
+        try cluster.run(for: .seconds(2))
+        unrelated.strike(owner)
+        try cluster.run(for: .seconds(25))
+        #expect(owner.ownsVIP && owner.events(.handover).isEmpty)
+        owner.machine.answersEcho = { host, _ in host != router }
+        try cluster.run(within: .seconds(22)) { !owner.ownsVIP && cluster.owner != nil }
     }
 
     @Test func anOwnerThatLosesOnlyNewConnectionsIsReplaced() throws {

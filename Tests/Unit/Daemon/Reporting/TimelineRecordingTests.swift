@@ -20,6 +20,10 @@ extension SimulatedCluster {
     }
 }
 
+extension SimulatedNode {
+    fileprivate var lastMove: Timeline.Row? { view.events.timeline.lastMove }
+}
+
 @Suite struct MoveRecorderTests {
     private static let faults: [Reason: @Sendable (SimulatedNode, SimulatedWorld) -> Void] = [
         .died: { node, _ in node.kill(withFence: true) },
@@ -44,8 +48,51 @@ extension SimulatedCluster {
         try cluster.expectOnAll([.nodeDown, .failover, .nodeUp])
         for node in cluster.nodes {
             #expect(node.moves.map(\.from) == [first.id] && node.moves.map(\.reason) == [reason])
-            #expect(node.moves.allSatisfy { $0.durationMs ?? .max < 1_000 })
+            #expect(node.moves.allSatisfy { $0.isUnplanned && $0.durationMs ?? .max < 1_000 })
             #expect(node.timeline.first { $0.kind == .nodeDown }?.reason == reason)
+        }
+    }
+
+    @Test(arguments: ["restart", "restart alone", "stop", "evacuation", "removal"])
+    func plannedWorkIsAtNoMomentAnUnplannedMove(work: String) throws {
+        let cluster = try SimulatedCluster.settled(nodes: work == "restart alone" ? 1 : 3)
+        let owner = try #require(cluster.owner)
+        let witness = cluster.followers.first?.id ?? owner.id
+        #expect(owner.lastMove == nil)
+        switch work {
+        case "stop": owner.send(.stopSignal)
+        case "evacuation": _ = owner.statusPort.post(.evacuate(owner.id))
+        case "removal":
+            let others = try Regex("\\{id: 'n[^\(witness.dropFirst())]'[^}]*\\},?")
+            for node in cluster.nodes {
+                node.write("triad.json5", SimulatedCluster.text().replacing(others, with: ""))
+                node.send(.reloadSignal)
+            }
+        default: owner.send(.restart)
+        }
+        try cluster.run("the planned move") {
+            for move in cluster.running.compactMap(\.lastMove) { try #require(!move.isUnplanned, "\(move.details)") }
+            return cluster[witness].lastMove?.reason?.isPlanned == true
+        }
+        #expect(
+            cluster[witness].lastMove?.text.hasSuffix("\(owner.id) was removed from the cluster") == (work == "removal")
+        )
+    }
+
+    @Test(arguments: [false, true]) func theEndOfForcedModeHasARowAndIsNoFailover(losesElection: Bool) throws {
+        let cluster = try SimulatedCluster.settled()
+        let survivor = cluster.followers[0]
+        for node in cluster.nodes where node !== survivor { node.kill(withFence: true) }
+        try cluster.run(for: .seconds(5))
+        try cluster.request(.forceLeader(node: survivor.id), on: survivor.id)
+        try cluster.run("the forced VIP") { survivor.ownsVIP }
+        if losesElection { survivor.storage.failure = "the disk is full" }
+        cluster.heal()
+        try cluster.run(for: .seconds(8))
+        #expect(survivor.ownsVIP != losesElection)
+        for node in cluster.running {
+            #expect(node.timeline.count { $0.text.hasPrefix("\(survivor.id) is no longer forced") } == 1)
+            #expect(node.moves.dropFirst().map(\.reason) == (losesElection ? [.quorumRestored] : []))
         }
     }
 
@@ -110,6 +157,15 @@ extension SimulatedCluster {
         #expect(
             recorded.isEmpty, "\(late.id) has \(recorded), and its rows are \(late.timeline.map { ($0.atMs, $0.text) })"
         )
+    }
+
+    @Test func aForcedNodeRecordsItsOutages() throws {
+        let cluster = try SimulatedCluster.settled()
+        for node in cluster.nodes.dropFirst() { node.kill(withFence: true) }
+        try cluster.run(for: .seconds(5))
+        try cluster.request(.forceLeader(node: "n1"))
+        cluster["n1"].scout.failing = ["api/a", "api/b"]
+        try cluster.run("the row") { cluster["n1"].timeline.contains { $0.kind == .outage && $0.backend == "api" } }
     }
 
     @Test func aDeployAndAnEffectiveReloadAreOneRowEach() throws {

@@ -31,7 +31,7 @@ import Testing
     }
 
     private func read(_ site: String, _ view: NodeView) throws -> Configuration {
-        try Configuration.read(Array(SimulatedCluster.text(nodes: 1, site).utf8), of: view.configuration.file).get()
+        try NodeFile(view.configuration).load(Array(SimulatedCluster.text(nodes: 1, site).utf8), for: .reload).get()
     }
 
     @Test(arguments: forms) func onlyAWorkingServerReplacesANamedOne(servers: String) throws {

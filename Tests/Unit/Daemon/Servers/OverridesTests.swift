@@ -82,7 +82,7 @@ import Testing
         let view = cluster["n1"].view
         for port in [8080, 8082] {
             let text = Self.text(nodes: 1, port: port).replacing("api", with: "shop")
-            let new = try Configuration.read(Array(text.utf8), of: view.configuration.file).get()
+            let new = try NodeFile(view.configuration).load(Array(text.utf8), for: .reload).get()
             let plan = Plan(from: view.configuration, to: new, samples: [], table: view.core.table, replacedFiles: [])
             #expect(plan.text.contains("under another name") == (port == 8080), "\(plan.text)")
             #expect(plan.text.contains("triad show --effective") == (port == 8080), "\(plan.text)")

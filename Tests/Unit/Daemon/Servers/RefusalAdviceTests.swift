@@ -60,11 +60,19 @@ import Testing
         try expectRefusal(apply(SimulatedCluster.site), "which a deploy has replaced", "list \(Self.green.listed)")
         try expect(apply(Self.greenSite + Self.timeout), leaves: Self.green)
 
-        cluster["n1"].write("triad.json5", SimulatedCluster.text(nodes: 1))
-        try expectRefusal(.reload, "which a deploy has replaced", "`triad apply FILE --yes`")
         try expect(apply(SimulatedCluster.site, ["yes": true]), leaves: Self.blue)
         try expect(apply(Self.greenSite), leaves: Self.green)
         try expect(.change(.rollback), leaves: Self.blue)
+    }
+
+    @Test func aReloadIsConsent() throws {
+        try deployGreen()
+        for (site, servers) in [(Self.greenSite, Self.green), (SimulatedCluster.site, Self.blue)] {
+            cluster["n1"].write("triad.json5", SimulatedCluster.text(nodes: 1, site))
+            #expect(try cluster.request(.reload).status == 200)
+            try cluster.run(for: .seconds(5))
+            #expect(usable == servers)
+        }
     }
 
     @Test(arguments: [false, true]) func aRollbackKeepsARecordedDeploy(isAtOnce: Bool) throws {
@@ -75,14 +83,44 @@ import Testing
         #expect(cluster["n1"].dataPlane.settings.timeouts.serverMs == 30_000)
     }
 
-    @Test func aRollbackSaysHowToLeaveDeployedServersThatAreDown() throws {
+    @Test(arguments: [false, true], ["", timeout])
+    func deployedServersThatAreDownAreLeftWithoutConsent(isRollback: Bool, otherChange: String) throws {
         try deployGreen()
-        try expect(apply(Self.greenSite + Self.timeout), leaves: Self.green)
+        try expect(apply(Self.greenSite + otherChange), leaves: Self.green)
         cluster.world.failingServers = .init(Self.green)
         try cluster.run(for: .seconds(10))
-        let response = try cluster.request(.change(.rollback))
-        #expect(response.bodyText.contains("none of them is up; `triad rollback 1 --overwrite`"))
-        try expect(.change(.rollback, ["revision": 1, "overwrite": true]), leaves: Self.blue)
+        try expect(isRollback ? .change(.rollback) : apply(SimulatedCluster.site), leaves: Self.blue)
+    }
+
+    @Test(arguments: [false, true]) func aRestartOfDeployedServersReturnsNobodyToStoppedOnes(isRollback: Bool) throws {
+        try deployGreen()
+        try expect(apply(Self.greenSite + Self.timeout), leaves: Self.green)
+        cluster.world.failingServers = .init(Self.blue + Self.green)
+        try cluster.run(for: .seconds(10))
+        if isRollback {
+            try expect(.change(.rollback), "keeps its deployed servers, although none", leaves: [])
+            #expect(cluster["n1"].dataPlane.settings.timeouts.serverMs == 30_000)
+        } else {
+            try expectRefusal(apply(SimulatedCluster.site), "would return to stopped servers", "add --yes")
+        }
+        cluster.world.failingServers = .init(Self.blue)
+        try cluster.run("the deployed servers' return") { usable == Self.green }
+    }
+
+    @Test func aRollbackNamesAFailingDeployThatNoFileHasRecorded() throws {
+        try expect(apply(SimulatedCluster.site + Self.timeout), leaves: Self.blue)
+        try deployGreen()
+        cluster.world.failingServers = .init(Self.green)
+        try cluster.run(for: .seconds(10))
+        try expect(.change(.rollback), "none of them serves clients; `triad deploy api --back`", leaves: [])
+    }
+
+    @Test func oneWorkingServerKeepsADeploy() throws {
+        try deployGreen()
+        try expect(apply(Self.greenSite + Self.timeout), leaves: Self.green)
+        cluster.world.failingServers = [Self.green[0]]
+        try cluster.run(for: .seconds(10))
+        try expect(.change(.rollback), "keeps its deployed servers", leaves: [Self.green[1]])
     }
 
     @Test func aRollbackOfServersAloneNeedsThemRunning() throws {

@@ -55,13 +55,14 @@ final class SimulatedNode {
         machine.boot = world.node(id)?.machine.boot ?? UInt64(start.me.index + 1) << 20
         connections = SimulatedConnections(dataPlane)
         installation = SimulatedInstallation(folder: "\(world.folder)/\(id)")
+        installation.isStopped = { [unowned world] in world.isFailing($0) }
         let peers = SimulatedPeers(process)
         drivers = Drivers(
             clock: world, tasks: process, storage: storage, journals: journals, statusPort: statusPort,
             dataPlane: dataPlane, scout: scout,
             machine: machine, connections: connections, installation: installation, peers: peers,
             inspectors: Inspectors(dataPlane: dataPlane, machine: installation, histories: peers),
-            reporter: try Reporter()
+            alerts: world.inbox, reporter: try Reporter()
         ) { line in
             world.log(String(line.drop { $0 != " " }.dropFirst().dropLast()))
             return true

@@ -17,6 +17,7 @@ final class SimulatedWorld: NodeClock {
     /// The pairs of nodes that can't reach each other.
     var cuts: Set<Set<String>> = []
     var lossPercent = 0
+    let inbox = SimulatedInbox()
     /// Checks of these hosts (`10.0.0.21`) or addresses (`10.0.0.21:80`) fail.
     var failingServers: Set<String> = []
     /// The hosts that each name resolves to.
@@ -42,6 +43,10 @@ final class SimulatedWorld: NodeClock {
     func node(_ id: String) -> SimulatedNode? { nodes.first { $0.id == id } }
 
     func connects(_ one: String, _ other: String) -> Bool { cuts.isEmpty || !cuts.contains([one, other]) }
+
+    func isFailing(_ server: SocketAddress) -> Bool {
+        !failingServers.isDisjoint(with: [server.host, server.description])
+    }
 
     /// Cuts a node off from the other nodes, but not from clients and servers.
     func isolate(_ id: String) { for node in nodes where node.id != id { cuts.insert([id, node.id]) } }

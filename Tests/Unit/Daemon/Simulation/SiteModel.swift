@@ -51,6 +51,7 @@ struct SiteModel {
             leadership: {checks: [{name: 'own', type: 'tcp', address: '127.0.0.1:7200'}]},
             timeouts: {server: '\(timeoutMs)ms', drain: '1s'},
             adaptive: true,
+            alerts: {command: ['/bin/true']},
             frontends: [
               {name: 'http', port: 80, backend: 'shop', routes: [{path: '/app', backend: 'app'}]},
               {name: 'blog', port: 81, mode: 'tcp', forward: 'kernel', backend: 'blog'},

@@ -34,6 +34,21 @@ import Testing
         #expect(plane.plane.drainNotices().map(\.reason).contains(Refusal.targetLength.text))
     }
 
+    @Test("a reload changes the limit of heads, also for open connections") func reloadedLimit() throws {
+        let server = try TestServer.saying("ok")
+        var reloaded: ProxySettings?
+        let plane = try plane(server) {
+            reloaded = $0
+            $0.limits.headBytesMax = 2 << 10
+        }
+        let client = try HTTP2Wire(plane.connect())
+        #expect(try client.response(client.send("GET / HTTP/1.1\r\nHost: a\r\n\r\n")).hasPrefix("HTTP/1.1 200 "))
+        try plane.plane.apply(#require(reloaded))
+        #expect(eventually { (try? plane.get("/" + String(repeating: "a", count: 3_000)))?.status == 200 })
+        let head = "GET / HTTP/1.1\r\nHost: a\r\nX: " + String(repeating: "a", count: 12_000) + "\r\n\r\n"
+        #expect(try client.response(client.send(head)).hasPrefix("HTTP/1.1 200 "))
+    }
+
     /// The largest setting there is, and a head that unpacks to several times as much.
     @Test("heads beyond the largest block are refused, too") func largeHeads() throws {
         let server = try TestServer.saying("ok")

@@ -46,7 +46,6 @@ final class SiteRun {
     private struct Worker {
         var balancer: Balancer
         var budget: RetryBudget
-        var yield = RetryYield()
         var pending: [PendingReports]
     }
 
@@ -61,6 +60,7 @@ final class SiteRun {
     private let tables = AdaptiveTables()
     private let adaptive: Adaptive
     private let concurrency = ConcurrencyTable(workers: 1)
+    private let balancing: BalancingTable
     private var servers: [SiteServer]
     private var workers: [Worker] = []
     private let agenda: Agenda
@@ -80,6 +80,7 @@ final class SiteRun {
         self.site = site
         self.isAdaptive = isAdaptive
         adaptive = tables.handle
+        balancing = BalancingTable(concurrency)
         exchanges = requests.map(Exchange.init)
         servers = site.servers.indices.map { SiteServer($0, of: site) }
         secondsReported = site.servers.map { _ in 0 }
@@ -101,7 +102,8 @@ final class SiteRun {
     private func start() {
         workers = (0..<site.workers).map { number in
             Worker(
-                balancer: Balancer(site.balance, seed: StableHash.mix(UInt64(number))),
+                balancer: Balancer(
+                    site.balance, backend: Self.backend, shared: balancing.shared, seed: StableHash.mix(UInt64(number))),
                 budget: RetryBudget(nowMs: nowMs),
                 pending: servers.map { _ in PendingReports() })
         }
@@ -130,10 +132,8 @@ final class SiteRun {
     private func publish() {
         for number in workers.indices {
             let table = site.servers.enumerated().map { slot, server in
-                let inFlight = exchanges.count { $0.request.worker == number && $0.server == slot && $0.took == 0 }
-                return Balancer.Server(
-                    slot: slot, key: UInt64(slot), weight: server.weight, isUsable: slot > 0 || isFirstServerUp,
-                    inFlight: Int32(inFlight))
+                Balancer.Server(
+                    slot: slot, key: UInt64(slot), weight: server.weight, isUsable: slot > 0 || isFirstServerUp)
             }
             workers[number].balancer.update(ContiguousArray(table), nowMs: nowMs, wallMs: 0)
         }
@@ -224,7 +224,6 @@ final class SiteRun {
         exchange.works.append(response.work)
         exchange.server = server
         concurrency.limits.add(.server(server))
-        workers[exchange.request.worker].balancer.count(server, 1)
         if areChecksFailing { adaptive.ratings.noteLastResortRequest(server, nowMs: nowMs) }
         let client = exchange.cookie == server ? exchange.request.user : 0
         exchange.watch.begin(
@@ -267,12 +266,12 @@ final class SiteRun {
                 }
             }
             if exchange.attempts.hasMoved {
-                workers[worker].yield.end(hasHelped: !hasFailed)
+                adaptive.ratings.updateRetryYield(of: Self.backend) { $0.end(hasHelped: !hasFailed) }
             } else if hasFailed,
-                adaptive.retriesError(of: exchange.watch, asksForPause: false, workers[worker].yield, nowMs: nowMs),
+                adaptive.retriesError(of: exchange.watch, asksForPause: false, backend: Self.backend, nowMs: nowMs),
                 mayMove(exchange, from: server, hasResponse: true)
             {
-                workers[worker].yield.begin(nowMs: nowMs)
+                adaptive.ratings.updateRetryYield(of: Self.backend) { $0.begin(nowMs: nowMs) }
                 return move(exchange, from: server)
             }
         }
@@ -329,7 +328,6 @@ final class SiteRun {
         exchange.step += 1
         adaptive.end(&exchange.watch, &workers[worker].pending[server], nowMs: nowMs)
         concurrency.limits.release(.server(server))
-        workers[worker].balancer.count(server, -1)
     }
 
     private func finish(_ exchange: Exchange, status: Int) {

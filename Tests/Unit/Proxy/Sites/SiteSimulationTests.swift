@@ -198,10 +198,11 @@ import Testing
         #expect(SiteResult(site, seed: 1, isAdaptive: true).alarms.isEmpty)
     }
 
-    @Test func clientsOfFrozenServersGet503AtOnce() {
+    @Test func clientsOfFrozenServersGet503AtOnceAfterTheServerTimeout() {
         let site = Self.pair(rate: 5, seconds: 60) {
             $0.patience = 4
             $0.fault = .allFrozen
+            $0.serverTimeout = 3
         }
         let (on, off) = Self.results(site)
         #expect(on.slowPages <= off.slowPages + 40, "of \(on.pages)")

@@ -24,7 +24,8 @@ private struct Hierarchy: Sendable {
         }
         ca="-addext basicConstraints=CA:TRUE"
         names="-addext subjectAltName=DNS:shop.example"
-        public="$names -addext authorityInfoAccess=caIssuers;URI:http://ca.example/"
+        linked="$names -addext authorityInfoAccess=caIssuers;URI:http://ca.example/"
+        public="$linked -addext certificatePolicies=2.23.140.1.2.1"
         issue root root root "" $ca
         issue other other other "" $ca
         issue cross root root other $ca -days 5
@@ -37,6 +38,10 @@ private struct Hierarchy: Sendable {
             issue by-$issuer shop shop $issuer $names
             issue public-$issuer shop shop $issuer $public
         done
+        issue origin shop shop other $names -addext 'authorityInfoAccess=OCSP;URI:http://ca.example/'
+        issue linked shop shop other $linked
+        issue brief shop shop i1 $names -days 5
+        issue brief-rsa rsa shop i1 $names -days 5
         issue self shop shop "" $names
         issue by-rsa rsa shop i1 $names
         for curve in secp384r1 secp521r1 secp256k1; do openssl ecparam -name $curve -genkey -noout -out on-$curve.key; done
@@ -67,6 +72,7 @@ private struct Hierarchy: Sendable {
         openssl ca $signer -revoke client.pem
         openssl ca $signer -gencrl -crldays 9 -out second.crl
         openssl crl -in second.crl -outform der -out crl.der
+        openssl ca -config own.cnf -cert rekeyed.pem -keyfile rekeyed.key -gencrl -crldays 9 -out rekeyed.crl
         """
 
     private init() throws {
@@ -164,7 +170,7 @@ private struct Hierarchy: Sendable {
         "public-i1 i1", "public-i2 i2", "public-i1 i1 root", "public-i1 i1 cross", "public-i1 i1-brief i1",
         "public-rekeyed rekeyed", "public-deep deep i1", "public-i2 i1 i2", "public-root root", "by-i1 i1", "by-i2 i2",
         "by-root", "by-root root", "by-other", "self", "by-rsa i1", "server i1", "both i1", "on-secp384r1 i1",
-        "on-secp521r1 i1",
+        "on-secp521r1 i1", "origin",
     ]
 
     @Test func everyWorkingCertificateReplacesEveryOther() throws {
@@ -198,7 +204,8 @@ private struct Hierarchy: Sendable {
         arguments: [
             ("by-i1 i1", "by-i2", "lacks the certificate's issuer (CN=i2)"), ("by-deep deep i1", "by-i1", "(CN=i1)"),
             ("by-i1 i1", "by-other", "(CN=other)"), ("by-i1 i1", "self", "self-signed"),
-            ("by-root", "self", "self-signed"),
+            ("by-root", "self", "self-signed"), ("public-i1 i1", "origin", "(CN=other)"),
+            ("self", "linked", "(CN=other)"), ("self", "origin", nil), ("linked", "linked", nil),
             ("by-i1 i1", "by-i2 i2", nil), ("by-i1 i1", "by-root", nil), ("by-i1 i1", "by-other other", nil),
             ("by-root root", "by-other", nil), ("by-root", "by-other", nil), ("self", "self", nil),
             ("self", "by-root", nil),
@@ -222,15 +229,31 @@ private struct Hierarchy: Sendable {
         for fresh in ["client i1", "by-i1 i1"] { #expect(try regression("both i1", fresh, isServer: false) == nil) }
     }
 
-    @Test func aWildcardTakesOverWhenACertificateExpires() throws {
-        let own = try files.certificate("by-i1 i1")
-        let certificates = [own, try files.certificate("wild")]
-        let wildcards = WildcardCertificates(certificates)
-        #expect(wildcards.successor(for: "shop.example", after: own.validUntil)?.index == 1)
-        #expect(wildcards.successor(for: "www.shop.example", after: own.validUntil) == nil)
-        #expect(wildcards.successor(for: "shop.example", after: certificates[1].validUntil) == nil)
+    @Test func aPrivateRootsCertificateNeedsOnlyConsent() throws {
+        let linked = try files.certificate("linked")
+        #expect(try regression("public-i1 i1", "linked") == nil && linked.objection(now: now) == nil)
+        #expect(linked.chainWarning?.contains("unless peers trust it directly") == true)
+    }
+
+    /// The certificates of a frontend, and those that clients get before and after the brief ones expire.
+    @Test(arguments: [
+        ("brief by-i1", "brief", "by-i1"), ("by-i1 brief", "by-i1", "by-i1"), ("brief wild", "brief", "wild"),
+        ("brief-rsa by-i1", "brief-rsa by-i1", "by-i1"), ("brief by-rsa", "brief by-rsa", "by-rsa"),
+        ("brief wild by-i1", "brief", "by-i1"), ("brief by-rsa wild", "brief by-rsa", "by-rsa wild"),
+        ("by-rsa wild", "by-rsa", "by-rsa"), ("brief brief-rsa", "brief brief-rsa", "brief brief-rsa"),
+    ])
+    func aValidCertificateTakesOver(all: String, before: String, after: String) throws {
+        func list(_ names: String) throws -> [TLSCertificate] {
+            try names.split(separator: " ").map { try files.certificate(String($0)) }
+        }
+        let certificates = try list(all)
+        let schedule = CertificateSchedule(certificates)
+        #expect(try schedule.served(for: "shop.example", at: now) == list(after))
+        let phase = schedule.phases(of: schedule.candidates(for: "shop.example")).last { $0.from <= now }
+        #expect(try phase?.group.map { certificates[$0] } == list(after))
         let choice = CertificateChoice(TLSServerSettings(certificates: certificates))
-        #expect(choice.choose(name: "shop.example", address: nil).map { choice.names.choices[$0.choice] } == [0])
+        let chosen = try #require(choice.choose(name: "shop.example", address: nil))
+        #expect(try choice.names.choices[chosen.choice].map { certificates[$0] } == list(before))
     }
 
     // MARK: revocation lists
@@ -247,6 +270,55 @@ private struct Hierarchy: Sendable {
         #expect(try CABundle("ca", pem: Array((bundle.pem + bundle.revocationPEM).utf8)) == bundle)
         #expect(bundle.revocationProblems(now: now) == [])
         #expect(bundle.revocationProblems(now: now + 3 * 86_400).first?.contains("list of CN=i1 expired") == true)
+    }
+
+    @Test func aListIsReadInEveryUsualForm() throws {
+        let text = try files.text("second.crl")
+        let bare = text.split(separator: "\n").dropFirst().dropLast().joined(separator: "\n")
+        let forms: [String: [UInt8]] = [
+            "another label": Array(text.replacing("X509 CRL", with: "CERTIFICATE REVOCATION LIST").utf8),
+            "a short label": Array(text.replacing("X509 CRL", with: "CRL").utf8),
+            "bare Base64": Array(bare.utf8),
+            "one line of Base64": Array(bare.replacing("\n", with: "").utf8),
+            "Base64 of PEM": Array(Data(text.utf8).base64EncodedString().utf8),
+            "UTF-16LE": [0xff, 0xfe] + text.utf8.flatMap { [$0, 0] },
+            "UTF-16BE": [0xfe, 0xff] + text.utf8.flatMap { [0, $0] },
+        ]
+        let expected = try CABundle("ca", pem: files.bytes("root i1 second.crl"))
+        for (form, bytes) in forms {
+            #expect(try CABundle("ca", pem: files.bytes("root i1") + bytes) == expected, "\(form)")
+            #expect(
+                try CABundle("ca", pem: files.bytes("root") + bytes + [10] + files.bytes("i1")) == expected, "\(form)")
+        }
+    }
+
+    @Test func contentWithoutEffectIsNamed() throws {
+        let other = try files.text("other")
+        let cases = [
+            ("<html><body>404</body></html>", "failed download"), ("\u{1f}\u{8b}\u{8}", "binary data"),
+            (try "# end" + files.text("second.crl"), "BEGIN line is altered"),
+            (other.replacing("CERTIFICATE", with: "REVOKED"), "the label \"REVOKED\""),
+            (other.split(separator: "\n").dropFirst().joined(separator: "\n"), "Base64 text"),
+        ]
+        for (text, named) in cases {
+            let bundle = try CABundle("ca", pem: files.bytes("root") + Array(text.utf8))
+            #expect(bundle.fingerprints.count == 1 && bundle.revocationProblems(now: now).count == 1, "\(named)")
+            #expect(bundle.revocationProblems(now: now).first?.contains(named) == true, "\(named)")
+        }
+        let commented = try "subject=CN = root\nBag Attributes\n" + files.text("root shop.key") + "#" + other
+        #expect(try CABundle("ca", pem: Array(commented.utf8)).revocationProblems(now: now) == [])
+    }
+
+    @Test func listsAreToldApartByTheirCAsKey() throws {
+        let former = try CABundle("ca", pem: files.bytes("i1 rekeyed first.crl rekeyed.crl"))
+        #expect(former.revocationProblems(now: now).count == 1)
+        for (names, kept) in [
+            ("i1 rekeyed rekeyed.crl", ["CN=i1"]), ("i1 rekeyed second.crl", ["CN=i1"]),
+            ("rekeyed i1 rekeyed.crl second.crl", []), ("rekeyed rekeyed.crl", []), ("i1-brief rekeyed.crl", ["CN=i1"]),
+        ] {
+            var fresh = try CABundle("ca", pem: files.bytes(names))
+            #expect(fresh.keepRevocationLists(of: former) == kept, "\(names)")
+        }
     }
 
     @Test func aDamagedListIsNeverIgnored() throws {

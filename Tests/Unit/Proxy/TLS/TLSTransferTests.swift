@@ -20,6 +20,16 @@ import Testing
         try System.setOption(socket, SOL_SOCKET, SO_SNDBUF, bytes)
     }
 
+    @Test func anEndBehindSessionTicketsIsReadAtOnce() throws {
+        let pair = try TLSPair().shaken()
+        System.shutdownWrite(pair.sockets[1])
+        var channel = Channel(pair.sockets[0])
+        channel.secure(by: pair.client)
+        channel.update([.readable, .peerClosed])
+        var bytes: [UInt8] = []
+        #expect(channel.receive(onto: &bytes, atMost: 100) != .wouldBlock && bytes.isEmpty)
+    }
+
     /// The reader's buffer is smaller than a record, or holds many; the socket takes a part of what it is offered.
     @Test(arguments: [TLSVersion.v12, .v13], [1_000, 16_384, 262_144]) func largeTransfer(
         version: TLSVersion, room: Int

@@ -74,7 +74,7 @@ struct TestCertificates: Sendable {
         make blog "/CN=blog" ec $signed -addext subjectAltName=DNS:blog.example
         make alice "/O=Example/CN=alice" ec $signed
         make public "/CN=public" ec $signed -addext subjectAltName=DNS:public.example \\
-            -addext "authorityInfoAccess=caIssuers;URI:http://ca.example/ca.der"
+            -addext "authorityInfoAccess=caIssuers;URI:http://ca.example/ca.der" -addext certificatePolicies=2.23.140.1.2.1
         openssl pkey -in shop.key -aes256 -passout pass:secret -out locked.key
         openssl ecparam -name prime256v1 -genkey -out old-style.key
         openssl req -x509 -key old-style.key -out old-style.pem -subj /CN=old -days 30

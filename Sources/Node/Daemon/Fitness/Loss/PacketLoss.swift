@@ -10,8 +10,12 @@ import Proxy
 
 struct PathState {
     var lossyMembers: [MemberID] = []
-    /// By `isIPv6`: whether the router of the default route responds; missing if that is unknown.
+    /// One for each VIP.
+    var replyRoutes: [ReplyRoute] = []
+    /// By `isIPv6`: whether the routers of the replies to clients respond; missing if that is unknown.
     var nextHopResponds: [Bool: Bool] = [:]
+    /// The routers that answer no echo.
+    var silentRouters: [SocketAddress] = []
     /// Lost echoes to `leadership.gateway` prove nothing: it has just answered others, or it limits those of all nodes.
     var isGatewayExcused = false
 }
@@ -25,6 +29,7 @@ final class PacketLoss: Component {
 
     private let machine: any Machine
     private let clock: any NodeClock
+    private let replies: ReplyRoutes
     @Output private var state: PathState
     private var probes: [NetworkPath: PathProbe] = [:]
     private var histories: [NetworkPath: PathHistory] = [:]
@@ -39,14 +44,15 @@ final class PacketLoss: Component {
     /// The members that the core was last told to avoid.
     private var avoided: [MemberID] = []
     private var schedule = EchoSchedule()
-    /// The default routes whose routers are probed.
+    /// The routes whose routers are probed.
     private var nextHops: [LinkCheck.Route] = []
-    /// By `isIPv6`: this router or an earlier one has responded. Elsewhere, silence may only mean that echoes are filtered.
-    private var answeredFamilies: Set<Bool> = []
+    /// The VIPs whose present or earlier router has responded. Elsewhere, silence may only mean that echoes are filtered.
+    private var answeredVIPs: Set<SocketAddress> = []
 
-    init(_ drivers: Drivers, _ output: Output<PathState>) {
+    init(_ start: NodeStart, _ drivers: Drivers, _ output: Output<PathState>) {
         machine = drivers.machine
         clock = drivers.clock
+        replies = ReplyRoutes(start, drivers)
         _state = output
     }
 
@@ -54,7 +60,9 @@ final class PacketLoss: Component {
 
     override func step(_ event: NodeEvent, _ view: NodeView) {
         switch event {
+        case .configurationChanged(.vips): pollRoutes(view)
         case .secondElapsed:
+            pollRoutes(view)
             finishRounds(view)
             if view.now >= nextTargets { chooseTargets(view) }
             judge(view)
@@ -62,7 +70,9 @@ final class PacketLoss: Component {
             describeRouters(view)
             schedule =
                 probes.isEmpty ? EchoSchedule() : EchoSchedule(from: view.now, isClose: isClose, random: clock.uniqueID)
-        case .tick: sendDueEchoes(view)
+        case .tick:
+            if replies.collect(view) { state.replyRoutes = replies.routes }
+            sendDueEchoes(view)
         case .serversPublished(isRebuilt: true): servers = nil
         case .gossipCounted(let member, let round):
             guard let host = view.host(of: member), !view.hasStalled(within: Self.stallShadow.gossip) else { return }
@@ -91,10 +101,15 @@ final class PacketLoss: Component {
 
     // MARK: Measuring
 
+    private func pollRoutes(_ view: NodeView) {
+        replies.poll(view)
+        state.replyRoutes = replies.routes
+    }
+
     private func chooseTargets(_ view: NodeView) {
         nextTargets = view.now.advanced(by: Self.targetsInterval)
         own.addresses = PathTargets.clientSideAddresses(machine, view)
-        nextHops = PathTargets.nextHops(machine, view)
+        nextHops = PathTargets.nextHops(view).compactMap(\.route)
         let paths = paths(view)
         histories = histories.filter { paths.contains($0.key) }
         probes = probes.filter { paths.contains($0.key) }
@@ -141,11 +156,20 @@ final class PacketLoss: Component {
 
     private func describeRouters(_ view: NodeView) {
         let routers = probes.filter { $0.key.kind == .gateway }
-        state.nextHopResponds = [:]
-        for (path, probe) in routers where nextHops.contains(where: { $0.router == path.host }) {
-            let isIPv6 = path.host.isIPv6
-            if probe.responds == true { answeredFamilies.insert(isIPv6) }
-            if answeredFamilies.contains(isIPv6) { state.nextHopResponds[isIPv6] = probe.responds }
+        state.silentRouters = nextHops.compactMap(\.router).filter {
+            routers[NetworkPath(.gateway, $0)]?.responds == false
+        }
+        var results: [Bool: [Bool?]] = [:]
+        for reply in PathTargets.nextHops(view) {
+            guard let router = reply.route?.router, let probe = routers[NetworkPath(.gateway, router)] else { continue }
+            if probe.responds == true { answeredVIPs.insert(reply.vip) }
+            if answeredVIPs.contains(reply.vip) || reply.isRouterUnresolved {
+                results[reply.vip.isIPv6, default: []].append(probe.responds)
+            }
+        }
+        state.nextHopResponds = results.compactMapValues { responses -> Bool? in
+            if responses.contains(false) { return false }
+            return responses.contains(nil) ? nil : true
         }
         state.isGatewayExcused = routers.contains { path, probe in
             let others = received.values.compactMap { $0.report.readings[path] }

@@ -28,21 +28,14 @@ enum PathTargets {
         return Array((first + sorted.prefix(serversMax).filter { !first.contains($0) }).prefix(serversMax))
     }
 
-    /// The route to clients in other networks, for each address family that has a VIP; nil if there is none.
-    static func defaultRoutes(_ machine: any Machine, _ view: NodeView) -> [(isIPv6: Bool, route: LinkCheck.Route?)] {
-        // Only the routing table is asked. These addresses are reserved for documentation, so the default route covers them.
-        ["198.51.100.1", "2001:db8:ffff::1"].compactMap { SocketAddress(address: $0, port: 0) }
-            .filter { distant in view.vips.hosts.contains { $0.isIPv6 == distant.isIPv6 } }
-            .map { ($0.isIPv6, machine.route(to: $0)) }
-    }
-
-    /// The default routes whose routers are worth probing. `leadership.gateway` takes their place.
-    static func nextHops(_ machine: any Machine, _ view: NodeView) -> [LinkCheck.Route] {
+    /// The routes to clients whose routers are worth probing. `leadership.gateway` takes their place.
+    static func nextHops(_ view: NodeView) -> [ReplyRoute] {
         guard view.configuration.leadership.gateway == nil else { return [] }
-        return defaultRoutes(machine, view).compactMap(\.route).filter { route in
+        return view.paths.replyRoutes.filter { reply in
             // A router that is a VIP, or that only a VIP reaches, responds to some nodes and not to others by design.
-            guard let router = route.router, let source = route.source else { return false }
-            return !view.vips.hosts.contains(router) && !view.vips.hosts.contains(source)
+            guard let router = reply.route?.router, !view.vips.hosts.contains(router) else { return false }
+            guard let source = reply.route?.source else { return router.isLinkLocal }
+            return !view.vips.hosts.contains(source)
         }
     }
 

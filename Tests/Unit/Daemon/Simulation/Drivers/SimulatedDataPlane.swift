@@ -32,6 +32,8 @@ final class SimulatedDataPlane: DataPlaneDriver, @unchecked Sendable {
     private(set) var challenges: [HTTPChallenge] = []
     private(set) var isDraining = false
     private(set) var isStarting = true
+    private var isReporting = false
+    private var reports: [ConnectionReport] = []
     /// The names of the calls that leave no other state.
     private(set) var calls: [String] = []
 
@@ -65,6 +67,17 @@ final class SimulatedDataPlane: DataPlaneDriver, @unchecked Sendable {
         calls.append("abandon")
     }
 
+    /// Acts as a worker at its tick.
+    func report(_ batch: [ConnectionReport]) {
+        if isReporting { process.wake(.workers) { [self] in reports += batch } }
+    }
+
+    func drainConnectionReports(limit: Int) -> [ConnectionReport] {
+        defer { reports.removeFirst(min(limit, reports.count)) }
+        return Array(reports.prefix(limit))
+    }
+
+    func setReportingConnections(_ isReporting: Bool) { self.isReporting = isReporting }
     func refreshLists() { lists = settings.frontends.flatMap(\.connectionRules).flatMap(\.fromLists).map(\.set) }
     func answer(_ challenges: [HTTPChallenge]) { self.challenges = challenges }
     func setDraining(_ draining: Bool) { isDraining = draining }

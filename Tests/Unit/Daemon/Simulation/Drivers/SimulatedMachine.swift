@@ -26,6 +26,7 @@ final class SimulatedMachine: Machine {
     var blockedPorts: Set<UInt16> = []
     /// The router of the default route; nil: there is no such route.
     var router = SocketAddress(address: "10.0.0.1", port: 0)
+    var routingTables = RoutingTables()
     /// Whether a host answers an echo, which may begin a flow. With nil, only gossip shows packet loss.
     var answersEcho: ((_ host: SocketAddress, _ isNew: Bool) -> Bool)?
     var hasDescriptors = true
@@ -67,12 +68,20 @@ final class SimulatedMachine: Machine {
         self.gateway = gateway
     }
 
-    func route(to host: SocketAddress) -> LinkCheck.Route? {
-        if host.host.hasPrefix("198.51.100.") {
-            return router.map {
-                LinkCheck.Route(interface: 2, isDirect: false, isLocal: false, source: hosts.first, router: $0)
-            }
+    func defaultRoute(isIPv6: Bool, from source: SocketAddress?) -> LinkCheck.Route? {
+        router.map {
+            LinkCheck.Route(
+                interface: 2, isDirect: isIPv6, isLocal: false, source: hosts.first, router: isIPv6 ? nil : $0)
         }
+    }
+
+    func routingTablesReader(sources: [SocketAddress], routers: [SocketAddress]) -> @Sendable () -> RoutingTables? {
+        var tables = routingTables
+        tables.isResolved = tables.isResolved.filter { routers.contains($0.key) }
+        return { [tables] in tables }
+    }
+
+    func route(to host: SocketAddress) -> LinkCheck.Route? {
         let isLocal = has([host])
         return LinkCheck.Route(
             interface: isLocal ? 1 : 2, isDirect: !distantHosts.contains(host), isLocal: isLocal, source: hosts.first)
@@ -179,6 +188,7 @@ final class SimulatedInstallation: Installation, @unchecked Sendable {
     let binaryPath: String
     var version = Result<String, PeerRequestError>.success(Version.text)
     var error: String?
+    var isStopped: (SocketAddress) -> Bool = { _ in false }
 
     init(folder: String) { binaryPath = "\(folder)/triad" }
 

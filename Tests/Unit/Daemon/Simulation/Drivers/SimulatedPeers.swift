@@ -80,5 +80,6 @@ extension SimulatedInstallation: MachineInspector {
     func error(in fresh: Configuration, _ node: NodeSnapshot) -> String? { nil }
     func fenceErrors(in fresh: Configuration, on member: MemberID) -> [String] { [] }
     func conflict(of vips: [FenceAddress], members: [SocketAddress]) -> String? { nil }
+    func reachesAny(of servers: [SocketAddress]) -> Bool { !servers.allSatisfy(isStopped) }
     func checkBinary(file: String?, data: String) throws(PeerRequestError) {}
 }

@@ -111,8 +111,7 @@ final class SimulatedScout: ScoutDriver {
     }
 
     private func check(_ id: String, at address: SocketAddress) -> ProbeChange? {
-        let servers = node.world.failingServers
-        let fails = failing.contains(id) || servers.contains(address.host) || servers.contains(address.description)
+        let fails = failing.contains(id) || node.world.isFailing(address)
         var view = views[id] ?? ProbeView(id: id, address: address)
         view.shortage = shortage
         guard shortage == 0 else {

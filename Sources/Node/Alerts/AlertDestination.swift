@@ -1,0 +1,34 @@
+// AlertDestination: one recipient of alerts: the command, or a URL for Apprise.
+
+package import NodeConfiguration
+
+package enum AlertDestination: Sendable, Equatable {
+    package static let countMax = AlertURLs.countMax + 1
+
+    case command([String])
+    /// - Parameter number: its position in the file, from 1.
+    case url(AlertURL, number: Int)
+
+    /// Has no secret.
+    package var name: String {
+        switch self {
+        case .command: "alerts.command"
+        case .url(let url, let number): "URL \(number) (\(url.scheme))"
+        }
+    }
+
+    /// A wire format: see `AlertMachine.Standing`.
+    var bit: UInt64 {
+        switch self {
+        case .command: 1
+        case .url(_, let number): 1 << UInt64(number)
+        }
+    }
+}
+
+extension Configuration.AlertsSection {
+    package var destinations: [AlertDestination] {
+        let urls = zip(urls.all, 1...).map { AlertDestination.url($0, number: $1) }
+        return command.isEmpty ? urls : urls + [.command(command)]
+    }
+}

@@ -1,0 +1,114 @@
+// BalancingTable: what the balancers of all workers share, so that a node balances as one: each backend's next turn, and
+// each server's backoff after a failed connection. Every update is one atomic operation, so no worker waits for another.
+// Unsafe code is allowed in this file (see TidyTests).
+
+import Glibc
+import Synchronization
+
+final class BalancingTable: @unchecked Sendable {
+    /// Its counts of requests in flight are the servers' loads.
+    private let concurrency: ConcurrencyTable
+    /// The handle that threads use; valid while the table lives.
+    let shared: SharedBalancing
+
+    init(_ concurrency: ConcurrencyTable) {
+        self.concurrency = concurrency
+        shared = SharedBalancing(concurrency: concurrency.limits, words: RatingTable.zeroed(SharedBalancing.wordCount))
+    }
+
+    deinit { free(shared.words) }
+}
+
+/// A handle to a `BalancingTable`, without reference counting. Servers and backends are named by slot. Thread-safe.
+struct SharedBalancing {
+    static var backoffMs: UInt64 { 250 }
+    static var backoffMsMax: UInt64 { 4_000 }
+
+    // Layout. Per backend: its turn counters, on cache lines of their own. Then per backend: the end of its servers'
+    // last backoff. Then per server: its backoff. Then per server: the start of its oldest unanswered request.
+    private static var turnWords: Int { 16 }
+    private static var backendsAt: Int { turnWords * ProxyLimits.backendsMax }
+    private static var backoffsAt: Int { backendsAt + ProxyLimits.backendsMax }
+    private static var oldestAt: Int { backoffsAt + ProxyLimits.serversMax }
+    fileprivate static var wordCount: Int { oldestAt + ProxyLimits.serversMax }
+    /// A backoff's word has its end in milliseconds, above this many bits for the failures in a row.
+    private static var failureBits: UInt64 { 4 }
+    private static var failuresMax: UInt64 { 1 << failureBits - 1 }
+
+    let concurrency: ConcurrencyLimits
+    fileprivate let words: UnsafeMutablePointer<Atomic<UInt64>>
+
+    @inline(__always) private func checked(backend: Int) -> Int {
+        precondition(0..<ProxyLimits.backendsMax ~= backend)
+        return backend
+    }
+
+    @inline(__always) private func checked(server: Int) -> Int {
+        precondition(0..<ProxyLimits.serversMax ~= server)
+        return server
+    }
+
+    // MARK: turns
+
+    /// - Parameter rotation: below `TurnClaims.rotations`.
+    @inline(__always) func claimTurns(_ count: Int, rotation: Int, backend: Int) -> Range<UInt64> {
+        let (first, end) = words[checked(backend: backend) * Self.turnWords + rotation]
+            .wrappingAdd(UInt64(count), ordering: .relaxed)
+        return first..<end
+    }
+
+    /// Makes the next backend in this slot begin with its first server.
+    func reset(backend: Int) {
+        for rotation in 0..<TurnClaims.rotations {
+            words[checked(backend: backend) * Self.turnWords + rotation].store(0, ordering: .relaxed)
+        }
+    }
+
+    // MARK: backoffs
+
+    /// False if no server of the backend is in its backoff.
+    @inline(__always) func mayAvoid(backend: Int, nowMs: UInt64) -> Bool {
+        nowMs < words[Self.backendsAt + checked(backend: backend)].load(ordering: .relaxed)
+    }
+
+    @inline(__always) func isAvoided(_ server: Int, nowMs: UInt64) -> Bool {
+        nowMs < words[Self.backoffsAt + checked(server: server)].load(ordering: .relaxed) >> Self.failureBits
+    }
+
+    /// Begins a backoff of twice the last one's length. Further failures during a backoff don't count.
+    func backOff(_ server: Int, backend: Int, nowMs: UInt64) {
+        let at = Self.backoffsAt + checked(server: server)
+        let seen = words[at].load(ordering: .relaxed)
+        guard seen >> Self.failureBits <= nowMs else { return }
+        let failures = seen & Self.failuresMax
+        let endMs = nowMs + min(Self.backoffMs << failures, Self.backoffMsMax)
+        let next = endMs << Self.failureBits | min(failures + 1, Self.failuresMax)
+        _ = words[at].compareExchange(expected: seen, desired: next, ordering: .relaxed)
+        words[Self.backendsAt + checked(backend: backend)].max(endMs, ordering: .relaxed)
+    }
+
+    @inline(__always) func endBackoff(_ server: Int) {
+        let at = Self.backoffsAt + checked(server: server)
+        if words[at].load(ordering: .relaxed) != 0 { words[at].store(0, ordering: .relaxed) }
+    }
+
+    // MARK: the request that may block a server
+
+    /// Higher for an older request, and above the 0 that means no request.
+    private static func seniority(_ sinceUs: UInt64) -> UInt64 { UInt64(Int64.max) - sinceUs }
+
+    /// Reports a request that has waited for the server's response since `sinceUs`. `withdrawWaiting` must follow.
+    func reportWaiting(on server: Int, sinceUs: UInt64) {
+        words[Self.oldestAt + checked(server: server)].max(Self.seniority(sinceUs), ordering: .relaxed)
+    }
+
+    /// Whether no worker has reported an older request.
+    func isOldestWaiting(on server: Int, sinceUs: UInt64) -> Bool {
+        words[Self.oldestAt + checked(server: server)].load(ordering: .relaxed) <= Self.seniority(sinceUs)
+    }
+
+    func withdrawWaiting(on server: Int, sinceUs: UInt64) {
+        _ = words[Self.oldestAt + checked(server: server)]
+            .compareExchange(expected: Self.seniority(sinceUs), desired: 0, ordering: .relaxed)
+    }
+}

@@ -1,0 +1,76 @@
+// AlertSimulationTests: a server goes down and returns, and each fault strikes around each step of the alerting. The
+// operator must hear of the server, and the last word must be that all is well.
+//
+// A seed's remainders choose the fault and the step, so 40 seeds in a row cover all pairs.
+
+import Testing
+
+@testable import CommonTestSupport
+@testable import Gossip
+@testable import NodeAlerts
+@testable import NodeDaemon
+
+@Suite struct AlertSimulationTests {
+    private enum Step: CaseIterable { case opening, delivery, open, ending, lastDelivery }
+
+    private static let faults =
+        SimulatedFault.all.filter { $0.name != "failing check" } + [
+            SimulatedFault(name: "stop") { node, _ in node.send(.stopSignal) }
+        ]
+
+    @Test func eachProblemAndItsEndAreReported() throws {
+        for seed in Seeds.requested ?? Array(1...10) {
+            do { try run(seed: seed) } catch {
+                Issue.record("TRIAD_SEED=\(seed) Tests/run --filter AlertSimulationTests\n\(error)")
+            }
+        }
+    }
+
+    private func run(seed: UInt64) throws {
+        let cluster = try SimulatedCluster.alerting(seed: seed)
+        let world = cluster.world
+        let inbox = world.inbox
+        func strike(at step: Step) throws {
+            guard step == Step.allCases[Int(seed % UInt64(Step.allCases.count))] else { return }
+            try inject(Self.faults[Int(seed % UInt64(Self.faults.count))], at: step, into: cluster)
+        }
+        defer { if seed == Seeds.traced { print(world.trace.joined(separator: "\n")) } }
+
+        world.failingServers = ["10.0.0.22"]
+        try strike(at: .opening)
+        try strike(at: .delivery)
+        try cluster.run(within: .seconds(60), "the alert") { inbox.has("b is down") }
+        try strike(at: .open)
+        if inbox.has("resolved: backend api is degraded") { throw cluster.failure("the server isn't up yet") }
+
+        world.failingServers = []
+        try strike(at: .ending)
+        try strike(at: .lastDelivery)
+        try cluster.run(within: .seconds(120), "the all-clear, and nodes with nothing more to send") {
+            let isIdle = cluster.nodes.allSatisfy { SavedAlerts($0.journals.files["open-alerts"] ?? []) == .empty }
+            return isIdle && inbox.isAllWell && inbox.has("resolved: backend api is degraded")
+        }
+    }
+
+    private func inject(_ fault: SimulatedFault, at step: Step, into cluster: SimulatedCluster) throws {
+        let world = cluster.world
+        let sender = try #require(cluster.leader)
+        world.inbox.unreachableFrom = world.pick([[], [sender.id], Set(cluster.nodes.map(\.id))])
+        switch step {
+        case .opening, .open: try cluster.run(for: .milliseconds(world.number(below: 5_000)))
+        case .ending: try cluster.run(for: .milliseconds(world.number(below: 25_000)))
+        case .delivery, .lastDelivery:
+            sender.process.delays["alert-delivery"] = .milliseconds(500)
+            try cluster.run(within: .seconds(60), "a delivery") { sender.process.delays.isEmpty }
+            try cluster.run(for: .milliseconds(world.number(below: 1_000)))
+        }
+        let victim = world.pick([sender, sender] + cluster.nodes)
+        world.log(
+            "fault: \(fault.name), \(victim.id), at \(step); no delivery from \(world.inbox.unreachableFrom.sorted())")
+        fault.inject(victim, world)
+        try cluster.run(for: .milliseconds(world.pick([300, 2_000, 8_000])))
+        if fault.name == "stop" { try cluster.run("the stop") { !victim.isRunning } }
+        cluster.heal()
+        world.inbox.unreachableFrom = []
+    }
+}
