@@ -55,10 +55,10 @@ install_missing() {
         || fail "apt-get could not install ${missing[*]}: $(tail -n 5 <<<"$output")"
 }
 
-# For a program that Debian lacks, or has only in an old version. Without micromamba it stays missing, and the caller skips it.
+# For a program that Debian lacks, or has only in an old version. Without micromamba the caller uses the system's, or skips it.
 install_from_conda() { # PROGRAM VERSION [PROJECT_DIRECTORY]
     local prefix=${3-$PWD}/.build/$1
-    PATH=$PATH:$prefix/bin
-    command -v "$1" >/dev/null || ! command -v micromamba >/dev/null \
+    PATH=$prefix/bin:$PATH
+    [ -x "$prefix/bin/$1" ] || ! command -v micromamba >/dev/null \
         || micromamba create --quiet --yes --prefix "$prefix" --channel conda-forge "$1=$2"
 }

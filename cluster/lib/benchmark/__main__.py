@@ -28,10 +28,12 @@ import proxies
 import realistic
 import report
 import sites
+import workers as many_workers
 from machine import Failure
 
 CASES = [load.name for load in loads.LOADS]
-ONCE = ["syscalls", "idle", "idlenodes", "servers", "sites", "backendrules", "realistic", "containers", "pairs", "kernel"]
+ONCE = ["syscalls", "idle", "idlenodes", "servers", "sites", "backendrules", "realistic", "containers", "pairs",
+        "workers", "kernel"]
 ROUNDS_MAX = 40
 NOISE_MAX = 0.05
 
@@ -186,6 +188,8 @@ class Bench:
             extra["containers"] = containers.measure(self)
         if "pairs" in self.given.only:
             extra["pairs"] = pairs.measure(self)
+        if "workers" in self.given.only:
+            extra["workers"] = many_workers.measure(self)
         if "kernel" in self.given.only:
             extra["kernel"] = kernel.measure(self.given)
         return extra
@@ -218,6 +222,8 @@ def say_once(extra):
         containers.say(extra["containers"])
     if "pairs" in extra:
         pairs.say(extra["pairs"])
+    if "workers" in extra:
+        many_workers.say(extra["workers"])
     if "kernel" in extra:
         kernel.say(extra["kernel"])
 

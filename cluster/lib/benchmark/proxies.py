@@ -24,8 +24,11 @@ CIPHER = "TLS_AES_128_GCM_SHA256"
 class Settings:
     """What a case asks of every proxy."""
 
-    def __init__(self, mode="http", workers=1, servers=None, certificate=None, compresses=False, rules=None):
+    def __init__(self, mode="http", workers=1, servers=None, certificate=None, compresses=False, rules=None,
+                 balance="roundrobin"):
         self.mode, self.workers = mode, workers
+        # For haproxy and triad.
+        self.balance = balance
         self.compresses = compresses
         self.rules = RULES[rules] if rules else Rules()
         # A file with certificate and key, for clients over HTTPS; None: they speak clear text.
@@ -104,6 +107,7 @@ def start_servers(work, on_cores):
                 listen {port} backlog=4096; root {www}; default_type application/json;
                 location /upload {{ return 200 "taken"; }}
                 location /address {{ return 200 "$server_addr:$server_port"; }}
+                location /connection {{ return 200 "$connection"; }}
                 location /page.html {{ default_type text/html; }}
                 location /verify {{ add_header Remote-User ann; return 204; }}
             }}
@@ -142,7 +146,7 @@ frontend front
 {settings.rules.haproxy}
     default_backend api
 backend api
-    balance roundrobin
+    balance {settings.balance}
 {servers}
 """)
     return Process(name, ["haproxy", "-db", "-f", configuration], on_cores, work, port)
@@ -206,7 +210,7 @@ def start_triad(name, work, on_cores, settings, binary, extra=""):
   timeouts: {{ keepAlive: "300s" }},
   frontends: [{{ name: "front", address: "127.0.0.1", port: {port}, mode: "{settings.mode}", {tls} {rules}
     {"compress: true," if settings.compresses else ""} backend: "api" }}],
-  backends: [{{ name: "api", balance: "roundrobin", check: {{ type: "tcp", interval: "1s" }}, servers: [{servers}],
+  backends: [{{ name: "api", balance: "{settings.balance}", check: {{ type: "tcp", interval: "1s" }}, servers: [{servers}],
     {settings.rules.triad_backend} }}],
   {extra}
 }}

@@ -15,6 +15,7 @@ import signal
 import subprocess
 import sys
 
+import clients
 import faults
 import floating
 import gray
@@ -39,6 +40,10 @@ def arguments():
         "--floating", action="store_true",
         help="no proxy: a VIP for nginx and dnsmasq on the nodes, with leadership.checks beside vrrp_script; the faults are "
         + ", ".join(fault.name for fault in floating.FAULTS))
+    modes.add_argument(
+        "--clients", action="store_true",
+        help="curl, a keep-alive pool and a WebSocket wait for data: print how many hang, and when the others are served again; "
+        "the faults are " + ", ".join(fault.name for fault in clients.FAULTS))
     parser.add_argument("--rounds", type=int, default=3, help="how often each fault (default 3)")
     parser.add_argument("--only", metavar="NAMES", help=f"of the faults {names} (default: all; comma-separated)")
     parser.add_argument(
@@ -46,11 +51,11 @@ def arguments():
     parser.add_argument("--svg", metavar="FILE", help="draw the first round there")
     parser.add_argument("--json", metavar="FILE", help="write all figures there")
     given = parser.parse_args()
-    mode = gray if given.gray else floating if given.floating else None
+    mode = gray if given.gray else floating if given.floating else clients if given.clients else None
     given.faults = chosen(parser, mode.FAULTS if mode else faults.ALL, given.only)
     given.systems = chosen(parser, mode.SYSTEMS if mode else systems.ALL, given.systems)
-    if given.gray and given.svg:
-        parser.error("--svg can't draw the faults of --gray")
+    if (given.gray or given.clients) and given.svg:
+        parser.error("--svg can't draw the faults of --gray or --clients")
     if given.rounds < 1:
         parser.error("rounds must be at least 1")
     if not given.binary or not os.access(given.binary, os.X_OK):
@@ -123,14 +128,15 @@ def versions(binary):
 def main():
     given = arguments()
     signal.signal(signal.SIGTERM, lambda *_: sys.exit(143))
-    results = gray.measure(given) if given.gray else measure(given)
+    mode = gray if given.gray else clients if given.clients else None
+    results = mode.measure(given) if mode else measure(given)
     print(f"{versions(given.binary)}; Linux {os.uname().release}, {os.cpu_count()} cores; {given.rounds} rounds\n")
-    print(gray.table(given, results) if given.gray else table(given, results))
+    print(mode.table(given, results) if mode else table(given, results))
     if given.svg:
         with open(given.svg, "w") as file:
             file.write(picture.svg(given.faults, given.systems, results))
     if given.json:
-        figures = {f"{fault} {name}": [
+        figures = clients.figures(results) if given.clients else {f"{fault} {name}": [
             {"outageMs": one.outage_ms, "failed": len(one.failures), "requests": one.requests, "movedMs": one.moved_ms,
              "twoOwnersMs": one.two_owners_ms, "nobodyMs": one.nobody_ms}
             | ({"normalAfterMs": gray.normal_after_ms(one)} if given.gray else {}) for one in windows]

@@ -25,6 +25,8 @@ def crash(system, owner):
 
 
 def plug_in(system, owner):
+    # A machine that has died returns without its sockets. One of them would answer a client that has reused its port.
+    system.network[owner].run("ss", "--tcp", "--kill", "state", "connected")
     system.network.cable(system.network[owner], "up")
 
 
