@@ -11,18 +11,20 @@ forSystemTests=(haproxy nginx wrk jq nghttp=nghttp2-client hey pebble ab=apache2
     systemd-nspawn=systemd-container node=nodejs php=php-cli /usr/sbin/apache2=apache2-bin /usr/share/tomcat10=tomcat10-user
     /usr/share/doc/libisal2=libisal2 dnsmasq=dnsmasq-base bird=bird2 conntrack iptables
     named=bind9 nsupdate=bind9-dnsutils lexicon /usr/share/doc/python3-dnspython=python3-dnspython
-    /usr/share/doc/python3-venv=python3-venv shellcheck)
+    /usr/share/doc/python3-venv=python3-venv shellcheck apprise)
 forSlowTests=(lintian rpmbuild=rpm rpmlint logrotate setfacl=acl prometheus prometheus-haproxy-exporter slapd
     postfix dovecot=dovecot-imapd ansible-playbook=ansible-core
     pg_ctlcluster=postgresql etcd=etcd-server mariadbd=mariadb-server rsync lsof socat sshd=openssh-server ssh=openssh-client
     /usr/lib/nginx/modules/ngx_stream_module.so=libnginx-mod-stream /usr/bin/django-admin=python3-django
     /usr/bin/gunicorn=gunicorn /usr/share/doc/libapache2-mod-php=libapache2-mod-php rsyslogd=rsyslog)
 # PROGRAM=VERSION. Each is installed into .build/PROGRAM.
-fromConda=(oauth2-proxy=7.15.1 traefik=3.7.1 docker-compose=5.5.1)
+pageLinter=biome=2.4.10
+fromConda=("$pageLinter" oauth2-proxy=7.15.1 traefik=3.7.1 docker-compose=5.5.1)
 
 # An ordinary user's PATH may lack the system's programs.
 PATH=$PATH:/usr/sbin:/sbin
-for package in "${fromConda[@]}"; do PATH=$PATH:$PWD/.build/${package%=*}/bin; done
+# The pinned versions come first: a distribution's docker-compose may be too old.
+for package in "${fromConda[@]}"; do PATH=$PWD/.build/${package%=*}/bin:$PATH; done
 
 venv=.build/venv
 # Without cached bytecode each call of the AWS client takes seconds.

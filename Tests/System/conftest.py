@@ -18,7 +18,8 @@ clean_environment()
 
 def pytest_addoption(parser: pytest.Parser) -> None:
     parser.addoption("--binary", type=Path, default=ROOT / ".build/release/triad", help="the triad to test")
-    parser.addoption("--previous", type=Path, help="an earlier release of triad, for upgrades and downgrades")
+    parser.addoption("--previous", type=Path, help="the binary to use instead of the latest release")
+    parser.addoption("--shard", default="1/1", help="I/N: every Nth of the selected tests, beginning with the Ith")
     parser.addoption("--pictures", type=Path, help="a folder for screenshots of the status page")
     parser.addoption("--seed", type=int, default=1, help="of randomized tests")
     parser.addoption("--scale", type=int, default=1, help="multiplies the rounds and inputs of randomized tests")
@@ -28,8 +29,10 @@ def pytest_addoption(parser: pytest.Parser) -> None:
 
 
 @pytest.hookimpl(trylast=True)
-def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
-    """Spreads the long tests over the first three quarters of the run. Together they would starve each other."""
+def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item]) -> None:
+    """Keeps one shard, and spreads its long tests over the first three quarters. Together they would starve each other."""
+    shard, shards = map(int, config.option.shard.split("/"))
+    items[:] = items[shard - 1 :: shards]
     long = [item for item in items if item.get_closest_marker("long")]
     spacing = len(items) * 3 // 4 // max(len(long), 1)
     items[:] = [item for item in items if item not in long]
@@ -75,13 +78,17 @@ def binary(pytestconfig: pytest.Config) -> Path:
     return path
 
 
-@pytest.fixture(scope="session")
-def previous(pytestconfig: pytest.Config) -> Path | None:
-    """--previous, if it was given."""
-    path: Path | None = pytestconfig.option.previous
-    if path and not os.access(path, os.X_OK):
-        pytest.exit(f"--previous {path} is not an executable", 2)
-    return path.resolve() if path else None
+@pytest.fixture
+def previous(request: pytest.FixtureRequest) -> Path:
+    """The release that the test's mark names, or else --previous or the latest one. A build here would starve other tests."""
+    version = [mark.args[0] for mark in request.node.iter_markers("release")]
+    given: Path | None = request.config.option.previous
+    if given and not version:
+        if not os.access(given, os.X_OK):
+            pytest.exit(f"--previous {given} is not an executable", 2)
+        return given.resolve()
+    cached = run(ROOT / "Tests/Releases/build", "--cached", *version).expect().strip()
+    return Path(cached or pytest.skip(f"needs an earlier release: run {' '.join(['Tests/Releases/build', *version])}"))
 
 
 @pytest.fixture(scope="session")

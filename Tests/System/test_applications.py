@@ -3,12 +3,12 @@
 import http.client
 import re
 import resource
+import select
 import socket
 import threading
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
-from pathlib import Path
 from zlib import crc32
 
 import pytest
@@ -49,6 +49,13 @@ class Application(BaseHTTPRequestHandler):
         pass
 
 
+class Server(ThreadingHTTPServer):
+    request_queue_size = 1_024
+
+    def handle_error(self, *_):
+        """Tests break uploads off."""
+
+
 class Stage:
     """One node, with the application on its loopback."""
 
@@ -57,7 +64,7 @@ class Stage:
 
     def start_application(self):
         with self.node.entered():
-            self.server = ThreadingHTTPServer(("127.0.0.1", APP), Application)
+            self.server = Server(("127.0.0.1", APP), Application)
         threading.Thread(target=self.server.serve_forever, args=[0.01], daemon=True).start()
 
     def close(self):
@@ -162,10 +169,10 @@ def test_a_collection_keeps_its_framing_through_a_reload(stage):
 
 def test_slow_uploads_stay_within_the_bound_while_a_visitor_is_served(stage):
     def resident():
-        return max(int(Path(f"/proc/{pid}/statm").read_text().split()[1]) * 4_096 for pid in stage.node.pids())
+        return max(int(text.split()[1]) * 4_096 for text in stage.node.proc_files("statm").values())
 
     resource.setrlimit(resource.RLIMIT_NOFILE, (resource.getrlimit(resource.RLIMIT_NOFILE)[1],) * 2)
-    stage.start(bufferBody="1MiB")
+    stage.start(bufferBody="1MiB", timeouts={"connect": "1m"})
     before, body = resident(), content(500_000)
     uploads = [stage.connect() for _ in range(1_000)]
     for upload in uploads:
@@ -175,7 +182,8 @@ def test_slow_uploads_stay_within_the_bound_while_a_visitor_is_served(stage):
     assert stage.post(chunks(body)).text == f"{len(body)} {crc32(body)}"
     # Each connection has its usual buffers too.
     assert resident() - before < (256 + 64) << 20
-    assert sum(server["sessions"] for server in stage.node.servers()) == 0
+    # The uploads for which there was no memory stream.
+    wait("streaming uploads", lambda: 0 < sum(server["sessions"] for server in stage.node.servers()) < len(uploads))
     for upload in uploads:
         upload.close()
 
@@ -189,6 +197,25 @@ def test_requests_wait_for_the_only_server_longer_than_the_queue_timeout(stage):
         posts.append(pool.submit(stage.post, b"order"))
         stage.start_application()
         assert [post.result().status for post in posts] == [200, 200]
+
+
+@pytest.mark.parametrize("reads", [False, True])
+def test_a_get_waits_behind_a_port_that_closes_without_reading(stage, reads):
+    """Docker's published port does that until the application listens. A server that has read the request may have died of it."""
+    stage.start(waitForServer="10m", check=False)
+    stage.close()
+    with stage.node.entered():
+        listener = socket.create_server(("127.0.0.1", APP))
+    with listener, stage.connect() as client:
+        client.sendall(b"GET / HTTP/1.1\r\nHost: a\r\n\r\n")
+        attempts = 0
+        while select.select([listener, client], [], [], TIMEOUT)[0] == [listener]:
+            attempts += 1
+            with listener.accept()[0] as connection:
+                connection.recv(65536, 0 if reads or attempts > 8 else socket.MSG_PEEK)
+                if attempts > 8:
+                    connection.sendall(b"HTTP/1.1 200 OK\r\nContent-Length: 0\r\n\r\n")
+        assert client.recv(12) == (b"HTTP/1.1 502" if reads else b"HTTP/1.1 200")
 
 
 def test_redirects_lead_to_the_site_as_the_client_named_it(stage):
@@ -213,6 +240,12 @@ def test_a_pattern_edits_each_line_of_a_header(stage):
     response = stage.post(respond=["set-cookie: session=1; Domain=app", "Set-Cookie: theme=dark", "X-End: a", "X-Long: abc"])
     assert response.headers.get_all("Set-Cookie") == ["session=1; Domain=shop.example; Secure", "theme=dark"]
     assert (response.getheader("X-End"), response.getheader("X-Long")) == ("a!", "-")
+
+
+def test_a_replacement_and_its_header_may_be_empty(stage):
+    stage.start({"rules": [{"replaceResponseHeaders": {"Set-Cookie": {"; Domain=[^;]*": ""}, "X-Empty": {"(.*)": "<{1}>"}}}]})
+    response = stage.post(respond=["Set-Cookie: a=1; Domain=app; Path=/", "X-Empty: "])
+    assert (response.getheader("Set-Cookie"), response.getheader("X-Empty")) == ("a=1; Path=/", "<>")
 
 
 def test_a_replacement_may_grow_a_head_but_not_add_a_line(stage):

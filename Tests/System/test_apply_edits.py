@@ -30,9 +30,10 @@ def test_the_plan_shows_lists_that_were_edited_in_place(cluster):
     assert (n3.folder / "office.txt").read_text() == "192.0.2.0/24\n"
 
 
+@pytest.mark.slow
+@pytest.mark.release("0.2.1039")
 def test_beside_old_nodes_what_cannot_be_compared_needs_consent(cluster, site, previous):
-    if not previous or cluster.client.run(previous, "help", "evacuate").code == 0:
-        pytest.skip("needs --previous with a release that doesn't count logins; all that have `triad evacuate` do")
+    """That release doesn't count logins."""
     rules = [
         {"path": "/office", "notFromFile": "office.txt", "answer": 403},
         {"path": "/wiki", "forwardAuth": {"backend": "sso", "path": "/verify"}},

@@ -103,13 +103,25 @@ def test_no_spelling_takes_an_open_route_to_a_guarded_path(stage, key):
     stage.start([])
     frontends = [frontend | {key: [{"path": "/open", "backend": "open"}]} for frontend in stage.frontends([])]
     stage.node.reload(frontends=frontends, backends=[api, sso, api | {"name": "open", "rules": []}]).expect()
-    statuses = {"/open/a": 200, "/open/a/../b": 200, "/admin/../open/a": 400, "//open/admin": 400, "/open/%2e%2e/admin": 400}
-    # A route compares the path as it is written, so this one would go to the default backend.
-    statuses["/%6fpen"] = 400 if key == "routes" else 200
-    statuses["/open/../admin"] = 400
+    statuses = {"/open/a": 200, "/open/a/../b": 200, "/admin/../open/a": 400, "/open%2Fa": 400, "/open/%2e%2e/admin": 400}
+    statuses |= {"/%6fpen": 200, "/open/../admin": 400}
     for version in VERSIONS:
         assert {target: stage.get(target, version=version).status for target in statuses} == statuses
+        assert stage.get("//open/admin?a", version=version).request["target"] == "/open/admin?a"
+    assert stage.logged("//open/admin?a")["backend"] == "open"
     stage.node.triad("explain", "http://a/open/../admin").expect(f"response {stage.get('/open/../admin').status}")
+
+
+@pytest.mark.parametrize("key", ["rules", "routes"])
+def test_capitals_reach_a_shared_server_only_through_its_guards(stage, key):
+    api, sso = ruled([])
+    guarded = api | {"name": "admin", "rules": [{"forwardAuth": AUTH}]}
+    stage.start([])
+    frontends = [frontend | {key: [{"path": "/admin", "backend": "admin"}]} for frontend in stage.frontends([])]
+    stage.node.reload(frontends=frontends, backends=[api, sso, guarded]).expect()
+    wait("the guarded backend", lambda: stage.get("/admin", ANN).status == 200)
+    assert [stage.get(target).status for target in ("/Admin/a", "//Admin/a", "/Other")] == [302, 400, 200]
+    assert stage.get("/Admin/a", ANN).request["target"] == "/Admin/a"
 
 
 def test_no_parameter_takes_a_route_past_a_backends_header_rules(stage):

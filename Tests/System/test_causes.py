@@ -59,12 +59,17 @@ def reports_first(node, problem, *details):
     return first.startswith(problem) and all(detail in first for detail in details)
 
 
+def first_line(node, start, *details):
+    """The details of a problem change from second to second."""
+    line = node.triad("status").out.split("\n")[0]
+    return line if line.startswith(start) and all(detail in line for detail in details) else None
+
+
 def named(nodes, problem, *details, event="problem"):
     """Waits until the problem comes first on each node: in /status, `triad status` and the page. Returns its line."""
     for node in nodes:
         wait(f"{node} to report {problem!r} with {details}", lambda: reports_first(node, problem, *details))
-        line = node.triad("status").out.split("\n")[0]
-        assert line.startswith(f"! {problem}")
+        line = wait("the same in `triad status`", lambda: first_line(node, f"! {problem}", *details))
         assert problem in html.unescape(re.findall(r'<div class="lead (?:bad|odd)">(.*?)</strong>', node.get(node.url))[0])
         assert f'what="{problem}"}} 1' in node.get(f"{node.url}/metrics")
         node.process.wait_for(f" {event}: {problem}")

@@ -226,6 +226,90 @@ def test_listening_clients_are_reset_after_the_owner_dies(cluster, sessions, cou
     successor.process.wait_for(f"resetting the connections that {owner} no longer serves: {count}")
 
 
+def wait_for_data(cluster, count):
+    """Connections whose requests the VIP's owner has acknowledged, so that their clients send nothing more."""
+    with cluster.client.entered():
+        clients = [socket.create_connection((VIP, 80), TIMEOUT) for _ in range(count)]
+    for one in clients:
+        one.sendall(b"HEAD / HTTP/1.1\r\nHost: a\r\n\r\n")
+        assert b" 200 " in one.recv(4096)
+    return clients
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("workers", [1, 16])
+@pytest.mark.parametrize("fault", ["crash", "freeze"])
+def test_connections_of_100ms_are_reset(cluster, workers, fault):
+    cluster.start_api()
+    cluster.start(workers=workers)
+    owner, sessions = cluster.owner(), Sessions(cluster)
+    pids = owner.pids()
+    sessions.sockets += wait_for_data(cluster, 1)
+    wait_for_counts(cluster.nodes, {owner.name: 1})
+    # A scan has just run when the owner shows the second connection, so the next one comes too late for the others.
+    sessions.sockets += wait_for_data(cluster, 1)
+    wait_for_counts([owner], {owner.name: 2})
+    sessions.sockets += wait_for_data(cluster, 30)
+    time.sleep(0.1)
+    for pid in pids:
+        with suppress(ProcessLookupError):
+            os.kill(pid, signal.SIGSTOP)
+    stopped_at = time.monotonic()
+    if fault == "crash":
+        lose_power(cluster, owner)
+    sessions.wait_for_resets(sessions.sockets)
+    assert time.monotonic() - stopped_at < 2
+    sessions.close()
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("old", ["owner", "standbys"])
+def test_clients_are_reset_beside_the_previous_release(cluster, previous, old):
+    cluster.lengthen_lease(1)
+    cluster.start_api()
+    owner, *standbys = cluster.add_nodes()
+    for node in [owner] if old == "owner" else standbys:
+        node.install(previous)
+    cluster.start()
+    cluster.handover(owner)
+    sessions = Sessions(cluster)
+    sessions.sockets += wait_for_data(cluster, 200)
+    wait_for_counts(cluster.nodes, {owner.name: 200})
+    lose_power(cluster, owner)
+    sessions.wait_for_resets(sessions.sockets)
+    sessions.close()
+
+
+@pytest.mark.slow
+def test_100000_connections_cause_no_election(cluster):
+    """The proxy gets as many as its limit of open files allows, and other programs at the VIP get the rest."""
+    files, groups, size = resource.getrlimit(resource.RLIMIT_NOFILE)[1], 10, 10_000
+    resource.setrlimit(resource.RLIMIT_NOFILE, (files, files))
+    cluster.start_api()
+    cluster.start(workers=4, limits={"connections": 50_000}, timeouts={"keepAlive": "1h"})
+    owner = cluster.owner()
+    term = owner.status()["term"]
+    clients = []
+    for number in range(groups):
+        source = f"10.80.0.{150 + number}"
+        cluster.client.ip(f"address add {source}/24 dev eth0")
+        port = 80 if (number + 1) * size < files * 0.8 else OWN_PORT + number
+        if port != 80:
+            owner.spawn(f"echo{number}", *program("echo_server"), str(port))
+            wait("the echo server", lambda port=port: f":{port}" in owner.run("ss", "-Hltn").out)
+        clients.append(cluster.client.spawn(f"clients{number}", *program("idle_clients"), source, VIP, str(port), str(size)))
+        clients[-1].wait_for("all are open")
+    wait_for_counts(cluster.nodes, {owner.name: groups * size})
+    # Another scan is merged into the full list.
+    with wait_for_data(cluster, 1)[0]:
+        wait_for_counts(cluster.nodes, {owner.name: groups * size + 1})
+    assert [node.status()["term"] for node in cluster.nodes] == [term] * 3
+
+    lose_power(cluster, owner)
+    for process in clients:
+        process.wait_for("all are reset")
+
+
 def client_behind_router(cluster, rule):
     """A host whose packets pass a Linux router with this rule in its NAT chain. The router's firewall admits only replies."""
     router, client = cluster.client, cluster.host("inside")

@@ -7,6 +7,7 @@ from contextlib import suppress
 
 import pytest
 
+from harness import SERVERS, wait
 from harness.network import run
 
 pytestmark = pytest.mark.needs("nft")
@@ -43,6 +44,20 @@ def test_a_read_only_proc_sys_is_named_at_once(cluster):
     assert process.stop(signal.SIGINT) == 130
 
 
+@pytest.mark.parametrize("options", [[], ["--new-connections"]], ids=["keep-alive", "new connections"])
+def test_a_client_that_stalls_blames_no_server(cluster, options):
+    cluster.start_api()
+    wait("the server", lambda: cluster.serves(f"{SERVERS}:8080"))
+    url = f"http://{SERVERS}:8080/slow?bytes=100&seconds=0.2"
+    load = cluster.client.spawn("load", cluster.binary, "load", url, "--rate", "50", "--timeout", "4s", *options)
+    load.wait_for("1 s")
+    load.popen.send_signal(signal.SIGSTOP)
+    time.sleep(4.5)
+    load.popen.send_signal(signal.SIGCONT)
+    load.wait_for("7 s")
+    assert load.stop(signal.SIGINT) == 0 and "delayed: " in load.output and "fell behind" in load.output, load.output
+
+
 def family(pid):
     """The process and all its descendants."""
     parents = [tuple(map(int, line.split())) for line in run("ps", "-eo", "pid=,ppid=").expect().splitlines()]
@@ -59,7 +74,8 @@ def test_a_machine_that_stalls_breaks_no_promise(cluster):
     if run(*unprivileged, "unshare", "--map-root-user", "--net", "true").code != 0:
         pytest.skip("needs user namespaces")
     process = cluster.host("demo").spawn("demo", *unprivileged, cluster.binary, "demo", "--seconds", "14")
-    process.wait_for("3  restart of")
+    for step in ("0  start of", "1  kill -9", "2  crash of", "3  restart of"):
+        process.wait_for(step)
     pids = family(process.popen.pid)
     for number in (signal.SIGSTOP, signal.SIGCONT):
         for pid in pids:

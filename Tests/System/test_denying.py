@@ -323,3 +323,13 @@ def test_thousands_of_bans_survive_failovers_and_restarts_and_expire(site):
     cluster.wait_until_healthy()
     wait("the short ban to expire", lambda: ask(site, FRIEND) == str(GOOD) and FRIEND not in banned(owner))
     assert ask(site, BAD) == "reset" and len(banned(owner)) == 3001
+
+
+def test_a_pattern_sees_the_decoded_parameters_of_every_segment(cluster):
+    cluster.lengthen_lease()
+    cluster.start_api()
+    frontend = cluster.config["frontends"][0] | {"rules": [{"pathMatches": "admin", "answer": 403}]}
+    cluster.start(cluster.add_nodes(1), frontends=[frontend])
+    for path, is_denied in {"/a;admin/b": True, "/a;%61dmin/b": True, "/a;%62/b": False, "/a;v=1/b": False}.items():
+        status = cluster.client.run("curl", "-so", "/dev/null", "-w", "%{http_code}", f"http://{VIP}{path}").expect()
+        assert (status == "403") == is_denied and status != "400", path

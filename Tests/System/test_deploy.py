@@ -174,8 +174,12 @@ def test_a_crash_or_a_hang_ends_a_deploy_but_one_client_does_not(cluster):
     cluster.lengthen_lease()
     node, _ = start(cluster, 1)
     release(cluster, 8001, "100", "hang")
+    command = node.spawn_triad("deploy", "api", at(8001), "--watch", "1h", "--drain-timeout", "0s")
+    # Requests that are under way at the switch could be long polls, and would excuse twice as many on the new servers.
+    command.wait_for("watching")
     with traffic(cluster, ["/"] * 8):
-        node.triad("deploy", "api", at(8001), "--drain-timeout", "0s").expect("8 requests waiting", "closed 8", code=1)
+        assert command.popen.wait() == 1
+    assert "8 requests waiting" in command.output and "closed 8" in command.output
 
     crashing = [release(cluster, port) for port in (8002, 8003, 8004)]
     command = node.spawn_triad("deploy", "api", at(8002), at(8003), at(8004), "--watch", "1h")
@@ -375,9 +379,9 @@ def test_a_deploy_token_is_limited_to_its_backends_and_networks(cluster):
     node.triad("plan", file).expect(f"traffic goes to s0 ({at(8002)})")
 
 
-def test_a_downgrade_keeps_the_deployed_servers(cluster, previous):
-    if not previous or cluster.client.run(previous, "help", "deploy").code == 0:
-        pytest.skip("needs --previous with a release that has no `triad deploy`")
+@slow
+@pytest.mark.release("0.2.1039")
+def test_a_downgrade_to_a_release_without_deploys_keeps_the_deployed_servers(cluster, previous):
     binary, installed = cluster.binary, cluster.folder / "triad"
     cluster.binary = shutil.copy(binary, installed)
     cluster.lengthen_lease()

@@ -1,6 +1,6 @@
 """Scripts that were written for 0.2.1292 and 0.2.1461 keep the exit codes that the manuals of those versions state.
 
-No step checks a message, because the wording isn't an interface. With --previous, that release runs the scripts too.
+No step checks a message, because the wording isn't an interface. In a slow test, 0.2.1461 runs the scripts too.
 """
 
 import json
@@ -20,12 +20,12 @@ def node(cluster):
     return start(cluster, 1)[0]
 
 
-@pytest.mark.parametrize("version", ["current", "previous"])
-def test_the_scripts_of_both_manuals(cluster, previous, version):
+@pytest.mark.parametrize(
+    "version", ["current", pytest.param("previous", marks=[pytest.mark.slow, pytest.mark.release("0.2.1461")])]
+)
+def test_the_scripts_of_both_manuals(cluster, request, version):
     if version == "previous":
-        cluster.binary = previous or pytest.skip("needs --previous")
-        if cluster.client.run(previous, "help", "deploy").code:
-            pytest.skip("needs a release with `triad deploy`")
+        cluster.binary = request.getfixturevalue("previous")
     cluster.lengthen_lease()
     node, _ = start(cluster, 1)
     release(cluster, 8001), release(cluster, 8002), release(cluster, 8003, "100")

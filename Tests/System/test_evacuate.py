@@ -150,9 +150,8 @@ def test_without_a_vip_an_evacuated_node_is_not_ready(cluster):
 
 
 @pytest.mark.slow
-def test_a_node_of_the_previous_version_prevents_an_evacuation(cluster, previous):
-    if previous is None or run(previous, "help", "evacuate").code == 0:
-        pytest.skip("needs --previous with a version that lacks `triad evacuate`")
+@pytest.mark.release("0.2.1039")
+def test_a_node_of_a_release_without_evacuations_prevents_one(cluster, previous):
     cluster.start_api()
     cluster.lengthen_lease()
     n1, _, n3 = cluster.start()

@@ -107,6 +107,8 @@ def test_six_incidents_and_a_power_loss(cluster):
         rf"failover +{former} → {owner}, \S+ without an owner: {former} lost the link on eth0", first.triad("events").out
     )
     assert change not in events(first, "--since", outage["at"]) and outage not in events(first, "--until", change["at"])
+    nothing = first.triad("events", "--since", "2020-01-01T14:00:00+01:00", "--until", "13:30")
+    assert "no event matches from 2020-01-01 13:00:00 UTC until 2020-01-01 13:30:59 UTC" in nothing.err
     first.triad("status").expect("last move", "power loss")
     assert failures(first, "--status", "503", "--since", datetime.fromisoformat(outage["at"]).strftime("%H:%M"))
 
@@ -115,6 +117,35 @@ def test_six_incidents_and_a_power_loss(cluster):
     first.triad("weight", "api/api_1", "7").expect()
     follower.wait_for("api/api_1 has weight 7")
     assert follower.output.count("has weight 7") == 1
+
+
+def test_changes_name_their_author_and_can_be_listed_by_backend(cluster):
+    cluster.lengthen_lease()
+    cluster.start_api()
+    backends = [{"name": name, "servers": [{"id": "a", "address": f"{SERVERS}:8080"}]} for name in ("api", "blog")]
+    cluster.start(backends=backends, log={"keep": "7d"})
+    leader, (standby, third) = cluster.owner(), cluster.standbys()
+
+    def texts(*options):
+        return "\n".join(row["text"] for row in events(third, *options))
+
+    leader.triad("drain", "blog").expect("blog is a backend", "blog/a", code=2)
+    standby.triad("drain", "blog/a", SUDO_USER="anna").expect()
+    leader.triad("drain", "blog/a", SUDO_USER="too late").expect()
+    leader.triad("deploy", "api", f"{SERVERS}:8080", "--watch", "0s", SUDO_USER="jörg").expect()
+    wait(
+        "the authors", lambda: "blog/a set to drain, by anna" in texts() and re.search("deploy of api: done.*, by jörg", texts())
+    )
+    assert "too late" not in texts() and "anna" not in third.get(f"{third.url}/timeline") + third.get(f"{third.url}/")
+    assert "anna" in texts("--backend", "blog") and "deploy" not in texts("--backend", "blog")
+    assert "no event is about backend blgo" in third.triad("events", "--backend", "blgo").err
+
+    leader.apply("--no-canary", log={"keep": "1d"}).expect("older than the new log.keep would be deleted")
+    leader.apply("--no-canary", "--note", "in memory", log={}).expect("saved on disk would be deleted")
+    history = json.loads(leader.triad("history", "--json").out)
+    assert history["revisions"][-1]["note"] == "in memory" and history["revision"] == 3
+    assert json.loads(leader.triad("certificates", "--json").out) == {"certificates": [], "certificateOrders": []}
+    wait("a row of all backends", lambda: "in memory" in texts("--backend", "blog"))
 
 
 def test_failed_requests_outlive_their_node_until_they_are_erased(cluster):
@@ -227,9 +258,9 @@ def test_a_flood_of_failures_stays_within_its_bounds(cluster, pytestconfig):
     assert failures(standby, "--host", "quiet.example") == ["/only"]
 
 
-def test_an_earlier_version_works_beside_this_one(cluster, previous):
-    if not previous:
-        pytest.skip("needs --previous")
+@pytest.mark.slow
+@pytest.mark.release("0.2.1461")
+def test_a_release_without_a_timeline_works_beside_this_one(cluster, previous):
     cluster.start_api()
     cluster.start()
     old, (first, second) = cluster.standbys()[0], (cluster.owner(), cluster.standbys()[1])
@@ -244,6 +275,7 @@ def test_an_earlier_version_works_beside_this_one(cluster, previous):
     wait("the first row", lambda: moves(second) == [(first.name, old.name, "requested")])
     cluster.handover(second)
     wait("the second row", lambda: moves(first)[1:] == [(old.name, second.name, "unknown")])
+    assert first.status()["lastMove"]["kind"] == "handover"
     old.triad("events").expect("earlier version", code=1)
     assert cluster.serves()
     for node in cluster.nodes:

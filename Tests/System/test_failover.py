@@ -152,7 +152,8 @@ def test_without_nft_the_next_owner_waits_for_the_address_to_expire(cluster, own
 @also_timed
 def test_clients_keep_their_server_after_a_crash_with_trust(cluster, ownership, timed):
     prepare(cluster, "trust", long_lease=not timed, apis=5)
-    cluster.config["backends"][0]["balance"] = "hash"
+    # With a bound, the burst of requests after the outage could spill over to another server.
+    cluster.config["backends"][0] |= {"balance": "hash", "hashBound": "none"}
     start(cluster)
     former = ownership.owner()
     with outage(cluster, timed, CRASH["auto"]) as clients:

@@ -81,6 +81,7 @@ def test_a_node_with_an_empty_disk_and_a_late_clock_rejoins(cluster, ownership):
     bring_back(cluster, late, **preloaded(late))
     wait(f"all to hear {late}", lambda: not any(node.reports(f"{late} is unreachable") for node in cluster.nodes))
     late.process.wait_for("its clock was behind")
+    wait("the warning", lambda: all(node.reports("the clocks of the nodes differ") for node in cluster.nodes))
 
 
 @also_timed

@@ -1,6 +1,7 @@
 """Ordinary life of a healthy cluster moves no VIP for fitness, blames no node, and reports no outage while clients are served.
+It sends no alert, except about the backend after its servers were killed.
 
---seed chooses the network, the checks and the events. The configuration is the one that `triad init` writes.
+--seed chooses the network, the routes, the checks and the events. The configuration is the one that `triad init` writes.
 """
 
 import contextlib
@@ -16,6 +17,10 @@ from harness import VIP, wait
 
 pytestmark = pytest.mark.needs("nft")
 ROUTER = "10.80.0.1"
+#: The second network, and a client behind the router.
+PUBLIC_ROUTER, PUBLIC_VIP, DISTANT = "10.80.2.1", "10.80.2.100", "10.88.0.1"
+#: How replies reach the clients. With the last three, the VIP is on a second interface.
+LAYOUTS = ["default route", "local clients", "vip.routes", "rule for the VIP", "rule for the subnet"]
 # CPU time that the hypervisor takes is a true finding about the test's machine.
 BLAME = re.compile(r"node n\d (loses (?!CPU time)|reaches|doesn't reach|can't answer)|unlike|firewall")
 #: The status judges clients' outcomes over the last 20s.
@@ -25,23 +30,58 @@ OUTAGE_SECONDS = 30
 class Life:
     """A random healthy site, its clients, and what may happen to it."""
 
-    def __init__(self, cluster, chance):
+    def __init__(self, cluster, chance, layout):
         self.cluster, self.chance = cluster, chance
-        self.story = []
+        self.layout = layout
+        self.vip = VIP if layout in LAYOUTS[:2] else PUBLIC_VIP
+        self.story = [layout]
+        self.alerts = cluster.folder / "alerts.log"
+        self.alerts.touch()
+        self.has_killed_servers = False
         self.unserved_at = -OUTAGE_SECONDS
         self.is_over = threading.Event()
         self.threads = []
         self.hosts = [cluster.host(f"server{number}", f"10.80.0.2{number}") for number in range(1, chance.choice([2, 2, 3, 4]))]
         self.router = cluster.host("router", ROUTER)
         self.apis = {host: self.start_api(host) for host in self.hosts}
+        self.set_up_client()
         for node in cluster.add_nodes():
-            node.ip(f"route add default via {ROUTER}")
+            self.set_up_routes(node)
         for host in [self.router, *self.hosts, *cluster.nodes]:
             self.set_up_network(host)
         self.start_nodes(self.configuration())
 
     def start_api(self, host):
         return host.spawn(host.name, self.cluster.binary, "api", "--id", "1", "--address", host.address, "--port", "8080")
+
+    def set_up_client(self):
+        cluster = self.cluster
+        cluster.switch.ip("link add br1 type bridge", "link set br1 up")
+        public = cluster.host("public")
+        cluster.plug(public, "eth1", f"{PUBLIC_ROUTER}/24", bridge="br1")
+        self.client = cluster.client
+        if self.layout != "local clients":
+            # The router plays the client, with an address that the nodes reach only through that router.
+            self.client, interface = (self.router, "eth0") if self.vip == VIP else (public, "eth1")
+            self.client.ip(f"address add {DISTANT}/32 dev lo", f"route add {self.vip} dev {interface} src {DISTANT}")
+
+    def set_up_routes(self, node):
+        chance = self.chance
+        if self.vip == PUBLIC_VIP or chance.random() < 0.5:
+            self.cluster.plug(node, "eth1", f"{node.address.replace('.0.', '.2.')}/24", bridge="br1")
+        commands = []
+        if self.layout == "default route" or chance.random() < 0.6:
+            commands.append(f"route add default via {ROUTER}")
+        if chance.random() < 0.3:
+            commands.append("route add blackhole 198.51.100.0/24")
+        if source := {"rule for the VIP": PUBLIC_VIP, "rule for the subnet": "10.80.2.0/24"}.get(self.layout):
+            commands += ["route add 10.80.2.0/24 dev eth1 table 7", f"route add default via {PUBLIC_ROUTER} table 7"]
+            commands.append(f"rule add from {source} lookup 7")
+        if chance.random() < 0.3:
+            # No reply has this mark, so the missing router doesn't matter.
+            commands += ["route add default via 10.80.0.254 table 8", f"rule add from {self.vip} fwmark 8 lookup 8 pref 8"]
+        node.ip(*commands)
+        self.story.append(f"{node}: {commands}")
 
     def set_up_network(self, host):
         chance = self.chance
@@ -60,14 +100,19 @@ class Life:
         cluster, chance = self.cluster, self.chance
         folder = cluster.folder / "init"
         servers = ",".join(f"{host.address}:8080" for host in self.hosts)
-        cluster.nodes[0].triad("init", "--directory", folder, "--vip", f"{VIP}/24", "--servers", servers).expect()
+        cluster.nodes[0].triad("init", "--directory", folder, "--vip", f"{self.vip}/24", "--servers", servers).expect()
         kind = chance.choice([{"type": "tcp"}, {"type": "http", "path": "/health"}])
         check = json.dumps(kind | {"interval": f"{chance.randint(1, 10)}s"})
         self.story.append(f"check: {check}")
         text = (folder / "triad.json5").read_text()
+        vip = {"address": f"{self.vip}/24", "interface": "eth0" if self.vip == VIP else "eth1"}
+        if self.layout == "vip.routes":
+            vip["routes"] = [{"to": "default", "via": PUBLIC_ROUTER}]
         for pattern, replacement in {
             r"nodes: \[[^]]*\]": f'data: "data", nodes: {json.dumps(cluster.config["nodes"])}',
+            r"vip: \{.*\}": f"vip: {json.dumps(vip)}",
             r"gossip: \{.*\}": f"gossip: {json.dumps(cluster.config['gossip'])}",
+            r"// alerts: .*": f'alerts: {{ command: ["/bin/sh", "-c", "cat >>{self.alerts}"] }},',
             r"servers: \[": f"check: {check}, servers: [",
         }.items():
             text, count = re.subn(pattern, replacement, text)
@@ -81,9 +126,12 @@ class Life:
             # The nodes' seconds begin at different times.
             time.sleep(self.chance.random())
         self.cluster.wait_until_healthy()
-        wait("the site", self.cluster.serves)
+        wait("the site", self.serves)
 
     # Clients.
+
+    def serves(self):
+        return "API #" in self.client.get(f"http://{self.vip}/")
 
     def repeat(self, pause, action):
         def work():
@@ -96,11 +144,11 @@ class Life:
 
     def visit(self):
         begun = time.monotonic()
-        if not self.cluster.serves() or time.monotonic() - begun > 1:
+        if not self.serves() or time.monotonic() - begun > 1:
             self.unserved_at = time.monotonic()
 
     def send(self, data, patience, port=80):
-        with self.cluster.client.entered(), socket.create_connection((VIP, port), 1) as stream:
+        with self.client.entered(), socket.create_connection((self.vip, port), 1) as stream:
             stream.sendall(data)
             time.sleep(patience)
 
@@ -118,6 +166,7 @@ class Life:
     # Events.
 
     def restart_servers(self, seconds):
+        self.has_killed_servers = True
         hosts = self.chance.sample(self.hosts, self.chance.choice([1, len(self.hosts)]))
         for host in hosts:
             self.apis[host].kill()
@@ -130,6 +179,14 @@ class Life:
         host.run("nft", "add rule ip life blip numgen random mod 10 < 4 drop").expect()
         self.watch(seconds / 4)
         host.run("nft", "flush chain ip life blip").expect()
+
+    def change_an_unused_route(self, seconds):
+        """One node's default route disappears, returns, or gets a router that doesn't exist."""
+        node = self.chance.choice(self.cluster.nodes)
+        route = self.chance.choice(["unreachable default", f"default via {ROUTER}", "default via 10.80.0.254"])
+        self.story.append(f"{node}: {route}")
+        node.ip(f"route replace {route}")
+        self.watch(seconds)
 
     def occupy_a_core(self, seconds):
         loop = self.router.spawn("busy", "sh", "-c", "while :; do :; done")
@@ -146,12 +203,16 @@ class Life:
         story = "\n".join(self.story)
         assert not [problem for problem in status.get("problems", []) if BLAME.search(problem)], story
         assert not {node["id"]: node["unfit"] for node in status.get("nodes", []) if node["unfit"]}, story
+        for line in re.findall(r"^(?:warning|outage): .*\n", self.alerts.read_text(), re.MULTILINE):
+            assert self.has_killed_servers and "backend web" in line, f"{line}{story}"
         if outages := status.get("outages"):
             # A request that is under way may still fail.
             time.sleep(6)
             assert time.monotonic() - self.unserved_at < OUTAGE_SECONDS + 6, f"{outages}\n{story}"
 
     def live(self, seconds, events):
+        if self.vip == PUBLIC_VIP:
+            events = [*events, self.change_an_unused_route]
         end = time.monotonic() + seconds
         try:
             self.repeat(0.2, self.visit)
@@ -172,12 +233,12 @@ class Life:
 
 def test_a_short_life(cluster, chance):
     cluster.lengthen_lease()
-    life = Life(cluster, chance)
+    life = Life(cluster, chance, chance.choice(LAYOUTS))
     life.live(15, [life.restart_servers, life.lose_packets])
 
 
 @pytest.mark.slow
 @pytest.mark.parametrize("part", range(12))
 def test_an_hour_of_life(cluster, chance, part):
-    life = Life(cluster, chance)
+    life = Life(cluster, chance, LAYOUTS[part % len(LAYOUTS)])
     life.live(300, [life.restart_servers, life.restart_servers, life.lose_packets, life.lose_packets, life.occupy_a_core])

@@ -39,6 +39,16 @@ def test_common_clients(cluster, scheme):
     assert len(re.findall(r"\b200\b", run("nghttp", "-nsa", url, f"{url}?again").out)) == 2
 
 
+def test_curl_ends_an_upload_that_is_refused_without_a_body(cluster, tmp_path):
+    cluster.config["frontends"][1]["rules"] = [{"answer": 403, "body": ""}]
+    cluster.start()
+    (tmp_path / "upload").write_bytes(bytes(1_000_000))
+    for _ in range(5):
+        cluster.client.run("curl", "-sk", "-m", "20", "-T", tmp_path / "upload", "-w", "%{http_code}", f"https://{VIP}/").expect(
+            "403"
+        )
+
+
 def test_a_request_that_the_server_resets_is_not_repeated_for_ever(cluster):
     codes, paths = {b"/panic": ErrorCodes.INTERNAL_ERROR, b"/busy": ErrorCodes.REFUSED_STREAM}, []
 

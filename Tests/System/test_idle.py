@@ -15,7 +15,7 @@ pytestmark = pytest.mark.needs("nft")
 
 
 def fence_wakeups(node):
-    (fence,) = [pid for pid in node.pids() if Path(f"/proc/{pid}/comm").read_text() == "triad-fence\n"]
+    (fence,) = [pid for pid, name in node.proc_files("comm").items() if name == "triad-fence\n"]
     return int(re.search(r"^voluntary_ctxt_switches:\s+(\d+)", Path(f"/proc/{fence}/status").read_text(), re.M)[1])
 
 

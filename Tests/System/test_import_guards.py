@@ -94,6 +94,12 @@ def test_a_generated_file(cluster, tmp_path, seed):
 
     differences = "".join(line for line in imported.err.splitlines() if ": DIFFERS: " in line or ": NOT CONVERTED: " in line)
     excused = {other: theirs[one].passed for one, part, other in respelled if EXCUSES[part] in differences}
+    # A rewrite merges the slashes at the start, so such a request gets what its plain spelling gets.
+    if "stripPath" in imported.out:
+        excused |= {other: theirs[one].passed for one, _, other in respelled if other.path == f"/{one.path}"}
+    # As import-details.md says, `.` matches a decoded line break only in Triad.
+    if "url_dec -m reg" in cfg:
+        excused |= {one: ours[one].passed for one in requests if "%0A" in one.path}
     # An import that denies everything must not pass.
     is_exact = writer.is_tame and ": NOT CONVERTED: " not in imported.err
     faults = []

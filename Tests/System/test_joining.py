@@ -45,6 +45,17 @@ def found(cluster):
 
 
 @pytest.mark.slow
+def test_an_evacuated_container_returns_after_a_reboot_but_not_after_a_restart(cluster):
+    found(cluster)
+    n1, _, n3 = cluster.nodes
+    n3.triad("evacuate", "n3", "--wait", "1m").expect()
+    n3.sh("systemctl daemon-reexec; systemctl restart triad").expect()
+    wait("n3 to stay out", lambda: "waiting for a reboot of n3" in n3.triad("status").text)
+    n3.reboot()
+    wait("n3 to return", lambda: not n1.status()["evacuations"])
+
+
+@pytest.mark.slow
 def test_the_unit_lets_the_kernel_forward(cluster):
     cluster.start_api()
     machine = install(cluster, 1)

@@ -7,6 +7,7 @@ import pytest
 
 from harness import VIP, wait
 from harness.kernel import VIP6, Forwarding, ask
+from harness.network import TIMEOUT
 
 pytestmark = pytest.mark.needs("nft", "conntrack")
 
@@ -34,6 +35,31 @@ def test_servers_see_the_client_through_moves_of_the_vip(cluster, net):
         net.move_vip(fault)
         assert [ask(flow) for flow in flows] == seen
     assert not cluster.owner().reports("don't return")
+
+
+def test_a_container_behind_a_published_port_sees_the_client(cluster, net):
+    host = net.hosts["a"]
+    container = cluster.host("container", "")
+    host.ip(f"link add docker0 type veth peer inner netns {container.namespace}", "address add 172.17.0.1/24 dev docker0")
+    host.ip("link set docker0 up")
+    container.ip("address add 172.17.0.2/24 dev inner", "link set inner up", "route add default via 172.17.0.1")
+    host.run("sysctl", "net.ipv4.ip_forward=1").expect()
+    publishing = "type nat hook prerouting priority -100; udp dport 7000 dnat to 172.17.0.2:53"
+    host.run("nft", f"table ip docker {{ chain ports {{ {publishing}; }}; }}").expect()
+    net.route_back("a")
+    backend = net.backend()
+    net.start(backends=[backend | {"servers": backend["servers"][:1]}])
+    with container.entered():
+        server = socket.socket(type=socket.SOCK_DGRAM)
+    with server:
+        server.bind(("", 53))
+        server.settimeout(TIMEOUT)
+        flow = net.connect(socket.SOCK_DGRAM)
+        flow.settimeout(TIMEOUT)
+        flow.send(b"question")
+        source = server.recvfrom(64)[1]
+        server.sendto(b"answer", source)
+        assert source == flow.getsockname() and flow.recv(64) == b"answer"
 
 
 def test_a_missing_route_is_reported_and_an_ended_flow_ends_at_the_server(cluster, net):

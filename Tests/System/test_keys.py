@@ -27,7 +27,7 @@ AFTER_RESTART = {"data", "workers", "vip.fencing", "status.address", "limits.buf
 }
 # The parts of a status that tell a node's past, and the numbers that don't.
 PAST = {"events", "refusals", "reason", "digest", "configurationFile", "figures", "byNode", "cluster", "slowStart", "autoscale"}
-PAST |= {"error", "nextAttempt", "since", "checkMs", "syncMs"}
+PAST |= {"error", "nextAttempt", "since", "checkMs", "syncMs", "lastMove"}
 SETTINGS = {"weight", "networks", "maxConnections", "slowStartMs", "leaseMs", "port"}
 RATES = re.compile(r"\d+%|\d+ of \d+|nearly|every request to its|get no response|requests failed|only 4xx")
 
@@ -79,6 +79,8 @@ def nodes(cluster):
             node.ip(
                 "link add eth0 type veth peer eth1", "address add 10.80.0.11/24 dev eth0", "link set eth0 up", "link set eth1 up"
             )
+            # Otherwise the other end of the pair answers for the VIP, which the node reports as a conflict.
+            node.run("sysctl", "net.ipv4.conf.all.arp_ignore=1").expect()
             for name, text in (FILES | {"gossip2.key": cluster.key, "admin2.token": TOKEN}).items():
                 node.write(name, text)
             for port in (WEB, OTHER, SECURE):

@@ -41,8 +41,6 @@ def test_the_hour_survives_a_failover_and_a_rolling_restart(cluster):
 
 
 def test_the_hour_has_the_traffic_of_an_older_owner(cluster, previous):
-    if not previous:
-        pytest.skip("needs --previous")
     cluster.start_api()
     cluster.lengthen_lease(2)
     current, cluster.binary = cluster.binary, previous

@@ -97,6 +97,7 @@ def save(cluster):
         r".*\.pem": certificate + key,
         r".*\.token": "the-token-in-{name}",
         r".*\.htpasswd": "ann:{PLAIN}a\n",
+        r"alerts\.txt": "ntfys://ntfy.example.com/ops\n",
         r".*\.env": "CF_DNS_API_TOKEN=secret\n",
         r".*\.(txt|html|log)": "10.1.0.0/16\n",
         r"usr/.*": "#!/bin/sh\n",

@@ -1,6 +1,5 @@
 """A history of twenty writers and two Redis servers: once the new server has taken a write, the former one takes none."""
 
-import os
 import signal
 import socket
 import threading
@@ -77,7 +76,7 @@ def disturb(cluster, chance, spared=None):
         node.process.stop(signal.SIGKILL)
         return node.start
     if fault == "freeze":
-        own = [pid for pid in node.pids() if "redis" not in os.path.realpath(f"/proc/{pid}/exe")]
+        own = [pid for pid, name in node.proc_files("comm").items() if "redis" not in name]
         send(own, signal.SIGSTOP)
         return lambda: send(own, signal.SIGCONT)
     if fault == "partition":

@@ -4,11 +4,13 @@ import json
 import platform
 import re
 import shutil
+from contextlib import closing
 from pathlib import Path
 
 import pytest
 
 from harness import ROOT, SERVERS, VIP, wait
+from harness.inbox import SECRET, Inbox
 from harness.machine import Machine
 from harness.network import run
 
@@ -118,6 +120,25 @@ def test_linters_accept_the_packages(packages, tmp_path):
     if (release["ID"], release.get("VERSION_ID")) == ("debian", "12"):
         # RHEL 9 has glibc 2.34.
         assert not re.search(r"GLIBC_2\.3[5-9]", run("rpm", "-qp", "--requires", packages / "new.rpm").expect())
+
+
+@pytest.mark.needs("apprise")
+def test_the_service_sends_alerts_through_apprise(cluster, packages):
+    first, *others = [install(cluster, packages, "deb", number) for number in (1, 2, 3)]
+    cluster.start_api()
+    with closing(Inbox(cluster.client)) as inbox:
+        join = first.triad("init", "--vip", f"{VIP}/24", "--servers", f"{SERVERS}:8080")
+        cluster.wait_until_healthy([first])
+        first.sh("install -m 600 -o triad /dev/stdin /etc/triad/alerts.txt", stdin="\n".join(inbox.urls)).expect()
+        first.sh("triad show | sed 's|// alerts:|alerts:|' >/root/new.json5; triad apply /root/new.json5").expect()
+        for node in others:
+            node.triad("join", "-", stdin=join.out).expect()
+        cluster.wait_until_healthy()
+        others[0].triad("check", "/etc/triad/triad.json5", "--alerts").expect("URL 1 (mailto): sent", "URL 2 (json): sent")
+        others[1].sh("systemctl stop triad").expect()
+        for box in (inbox.mails, inbox.posts):
+            wait("the alert", lambda box=box: "node n3 is unreachable" in box[-1])
+        assert all(SECRET not in node.sh("journalctl").expect() for node in cluster.nodes)
 
 
 def missing_files(share):
@@ -275,7 +296,7 @@ def test_the_sandbox_explains_itself_and_a_changed_unit_takes_effect(cluster, pa
     for cause, keys, before in [
         ("PrivateTmp", 'notify: { command: ["/tmp/true"] }', "frontends: ["),
         ("belongs to root with mode 600", page, "port: 80"),
-        ("ProtectSystem", 'log: { access: { to: "/srv/logs/access.log" } }', "frontends: ["),
+        ("ProtectSystem", 'access: { to: "/srv/logs/access.log" }', "keep: "),
         ("ProtectHome", 'notify: { command: ["/root/hooks/notify"] }', "frontends: ["),
     ]:
         file = changed(machine, keys, before)

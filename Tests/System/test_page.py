@@ -279,6 +279,17 @@ def test_a_long_host_name_is_whole_on_a_laptop(page):
     })()""")
 
 
+@pytest.mark.parametrize("width", [1100, 1200, 1280])
+def test_the_diagram_fits_its_card(page, width):
+    page.size(width)
+    assert page.run("""(() => {
+        const card = document.querySelector('.way')
+        card.querySelector('.host').textContent = 'checkout.staging.shop.example.com'
+        const right = element => element.getBoundingClientRect().right
+        return [...card.querySelectorAll('.hop')].every(hop => right(hop) < right(card) - 8)
+    })()""")
+
+
 def test_a_screen_reader_gets_roles_and_names(page):
     # On a small screen there are no tables.
     page.size(1280)

@@ -547,12 +547,11 @@ DIFFERENCES = {
         "remove a prefix": {"/api": (301, "A /")},
         **{task: {"/staffs": (401, "A /staffs")} for task in GUARDS},
     },
-    "an ambiguous path, such as `//api/x`, is": {
-        "route a path": {path: (f"A {path}", 400) for path in ("/api/../x", "/api;v=1")}
-        | {path: (f"B {path}", 400) for path in ("//api/x", "/x/../api/x", "/ap%69/x")},
-        "remove a prefix": {path: (f"A {path}", 400) for path in ("/api/../x", "/api;v=1")}
-        | dict.fromkeys(["//api/x", "/x/../api/x"], ("A /x", 400)),
-        "rewrite a path": {"/u/../x": ("A /u/../x", 400)} | dict.fromkeys(["//u/x", "/x/../u/x"], ("A /users/x", 400)),
+    "an ambiguous path, such as `/x/../api`, is": {
+        "route a path": {"/api/../x": ("A /api/../x", 400), "/x/../api/x": ("B /x/../api/x", 400)}
+        | {"/api;v=1": ("A /api;v=1", "B /api;v=1"), "//api/x": ("B //api/x", "B /api/x")},
+        "remove a prefix": {path: (f"A {path}", 400) for path in ("/api/../x", "/api;v=1")} | {"/x/../api/x": ("A /x", 400)},
+        "rewrite a path": {"/u/../x": ("A /u/../x", 400), "/x/../u/x": ("A /users/x", 400)},
         "redirect": {"/old;v=1": ("A /old;v=1", 301)},
         "respond directly": {"/ping;v=1": ("A /ping;v=1", 200)},
         **{task: {path: (f"A {path}", 401) for path in ("/staff/../x", "/STAFF/x")} for task in GUARDS},

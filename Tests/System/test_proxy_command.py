@@ -129,7 +129,7 @@ def test_mistakes_get_the_remedy(cluster, host):
         ("uban 192.0.2.1", '"unban"'),
         ("unjoin", "lists the commands"),
         ("apply new.json5 --dry-run", "triad plan"),
-        ("remove n3", "To remove a node"),
+        ("remove n3", "`triad apply` a file without it"),
         ("status --url https://127.0.0.1:8084", "use http://"),
     ]:
         result = host.run(cluster.binary, *words.split())

@@ -23,13 +23,14 @@ def pytest_generate_tests(metafunc):
 
 
 @pytest.fixture
-def examine(binary, previous, tmp_path, pytestconfig):
+def examine(binary, tmp_path, pytestconfig, request):
     """Runs a sequence. After a violation it fails the test, whatever the shorter sequences then do."""
     options, numbers = pytestconfig.option, itertools.count()
 
     def examine(seed, steps):
         print(f"seed {seed}: {', '.join(steps)}")
         folder = tmp_path / f"seed{seed}"
+        previous = request.getfixturevalue("previous") if any(step.startswith("downgrade") for step in steps) else None
         report = run(steps, binary, previous, folder, seed, lambda _: not options.keep_going)
         print(report.summary)
         if not report.violations:

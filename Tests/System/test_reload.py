@@ -76,8 +76,10 @@ def test_sixty_reloads_under_load_lose_nothing(cluster, nodes, tmp_path):
     wait("four downloads", lambda: log.read_text().count("download") >= 4)
     streams.stop(signal.SIGINT)
     assert [line for line in log.read_text().splitlines() if line.split()[2] != "ok"] == []
-    # A leak would leave a listener for each worker and reload, or its connections. Idle connections to servers may remain.
-    wait("descriptors as before", lambda: (now := descriptors(owner))[0] <= connections + 40 and now[1] <= others + 4)
+    # A leak would leave a listener for each worker and reload, or its connections. Idle connections to servers may remain,
+    # and each worker keeps a pipe that a download has used.
+    pipes = max(len(owner.workers()), 2)
+    wait("descriptors as before", lambda: (now := descriptors(owner))[0] <= connections + 40 and now[1] <= others + 2 * pipes)
 
 
 def test_a_rejected_file_changes_nothing_and_is_explained(cluster, nodes):

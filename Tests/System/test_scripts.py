@@ -18,7 +18,7 @@ def script(command, *programs):
 @pytest.mark.parametrize(
     "command",
     [
-        script("Tests/HotPath/run", "cc"),
+        script("Tests/HotPath/run --vip", "cc", "nft"),
         script("Tests/Differential/run", "haproxy", "nginx"),
         script("cluster/soak --seconds 15"),
     ],

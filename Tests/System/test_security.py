@@ -214,7 +214,8 @@ def test_a_malformed_admin_request_changes_nothing(cluster, node):
 
 def test_twenty_uploads_at_once_fit_into_200_megabytes(cluster):
     cluster.start_api()
-    cluster.start()
+    # The bound includes the workers' own memory.
+    cluster.start(workers=2)
     owner = cluster.owner()
     # Valid JSON, so the node has to parse all of it before it finds the unknown field.
     body = json.dumps({"text": "{}", "padding": "x" * ((8 << 20) - 100)}).encode()
@@ -311,7 +312,7 @@ def test_a_large_htpasswd_file_loads_without_hashing(cluster, node):
 
 def test_the_scout_keeps_only_the_capabilities_that_its_checks_need(cluster, node):
     def capabilities():
-        states = [Path(f"/proc/{pid}/status").read_text() for pid in node.pids() if Path(f"/proc/{pid}").exists()]
+        states = node.proc_files("status").values()
         return [int(re.findall(r"CapPrm:\s*(\w+)", state)[0], 16) for state in states if "triad-scout" in state]
 
     assert capabilities() == [0]

@@ -1,5 +1,6 @@
 """Servers die, freeze, appear and fail between checks. The nodes agree on their health and keep the operators' changes."""
 
+import re
 import signal
 import time
 
@@ -68,11 +69,37 @@ def test_changes_survive_a_restart_of_all_nodes(cluster):
     assert "API #1" not in load.output
 
 
-@pytest.mark.parametrize("version", ["current", "previous"])
-def test_commands_name_a_server_by_its_address(cluster, previous, version):
+def test_a_drain_that_is_newer_than_the_snapshot_holds_before_the_first_election(cluster):
+    prepare(cluster, servers=3)
+    nodes = cluster.start()
+    first, second, third = cluster.owner(), *cluster.standbys()
+    # An evacuation makes a snapshot, in which all servers are up and ready.
+    first.triad("evacuate", third.name, "--wait", "1m").expect()
+    first.triad("drain", "api/api_1").expect()
+    agree_on_server(nodes, "api_1", admin="drain")
+    for node in nodes:
+        node.kill()
+
+    def served():
+        return set(re.findall(r"API #(\d)", cluster.client.run("curl", "-s", *[f"http://{first.address}/"] * 9).out))
+
+    first.start()
+    wait("the status", lambda: first.triad("status", "--json").out)
+    assert "1" not in wait("responses", served)
+    second.start()
+    cluster.owner()
+    wait("the quorum", lambda: first.status()["quorum"])
+    first.triad("ready", "api/api_1").expect()
+    wait("the server's return", lambda: "1" in served())
+
+
+@pytest.mark.parametrize(
+    "version", ["current", pytest.param("previous", marks=[pytest.mark.slow, pytest.mark.release("0.2.1461")])]
+)
+def test_commands_name_a_server_by_its_address(cluster, request, version):
     current = cluster.binary
     if version == "previous":
-        cluster.binary = previous or pytest.skip("needs --previous")
+        cluster.binary = request.getfixturevalue("previous")
     (node,) = cluster.add_nodes(1)
     node.write("ci.token", "the-token-of-the-ci-job")
     token = {"name": "ci", "file": "ci.token", "may": ["deploy"], "backends": ["api"], "networks": [SERVERS]}

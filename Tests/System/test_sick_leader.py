@@ -138,6 +138,54 @@ def test_a_leader_that_can_do_less_for_clients_hands_over(cluster, ownership, fa
         assert cluster.serves()
 
 
+def test_a_standby_that_restarts_with_a_wrong_route_gets_no_vip(cluster):
+    cluster.start_api()
+    cluster.lengthen_lease()
+    cluster.host("router", "10.80.0.1")
+    for node in cluster.add_nodes():
+        node.ip("route add default via 10.80.0.1", "route add blackhole 198.51.100.0/24")
+    cluster.start()
+    owner = cluster.owner()
+    faults = {"replace default via 10.80.0.254": "no response from its IPv4 router", "delete default": "no default route"}
+    standbys = cluster.standbys()
+    for node, change in zip(standbys, faults, strict=True):
+        wait("the saved route", (node.folder / "data/routed-vips").exists)
+        node.process.stop()
+        node.ip(f"route {change}")
+        node.start()
+        wait(f"{node} to follow", lambda node=node: node.status().get("leader") == owner.name)
+    for node, text in zip(standbys, faults.values(), strict=True):
+        wait(text, lambda node=node, text=text: owner.reports(f"node {node} ", text))
+        owner.triad("handover", "--to", node.name).expect(text, code=1)
+
+
+@pytest.mark.parametrize("way", ["rule", *(pytest.param(way, marks=pytest.mark.slow) for way in ("routes", "rule6", "routes6"))])
+def test_only_the_router_of_the_replies_counts(cluster, way):
+    """Replies leave through a second interface. One node loses the router there, and the others lose their default route."""
+    network, prefix, anywhere = ("fd82::", 64, "::/0") if "6" in way else ("10.80.2.", 24, "0.0.0.0/0")
+    cluster.start_api()
+    cluster.lengthen_lease()
+    cluster.switch.ip("link add br1 type bridge mcast_snooping 0", "link set br1 up")
+    router = cluster.host("router", "10.80.0.1")
+    cluster.plug(router, "eth1", f"{network}1/{prefix}", bridge="br1")
+    for number, node in enumerate(cluster.add_nodes(), 11):
+        cluster.plug(node, "eth1", f"{network}{number}/{prefix}", bridge="br1")
+        node.ip("route add default via 10.80.0.1")
+        if "rule" in way:
+            node.ip(f"route add {network}0/{prefix} dev eth1 table 300", f"route add {anywhere} via {network}1 table 300")
+            node.run("ip", "-6" if "6" in way else "-4", "rule", "add", "from", f"{network}100", "lookup", "300").expect()
+    routes = [] if "rule" in way else [{"to": "default", "via": f"{network}1"}]
+    cluster.start(vip={"address": f"{network}100/{prefix}", "interface": "eth1", "routes": routes})
+    sick = cluster.owner()
+    for node in cluster.standbys():
+        node.ip("route delete default")
+    drop(cluster, sick, 'iifname "router-eth1"', interface="eth1")
+    sick.ip("neighbour flush dev eth1")
+    successor = wait("another owner", lambda: next((node for node in cluster.owners() if node is not sick), None))
+    wait("the reason", lambda: successor.reports(f"node {sick} gets no response from its IPv"))
+    wait("that node alone to be unfit", lambda: unfit(successor) == {sick.name: ["route"]})
+
+
 def test_loss_on_the_clients_network_is_only_named_without_adaptive(cluster):
     cluster.start_api()
     cluster.lengthen_lease()

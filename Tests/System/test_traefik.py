@@ -111,7 +111,7 @@ def start_traefik(cluster, engine, certificate):
     private = ["unshare", "--mount", "sh", "-c", 'mount --bind "$0" /etc/hosts && exec "$@"', cluster.folder / "hosts"]
     options = ["global.checkNewVersion=false", "entrypoints.web.address=:80", "entrypoints.websecure.address=:443"]
     options += [f"providers.docker.endpoint={engine.url}", f"providers.file.filename={cluster.folder}/tls.yaml"]
-    engine.host.spawn("traefik", *private, "traefik", *(f"--{option}" for option in options))
+    engine.host.spawn("traefik", *private, "traefik", *(f"--{option}" for option in options), DOCKER_HOST=engine.url)
 
 
 @pytest.mark.slow
@@ -217,7 +217,9 @@ def test_the_printed_file_does_what_traefik_does(cluster, plain):
     with closing(StandIn(cluster, cluster.servers)) as engine:
         for name, lines in sites.items():
             engine.start(name, {key.replace(".web.", f".{name}."): value for key, value in labels(name, *lines).items()})
-        engine.host.spawn("traefik", "traefik", *describe_traefik(cluster, engine, plain), LAN="10.0.0.0/8")
+        engine.host.spawn(
+            "traefik", "traefik", *describe_traefik(cluster, engine, plain), LAN="10.0.0.0/8", DOCKER_HOST=engine.url
+        )
         wait("Traefik", lambda: fetch(cluster.client, "https://secured.apps.test", at=engine.host.address).status == 401)
         printed = parse(print_file(cluster, engine))
         # Without an event, Traefik keeps the labels that Triad must do without.

@@ -63,7 +63,9 @@ class Machine:
 
     def ask_traefik(self, requests, secure):
         hosts = ["unshare", "--mount", "sh", "-c", 'mount --bind "$0" /etc/hosts && exec "$@"', self.cluster.folder / "hosts"]
-        traefik = self.host.spawn(f"{self.name}-traefik", *hosts, "traefik", *self.arguments, GOGC="off")
+        traefik = self.host.spawn(
+            f"{self.name}-traefik", *hosts, "traefik", *self.arguments, GOGC="off", DOCKER_HOST=self.engine.url
+        )
 
         def has_providers():
             known = self.host.get("http://127.0.0.1:8080/api/rawdata")

@@ -125,12 +125,12 @@ class Clients:
         self.threads = [background(self.arrive), *(background(partial(self.stay, request)) for request in LONG + BUSY)]
 
     @contextmanager
-    def crowd(self) -> Iterator[None]:
+    def crowd(self, interval: float = CROWD_INTERVAL) -> Iterator[None]:
         ended, addresses = threading.Event(), list(IPv4Network(CROWD).hosts())
 
         def arrive() -> None:
             # A fixed schedule keeps the rate on a busy machine.
-            schedule = itertools.count(time.monotonic(), CROWD_INTERVAL)
+            schedule = itertools.count(time.monotonic(), interval)
             while not ended.wait(next(schedule) - time.monotonic()):
                 request = replace(self.chance.choice(PAGES), client=str(self.chance.choice(addresses)), service="http")
                 background(partial(self.visit, request, 1))

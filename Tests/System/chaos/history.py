@@ -69,8 +69,6 @@ class History:
         self.excuses: list[tuple[Period, Callable[[Exchange], bool]]] = []
         # The periods in which a node may have missed changes.
         self.absences: list[Period] = []
-        # The periods in which a node may run the previous version.
-        self.downgrades: list[Period] = []
         self.exchanges: dict[int, Exchange] = {}
         self.events: SimpleQueue[Exchange | Arrival] = SimpleQueue()
 

@@ -48,17 +48,11 @@ class Judge:
         """Judges the events since the last call."""
         for _ in range(self.history.events.qsize()):
             event = self.history.events.get()
-            if self.is_exempt(event if isinstance(event, Exchange) else event.exchange):
-                continue
             if isinstance(event, Exchange):
                 self.check_outcome(event)
             else:
                 self.check_guards(event)
                 self.check_writer(event)
-
-    def is_exempt(self, exchange: Exchange) -> bool:
-        is_mixed = any(period.overlaps(exchange.since, exchange.ended) for period in self.history.downgrades)
-        return is_mixed and model.is_unreliable_in_previous_version(exchange.request)
 
     def allowed(self, exchange: Exchange, end: float) -> set[str]:
         # A node that is frozen or cut off serves its open connections as it did before.

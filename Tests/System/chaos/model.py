@@ -141,12 +141,6 @@ def candidates(request: Request, facts: Facts) -> set[str]:
     return {server for server in SERVERS if f"drained {server}" not in facts}
 
 
-def is_unreliable_in_previous_version(request: Request) -> bool:
-    """0.2.1039 has faults with spellings and logins, and after a handover with small MTUs and programs on the former owner."""
-    is_tunneled = request.client in ("far", "abroad") and request.service not in KERNEL
-    return not request.is_plain or request.host == "wiki.test" or request.client in NODES or is_tunneled
-
-
 def troubles(facts: Facts) -> list[str]:
     """For each reason that clients fail or redundancy is lost, a word that a problem in the status must contain."""
     words = [node for node in NODES if f"away {node}" in facts or f"failing {node}" in facts]

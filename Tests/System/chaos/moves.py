@@ -54,8 +54,8 @@ def difference(world: World, node: Node, steps: list[tuple[float, str]]) -> str:
 
 
 def check(world: World, steps: list[tuple[float, str]]) -> None:
-    # The previous version records nothing.
-    if world.history.downgrades or world.nodes[0].triad("help", "events").code != 0:
+    # An old --binary records nothing.
+    if world.nodes[0].triad("help", "events").code != 0:
         return
 
     def differences() -> list[str]:

@@ -304,7 +304,7 @@ def sicken(world: World, server: str, sickness: str, meanwhile: str) -> None:
 
     def began_the_silence(exchange: Exchange) -> bool:
         """Such a request may be what blocks the server, so it stays. Each leader has one or two."""
-        has_hung = sickness == "hangs" and exchange.request.host == "shop.test" and model.is_failure(exchange.outcome)
+        has_hung = sickness == "hangs" and exchange.request.host == "shop.test" and exchange.outcome.startswith("504")
         if has_hung and len(stayed) < 4:
             stayed.add(id(exchange))
         return id(exchange) in stayed
@@ -326,7 +326,9 @@ def break_shop(world: World, sickness: str) -> None:
     checks = world.watch.checks["shop.test"]
     with world.history.excusing(lambda exchange: exchange.request.host in ("shop.test", "box.test"), limit=math.inf):
         world.servers.sickness |= dict.fromkeys(SERVERS, sickness)
-        world.expect("a long outage", lambda: world.watch.checks["shop.test"] > checks)
+        # Most of the usual clients may be banned, and the watch needs enough failures.
+        with world.clients.crowd(interval=0.25):
+            world.expect("a long outage", lambda: world.watch.checks["shop.test"] > checks)
         world.servers.sickness.clear()
 
 
@@ -366,9 +368,16 @@ def deploy(world: World, meanwhile: str) -> None:
 
 
 def hand_over(world: World, successor: Node) -> None:
+    def is_accepted() -> bool:
+        """Right after another move, the successor may lack the kernel's flows. Then the command asks for a later attempt."""
+        result = world.node("standby").triad("handover", "--to", successor.name)
+        if result.code != 0 and "still copying" not in result.text:
+            raise ViolationError(Violation("a command failed", "handover", result.text.strip()))
+        return result.code == 0
+
     owner = world.owner()
     with world.history.excusing(is_on_a_node):
-        world.command("handover", "--to", successor.name)
+        world.expect("a successor with all flows", is_accepted)
         world.expect("the new owner", lambda: world.owner() is successor)
     world.former = owner
 
@@ -408,7 +417,7 @@ def restart(world: World, role: str, means: str) -> None:
     def stop_and_start() -> None:
         if code := node.process.stop():
             raise ViolationError(Violation("a command failed", "run", f"{node} exited with {code} after SIGTERM"))
-        world.launch(node)
+        node.start()
 
     restart_nodes(world, [node], stop_and_start if means == "signal" else lambda: world.command("restart", node.name))
 
@@ -423,7 +432,7 @@ def evacuate_node(world: World, role: str) -> None:
         world.command("evacuate", node.name, "--wait", "1m", "--drain-timeout", "10s")
         node.process.kill()
         world.expect("the end of the node's processes", lambda: not node.pids())
-        world.launch(node)
+        node.start()
         world.command("restore", node.name, "--wait", "1m")
 
     restart_nodes(world, [node], reboot)
@@ -454,39 +463,23 @@ def can_evacuate(world: World) -> bool:
 
 @operation(1.5, ["one", "all"])
 def downgrade_and_upgrade(world: World, extent: str) -> None:
-    """Installs the previous binary, moves the VIP to it, and installs the current one again."""
+    """Installs the previous release, moves the VIP to it, and installs the current binary again."""
+    assert world.previous
     heal(world)
-    owner, period = world.owner(), Period()
+    owner = world.owner()
     nodes = world.nodes if extent == "all" else [world.node("standby")]
 
-    def restart_with(binary: Path) -> None:
+    def restart_with(binary: Path, *options: str) -> None:
         for node in nodes:
-            world.install(node, binary)
-        restart_nodes(world, nodes, lambda: world.command("restart", *[nodes[0].name] * (extent == "one")))
+            node.install(binary)
+        restart_nodes(world, nodes, lambda: world.command("restart", *[nodes[0].name] * (extent == "one"), *options))
 
-    if world.previous:
-        prepare_downgrade(world)
-        world.history.downgrades.append(period := Period())
-    else:
-        print("    without --previous, a copy of the binary stands for the previous version")
-    restart_with(world.previous or world.binary)
+    # The release isn't optimized, so a canary would find it slower.
+    restart_with(world.previous, "--at-once")
     if world.owner() is owner:
         hand_over(world, nodes[0])
     time.sleep(2)
     restart_with(world.binary)
-    period.close()
-
-
-def prepare_downgrade(world: World) -> None:
-    """As upgrade-older.md says: removes the new settings, and leaves each address at most one ban."""
-    if world.settings() & NEW_SETTINGS:
-        agree(world, world.settings() & NEW_SETTINGS)
-    for client in BLOCKED:
-        if f"banned {client} by tool" in world.facts:
-            ban(world, client, "tool")
-    world.command("deploy", "release", "--forget")
-    # The previous version doesn't follow all changes of names and lists.
-    calm(world)
 
 
 # Faults of nodes.
@@ -518,7 +511,7 @@ def lose(world: World, node: Node, cause: Callable[[], object], cure: Callable[[
 @operation(2.5, ROLES, ["main", "all"])
 def kill(world: World, role: str, processes: str) -> None:
     node = victim(world, role)
-    lose(world, node, node.kill if processes == "all" else lambda: node.process.stop(signal.SIGKILL), lambda: world.launch(node))
+    lose(world, node, node.kill if processes == "all" else lambda: node.process.stop(signal.SIGKILL), node.start)
 
 
 @operation(2, ROLES)
@@ -554,7 +547,7 @@ def kill_all(world: World) -> None:
         for node in world.nodes:
             node.kill()
         for node in world.nodes:
-            world.launch(node)
+            node.start()
         world.wait_until_ready()
 
 

@@ -60,8 +60,6 @@ class StatusWatch:
     def outages(self, now: float) -> dict[str, list[Exchange]]:
         """By site, the failures since a request was last served, if they have gone on for long enough."""
         history = self.judge.history
-        if any(period.overlaps(now - FAILING_SECONDS, now) for period in history.downgrades):
-            return {}
         failures: dict[str, list[Exchange]] = defaultdict(list)
         served = set()
         for exchange in reversed(list(history.exchanges.values())):

@@ -1,7 +1,6 @@
 """Three nodes, two servers, a router with a name server, and the clients' hosts, with the means to operate them."""
 
-import os
-import shutil
+import random
 import socket
 import time
 from collections.abc import Callable
@@ -23,7 +22,7 @@ from chaos.configuration import (
     SITES,
     sections,
 )
-from chaos.history import LEASE, History
+from chaos.history import DELAY, LEASE, History
 from chaos.invariants import Judge, Violation, ViolationError
 from chaos.servers import Servers
 from chaos.watch import StatusWatch
@@ -52,6 +51,7 @@ class World:
     def __init__(self, cluster: Cluster, previous: Path | None, seed: int) -> None:
         self.cluster, self.binary, self.previous = cluster, cluster.binary, previous
         self.is_current = is_current(self.binary)
+        self.workers = random.Random(seed).choice([1, 2, 4, 16])
         self.history = History(FIRST_FACTS | ({"docker", "adaptive", "applications"} if self.is_current else set()))
         self.facts, self.judge, self.servers = self.history.facts, Judge(self.history), Servers(self.history)
         self.nodes = cluster.add_nodes()
@@ -68,19 +68,21 @@ class World:
         self.checked: dict[Node, socket.socket] = {}
         self.former: Node | None = None
         self.pristine: dict[Node, set[str]] = {}
-        self.watch = StatusWatch(self.judge, lambda: [node.name for node, texts in self.problems().items() if not texts])
+        self.watch = StatusWatch(self.judge, self.well_nodes)
 
     def build_network(self) -> None:
         cluster = self.cluster
         self.router, far = cluster.host("router", ROUTER), cluster.host("far")
         self.hosts |= {name: cluster.host(name, address) for name, address in SERVERS.items()}
         self.hosts |= {"office": cluster.client, "near": cluster.client, "far": far, "abroad": far}
-        self.router.ip(f"link add eth1 mtu 1400 up type veth peer eth0 mtu 1500 netns {far.namespace}")
+        self.router.ip(f"link add eth1 up type veth peer eth0 netns {far.namespace}")
         self.router.ip("address add 10.81.0.1/24 dev eth1", f"address add {TRANSIT}0/24 dev lo")
         self.router.run("sysctl", "net.ipv4.ip_forward=1").expect()
         far.ip("link set eth0 up", *(f"address add {ADDRESSES[name]}/24 dev eth0" for name in ("far", "abroad")))
         far.ip("route add default via 10.81.0.1", f"route add local {CROWD} dev lo")
-        self.router.ip(f"route add {CROWD} via {ADDRESSES['far']}")
+        # The routes have the small MTU, not the link: a veth drops a packet that is too large for its receiver without an error.
+        self.router.ip("route replace 10.81.0.0/24 dev eth1 mtu lock 1400")
+        self.router.ip(f"route add {CROWD} via {ADDRESSES['far']} mtu lock 1400")
         for name in SERVERS:
             self.hosts[name].ip(f"route add default via {ROUTER}")
             route_replies(self.hosts[name], PORTS["kernel"], {VIP: [node.address for node in self.nodes]})
@@ -114,13 +116,13 @@ class World:
         self.start_servers()
         self.write_list()
         self.cluster.lengthen_lease(LEASE)
-        self.cluster.config |= self.sections() | {"workers": 2}
+        self.cluster.config |= self.sections() | {"workers": self.workers}
         self.pristine = {node: self.inspect(node) for node in self.nodes}
         for node in self.nodes:
-            self.install(node, self.binary)
+            node.install(self.binary)
             node.configure()
         for node in self.nodes:
-            self.launch(node)
+            node.start()
         self.wait_until_ready()
         self.start_container("a")
         self.start_agent()
@@ -167,13 +169,6 @@ class World:
 
     def pass_check(self, node: Node) -> None:
         self.checked[node] = self.servers.listen(node, LEADERSHIP_PORT, partial(self.servers.echo, node.name))
-
-    def install(self, node: Node, binary: Path) -> None:
-        os.rename(shutil.copy(binary, node.folder / "triad.new"), node.folder / "triad")
-
-    def launch(self, node: Node) -> None:
-        node.process = node.spawn(node.name, node.folder / "triad", "run", "--config", node.file, "--node", node.name)
-        node.follow_status_port()
 
     def inspect(self, node: Node) -> set[str]:
         return set(node.run("sh", "-ec", INSPECTION).expect().splitlines())
@@ -222,6 +217,11 @@ class World:
         """Without notices, which are about files and binaries."""
         statuses = {node: node.status() or {"problems": ["no status"], "notices": []} for node in self.present()}
         return {node: [text for text in one["problems"] if text not in one["notices"]] for node, one in statuses.items()}
+
+    def well_nodes(self) -> list[str]:
+        """Without those that have just started, and have yet to resolve names and hear their peers."""
+        statuses = {node.name: one for node in self.present() if (one := node.status()) and one["uptimeSeconds"] > DELAY}
+        return [name for name, one in statuses.items() if set(one["problems"]) <= set(one["notices"])]
 
     def wait_until_ready(self) -> None:
         """Waits until the nodes that are present agree, use the current file, and can take over unless their check fails."""

@@ -2,9 +2,10 @@
 
 import itertools
 import json
+import shutil
 import signal
 from collections.abc import Iterable, Iterator
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from functools import cached_property
 from pathlib import Path
 from typing import Any, NoReturn
@@ -34,6 +35,7 @@ class Node(Host):
         super().__init__(name, cluster.folder)
         self.cluster, self.folder, self.url = cluster, cluster.folder / name, ""
         self.file = self.folder / "triad.json5"
+        self.installed: Path | None = None
         self.folder.mkdir()
         self.write("gossip.key", cluster.key)
         self.write("admin.token", TOKEN + "\n")
@@ -42,12 +44,22 @@ class Node(Host):
         (self.folder / name).touch(0o600)
         (self.folder / name).write_text(text)
 
+    @property
+    def binary(self) -> Path:
+        return self.installed or self.cluster.binary
+
+    def install(self, binary: Path) -> None:
+        """Gives the node a binary of its own, as a package does. A running node keeps its version until it restarts."""
+        self.installed = Path(shutil.copy(binary, self.folder / "triad.new")).rename(self.folder / "triad")
+
     def configure(self, **sections: object) -> None:
         """Writes this node's file: the cluster's configuration with these sections replaced."""
         self.file.write_text(self.cluster.text(**sections))
 
     def start(self, *wrapper: Word, **environment: str) -> None:
-        command: list[Word] = [self.cluster.binary, "run", "--config", self.file, "--node", self.name]
+        command: list[Word] = [self.binary, "run", "--config", self.file, "--node", self.name]
+        # The test's own number goes before TRIAD_TEST_WORKERS.
+        environment = ({"TRIAD_WORKERS": ""} if "workers" in self.cluster.config else {}) | environment
         self.process = self.spawn(self.name, *wrapper, *command, **environment)
         self.follow_status_port()
 
@@ -61,9 +73,9 @@ class Node(Host):
     def follow_status_port(self) -> None:
         self.url = f"http://127.0.0.1:{self.cluster.config['status'].get('port', 8084)}"
 
-    def triad(self, *arguments: Word) -> Result:
+    def triad(self, *arguments: Word, **environment: str) -> Result:
         """Runs a command on this node, with the admin token."""
-        return self.run(self.cluster.binary, *arguments, TRIAD_URL=self.url, TRIAD_TOKEN=TOKEN)
+        return self.run(self.binary, *arguments, TRIAD_URL=self.url, TRIAD_TOKEN=TOKEN, **environment)
 
     def apply(self, *options: Word, **sections: object) -> Result:
         return self.triad("apply", self.cluster.save(**sections), *options)
@@ -71,13 +83,22 @@ class Node(Host):
     def spawn_triad(self, *arguments: Word) -> Process:
         """Starts a command in the background, as the operator anna."""
         environment = {"TRIAD_URL": self.url, "TRIAD_TOKEN": TOKEN, "USER": "anna", "SUDO_USER": "anna"}
-        return self.spawn(f"{self.name}-command{len(self.processes)}", self.cluster.binary, *arguments, **environment)
+        return self.spawn(f"{self.name}-command{len(self.processes)}", self.binary, *arguments, **environment)
 
     def status(self) -> Config:
         """The node's /status; empty while it doesn't respond."""
         text = self.get(f"{self.url}/status") if self.url else ""
         status: Config = json.loads(text) if text.startswith("{") else NoStatus()
         return status
+
+    def workers(self) -> list[str]:
+        """The names of the worker threads."""
+        names = []
+        for task in Path(f"/proc/{self.process.popen.pid}/task").iterdir():
+            # The thread of a background task may have ended since the listing.
+            with suppress(FileNotFoundError, ProcessLookupError):
+                names.append((task / "comm").read_text().strip())
+        return [name for name in names if name.startswith("worker")]
 
     def reports(self, *texts: str) -> bool:
         """Whether one of the node's problems contains all texts."""

@@ -38,6 +38,9 @@ def route_replies(server: Host, port: int, nodes: dict[str, list[str]]) -> None:
     """Does what kernel.md tells a server of `keepSource` to do. `nodes` has each VIP with the nodes' addresses of its family."""
     marking = f"meta l4proto {{ tcp, udp }} th sport {port} meta mark set 1"
     server.run("nft", f"table inet replies {{ chain out {{ type route hook output priority -150; {marking}; }}; }}").expect()
+    marking = f"meta l4proto {{ tcp, udp }} ct status dnat ct direction reply ct original proto-dst {port} meta mark set 1"
+    chain = f"chain published {{ type filter hook prerouting priority -150; {marking}; }}"
+    server.run("nft", f"table inet replies {{ {chain}; }}").expect()
     for vip, addresses in nodes.items():
         routes = [f"default via {vip}", *(f"throw {address}" for address in addresses)]
         for command in ["rule add fwmark 1 lookup 100", *(f"route add {route} table 100" for route in routes)]:

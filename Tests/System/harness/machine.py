@@ -7,12 +7,9 @@ from pathlib import Path
 from harness.cluster import Cluster, Node
 from harness.network import Process, Result, Word, wait
 
-# Runs in a private mount namespace. Each container needs a cgroup of its own, and this system may have no systemd to create one.
-BOOT = """
-layer=$1 name=$2
-for tree in /sys/fs/cgroup /sys/fs/cgroup/unified /sys/fs/cgroup/systemd; do
-    if [ -e $tree/cgroup.procs ]; then mkdir $tree/$name && echo $$ >$tree/$name/cgroup.procs; fi
-done
+# Both scripts run in a private mount namespace.
+MOUNT = """
+layer=$1
 mount -t tmpfs none $layer
 mkdir -p $layer/upper $layer/work $layer/root /run/systemd/nspawn
 mount -t tmpfs none /run/systemd/nspawn
@@ -20,6 +17,13 @@ mount -t overlay none -o lowerdir=/,upperdir=$layer/upper,workdir=$layer/work $l
 # None of this system's services is enabled in the container, and it has no Triad.
 cd $layer/root
 rm -rf etc/systemd/system/* etc/triad etc/default/triad var/lib/triad usr/sbin/policy-rc.d
+"""
+# Each container needs a cgroup of its own, and this system may have no systemd to create one.
+BOOT = """
+layer=$1 name=$2
+for tree in /sys/fs/cgroup /sys/fs/cgroup/unified /sys/fs/cgroup/systemd; do
+    if [ -e $tree/cgroup.procs ]; then mkdir $tree/$name && echo $$ >$tree/$name/cgroup.procs; fi
+done
 exec systemd-nspawn --quiet --boot --directory $layer/root --machine $name --register no --keep-unit --console pipe \\
     --link-journal no --resolv-conf off --capability CAP_NET_ADMIN \\
     --system-call-filter 'landlock_create_ruleset landlock_add_rule landlock_restrict_self'
@@ -34,12 +38,25 @@ class Machine(Node):
         super().__init__(cluster, f"n{number}")
         cluster.nodes.append(cluster.add(self, f"10.80.0.{10 + number}"))
         self.url, self.cgroup = "http://127.0.0.1:8084", f"triad-test-{os.getpid()}-{number}"
-        self.process = self.spawn(self.name, "unshare", "--mount", "sh", "-ec", BOOT, "sh", self.folder, self.cgroup)
+        self.boot("unshare", "--mount", "sh", "-ec", MOUNT + BOOT)
+
+    def boot(self, *shell: str) -> None:
+        self.process = self.spawn(self.name, *shell, "sh", self.folder, self.cgroup)
         self.init = wait(f"systemd on {self}", self.find_init)
         self.root = Path(f"/proc/{self.init}/root")
         self.changes = Path(f"/proc/{self.process.popen.pid}/root{self.folder}/upper")
         wait(f"{self} to boot", lambda: self.sh("systemctl is-system-running --wait").out.strip() in ("running", "degraded"))
-        self.background("journal", "journalctl", "--follow", "--unit", "triad")
+        self.journal = self.background("journal", "journalctl", "--follow", "--unit", "triad")
+
+    def reboot(self) -> None:
+        # The shutdown would wait for this process, whose parent is outside.
+        self.journal.kill()
+        # The open namespace keeps the overlay. With --keep-unit, systemd-nspawn exits and leaves the new start to its caller.
+        with Path(f"/proc/{self.process.popen.pid}/ns/mnt").open() as mounts:
+            self.sh("systemctl reboot")
+            wait(f"{self} to shut down", lambda: not self.process.running)
+            self.remove_cgroups()
+            self.boot("nsenter", f"--mount=/proc/{os.getpid()}/fd/{mounts.fileno()}", "sh", "-ec", BOOT)
 
     def find_init(self) -> str:
         assert self.process.running, self.process.output
@@ -58,11 +75,15 @@ class Machine(Node):
     def background(self, name: str, *command: str) -> Process:
         return self.spawn(f"{self.name}-{name}", *self.inside(), *command)
 
-    def triad(self, *arguments: Word, stdin: str = "") -> Result:
-        return self.run(*self.inside(), "triad", *arguments, stdin=stdin)
+    def triad(self, *arguments: Word, stdin: str = "", **environment: str) -> Result:
+        variables = [f"{name}={value}" for name, value in environment.items()]
+        return self.run(*self.inside(), *variables, "triad", *arguments, stdin=stdin)
 
     def close(self) -> None:
         super().close()
+        self.remove_cgroups()
+
+    def remove_cgroups(self) -> None:
         cgroups = [
             folder for tree in ("", "unified", "systemd") for folder, _, _ in os.walk(f"/sys/fs/cgroup/{tree}/{self.cgroup}")
         ]

@@ -86,6 +86,8 @@ def clean_environment() -> None:
     os.environ["PATH"] = f"{Path(sys.executable).parent}:{os.environ['PATH']}:/usr/sbin:/sbin"
     for variable in [name for name in os.environ if name.lower().endswith("_proxy") or re.match("TRIAD_(?!TEST_)", name)]:
         del os.environ[variable]
+    if workers := os.environ.get("TRIAD_TEST_WORKERS"):
+        os.environ["TRIAD_WORKERS"] = workers
 
 
 @cache
@@ -204,6 +206,14 @@ class Host:
                 if os.path.samestat(os.stat(f"/proc/{pid}/ns/net"), own):
                     found.append(int(pid))
         return found
+
+    def proc_files(self, name: str) -> dict[int, str]:
+        """/proc/PID/NAME of all processes on the host, without those that end meanwhile, such as `ip` and `nft`."""
+        texts = {}
+        for pid in self.pids():
+            with suppress(FileNotFoundError, ProcessLookupError):
+                texts[pid] = Path(f"/proc/{pid}/{name}").read_text()
+        return texts
 
     def send_signal(self, number: int) -> None:
         """Signals all processes on the host, the youngest first, so that a fence can't react to its main process."""

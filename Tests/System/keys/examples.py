@@ -20,6 +20,7 @@ FILES = {
     "password": "abcd" * 11 + "\n",
     "dns.env": "DNS_TOKEN=abcd\n",
     "update.env": "RFC2136_NAMESERVER=127.0.0.1:1\n",
+    "alerts.txt": "json://127.0.0.1:1/\n",
     "password2": "efgh" * 11 + "\n",
 }
 
@@ -85,7 +86,7 @@ SECTIONS: dict[str, tuple[str, dict[str, Any], dict[str, Any]]] = {
         "status": {"tokenFile": "admin.token", "names": ["a.example"]}, "certificates": [BLOG], "acme": {}, "workers": 2,
         "frontends": BASE["frontends"][1:], "backends": BASE["backends"][::-1], "resolvers": {"servers": ["127.0.0.1:2"]},
         "leadership": {"fitnessHold": "3s"}, "timeouts": {"server": "9s"}, "limits": {"headers": 9}, "log": {"format": "json"},
-        "notify": {"command": TRUE}, "docker": {"names": ["a.example"]}}),
+        "notify": {"command": TRUE}, "alerts": {"command": TRUE}, "docker": {"names": ["a.example"]}}),
     "docker": ("docker", {"/docker": {"names": ["a.example"]}}, {
         "names": ["b.example"], "shared": ["a.example"], "entrypoints": {"web": "http"}, "acme": True, "relayClients": OWN,
         "defaultEntrypoints": ["web"], "tlsOptions": ["modern"], "tlsEntrypoints": ["web"], "loginServices": ["sso:80"],
@@ -206,6 +207,8 @@ SECTIONS: dict[str, tuple[str, dict[str, Any], dict[str, Any]]] = {
     "log.syslog": ("log/syslog", {}, {}),
     "log.access": ("log/access", {"to": "stderr"}, {"to": "stdout"}),
     "notify": ("notify", {"command": TRUE}, {"command": ["/bin/echo"], "events": ["server-down"], "retry": "5s"}),
+    "alerts": ("alerts", {"command": TRUE}, {"command": ["/bin/echo"], "urlsFile": "alerts.txt",
+        "heartbeat": f"http://127.0.0.1:{WEB}/"}),
 }
 # fmt: on
 # The keys that can't change alone. Their value above replaces the whole list or enclosing object.

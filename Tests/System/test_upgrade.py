@@ -1,0 +1,81 @@
+"""A cluster is upgraded from the previous release under load, fails over between the versions, and is downgraded again."""
+
+import pytest
+
+from harness import SERVERS, wait
+from harness.network import run
+from harness.operations import agree_on_server
+
+BANNED, LEASE = "192.0.2.7", 3
+
+
+def version(binary):
+    return run(binary, "version").expect().split()[1]
+
+
+def restart_with(cluster, binary, *nodes):
+    for node in nodes:
+        node.install(binary)
+    # The previous release isn't optimized, so a canary would find it slower.
+    nodes[0].triad("restart", *(node.name for node in nodes), "--at-once").expect()
+    wait("the version", lambda: all(node.status()["version"] == version(binary) for node in nodes))
+    cluster.wait_until_healthy()
+
+
+def expect_shared_state(cluster, leader):
+    """All nodes have the earlier changes, accept new ones from this leader, and renew its lease."""
+    cluster.handover(leader)
+    elected = leader.status()
+    number = next(cluster.numbers)
+    sender = cluster.standbys()[0]
+    sender.triad("weight", f"api/{SERVERS}_8081", str(number)).expect()
+    agree_on_server(cluster.nodes, f"{SERVERS}_8081", weight=number)
+    sender.apply("--no-canary", timeouts={"server": f"{40 + number}s"}).expect()
+    wait("the revision", lambda: cluster.uses(timeouts={"server": f"{40 + number}s"}))
+    wait("equal digests", lambda: not any(peer["configDiffers"] for node in cluster.nodes for peer in node.status()["nodes"]))
+    wait("the end of the first lease", lambda: leader.status()["uptimeSeconds"] > elected["uptimeSeconds"] + LEASE + 1)
+    assert cluster.owners() == [leader] and leader.status()["term"] == elected["term"], f"{leader} has lost its lease"
+    for node in cluster.nodes:
+        assert [server["address"] for server in node.servers()] == [f"{SERVERS}:8081"]
+        assert BANNED in node.triad("bans").expect()
+        drops = node.status()["gossip"]["drops"]
+        assert not drops.get("undecodable") and not drops.get("malformed"), (node, drops)
+
+
+def fail_over(cluster, ownership, owner):
+    assert ownership.owner() is owner
+    owner.kill()
+    ownership.owner(besides=owner)
+    wait("service", cluster.serves)
+    owner.start()
+    cluster.wait_until_healthy()
+
+
+@pytest.mark.long
+def test_an_upgrade_failovers_and_a_downgrade(cluster, ownership, previous):
+    cluster.lengthen_lease(LEASE)
+    cluster.start_api(1), cluster.start_api(2, port=8081)
+    n1, n2, n3 = cluster.add_nodes()
+    for node in cluster.nodes:
+        node.install(previous)
+    cluster.start()
+    n1.triad("ban", BANNED).expect()
+    n1.triad("deploy", "api", f"{SERVERS}:8081", "--watch", "0s").expect()
+
+    with cluster.no_request_fails(rate=20):
+        restart_with(cluster, cluster.binary, n1)
+        expect_shared_state(cluster, leader=n1)
+    # The survivors run the previous release.
+    fail_over(cluster, ownership, n1)
+
+    with cluster.no_request_fails(rate=20):
+        restart_with(cluster, cluster.binary, n2)
+        expect_shared_state(cluster, leader=n3)
+    # The survivors run the current version.
+    fail_over(cluster, ownership, n3)
+
+    with cluster.no_request_fails(rate=20):
+        restart_with(cluster, cluster.binary, n3)
+        expect_shared_state(cluster, leader=n2)
+        restart_with(cluster, previous, n1, n2, n3)
+        expect_shared_state(cluster, leader=n1)
