@@ -94,8 +94,8 @@ package final class KernelForwarder: Sendable {
     package func use(_ plan: ForwardingPlan) { rules.post { $0.plan = plan } }
 
     /// Call it with this node as the owner before its gate opens, or its first flows would be taken for leftovers.
-    package func update(owner: MemberID?, term: UInt64, members: [MemberID]) {
-        flows.post { $0.ownership = [.members(members), .owner(owner, term: term)] }
+    package func update(owner: MemberID?, term: UInt64, members: [MemberID], timeout: Duration) {
+        flows.post { $0.ownership = [.members(members), .ownerTimeout(timeout), .owner(owner, term: term)] }
     }
 
     package func receive(_ payload: [UInt8], from sender: MemberID, boot: UInt64) {

@@ -175,11 +175,26 @@ private struct MirrorWorld {
         #expect(world.nodes[1].mirror.state(now: world.now).isFit && world.nodes[1].kernel.count == 10_000)
     }
 
+    /// If the core still names the owner afterwards, the owner is alive and only its flows don't arrive.
+    @Test(arguments: [1_000, 3_200, 8_000] as [UInt64], [false, true])
+    func aSilentOwnerLeavesItsStandbysFitUntilTheCoreWouldNotice(timeoutMs: UInt64, isBusy: Bool) {
+        var world = MirrorWorld(seed: 1, lossPercent: 0)
+        world.step(1, .ownerTimeout(.milliseconds(timeoutMs)))
+        world.run(milliseconds: 740, isBusy: isBusy)
+        world.nodes[0].runs = false
+        for _ in 0..<timeoutMs / 100 {
+            world.run(milliseconds: 100, isBusy: false)
+            #expect(world.nodes[1].mirror.state(now: world.now).isFit)
+        }
+        world.run(milliseconds: 600, isBusy: false)
+        #expect(!world.nodes[1].mirror.state(now: world.now).isFit)
+    }
+
     @Test func aNodeThatWasCutOffIsUnfitOnceItHearsABetterOne() {
         var world = MirrorWorld(seed: 1, lossPercent: 0)
         world.run(milliseconds: 600)
         world.nodes[2].runs = false
-        world.run(milliseconds: 1_500)
+        world.run(milliseconds: 2_000)
         world.nodes[0].runs = false
         world.nodes[2].runs = true
         world.network = []

@@ -26,7 +26,7 @@ final class KernelForwarding: Component {
     private var isStale = true
     /// An earlier run has left rules or settings, which an empty plan removes.
     private var hasLeftovers = false
-    private var ownership: (owner: MemberID?, term: UInt64, members: [MemberID])?
+    private var ownership: (owner: MemberID?, term: UInt64, members: [MemberID], timeout: Duration)?
     /// A forwarder that has failed is started again at this time.
     private var restartAt = Instant(nanoseconds: 0)
 
@@ -89,9 +89,10 @@ final class KernelForwarding: Component {
         // A deposed leader keeps the VIP for a moment, in the term that it led.
         let (owner, term) = view.leads ? (view.me, view.core.term) : (view.owner, ownership?.term ?? 0)
         let members = view.members
-        if let ownership, ownership == (owner, term, members) { return }
-        ownership = (owner, term, members)
-        machine.forwarder?.update(owner: owner, term: term, members: members)
+        let timeout = view.core.configuration.timing.silence
+        if let ownership, ownership == (owner, term, members, timeout) { return }
+        ownership = (owner, term, members, timeout)
+        machine.forwarder?.update(owner: owner, term: term, members: members, timeout: timeout)
     }
 
     private func collect(_ view: NodeView) {

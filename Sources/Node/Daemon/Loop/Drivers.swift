@@ -158,7 +158,7 @@ protocol FenceDriver: AnyObject {
 
 protocol ForwarderDriver: AnyObject {
     func use(_ plan: ForwardingPlan)
-    func update(owner: MemberID?, term: UInt64, members: [MemberID])
+    func update(owner: MemberID?, term: UInt64, members: [MemberID], timeout: Duration)
     func receive(_ payload: [UInt8], from sender: MemberID, boot: UInt64)
     func drainOutput() -> (report: KernelForwarder.Report, datagrams: [(payload: [UInt8], to: MemberID)])
     func stop(keepsFlows: Bool)

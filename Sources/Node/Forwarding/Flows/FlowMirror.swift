@@ -17,6 +17,8 @@ struct FlowMirror: Sendable {
         /// The VIP's owner as far as the cluster core knows, and the core's term.
         case owner(MemberID?, term: UInt64)
         case members([MemberID])
+        /// How long the cluster core may name an owner that it no longer hears.
+        case ownerTimeout(Duration)
         /// The server has accepted a TCP connection, and the client hasn't confirmed it yet.
         case opening(KernelFlow)
         /// This node's kernel has the flow.
@@ -42,6 +44,13 @@ struct FlowMirror: Sendable {
     private enum Role: Equatable {
         case standby
         case owner(since: Instant), former(since: Instant)
+    }
+
+    /// The VIP's owner as far as the cluster core knows.
+    private struct Owner {
+        var member: MemberID?
+        var since: Instant
+        var timeout = Timing.silence
     }
 
     /// The part of a peer's log that has arrived.
@@ -105,7 +114,7 @@ struct FlowMirror: Sendable {
     private var role = Role.standby
     /// The term in which this node last owned the VIP.
     private var term: UInt64 = 0
-    private var owner: (member: MemberID?, since: Instant)
+    private var owner: Owner
     private var stream: Stream?
     private var streamCount: UInt32 = 0
     private var peers: [MemberID: Peer] = [:]
@@ -125,7 +134,7 @@ struct FlowMirror: Sendable {
     private var nextIndex = 0
 
     init(me: MemberID, now: Instant) {
-        (self.me, owner, inheritedAt, nextReport) = (me, (nil, now), now, now)
+        (self.me, owner, inheritedAt, nextReport) = (me, Owner(since: now), now, now)
     }
 
     var isOwner: Bool { if case .owner = role { true } else { false } }
@@ -152,6 +161,7 @@ struct FlowMirror: Sendable {
         case .members(let all):
             members = all.filter { $0 != me }
             peers = peers.filter { all.contains($0.key) }
+        case .ownerTimeout(let timeout): owner.timeout = timeout
         case .opening(let flow):
             if role != .standby, opening.count < Self.openingMax { opening[KernelFlowTable.key(flow)] = flow }
         case .present(let flow): recordPresent(flow)
@@ -204,7 +214,7 @@ struct FlowMirror: Sendable {
     // MARK: This node's kernel
 
     private mutating func setOwner(_ member: MemberID?, term current: UInt64, now: Instant) {
-        if member != owner.member { owner = (member, now) }
+        if member != owner.member { owner = Owner(member: member, since: now, timeout: owner.timeout) }
         if member == me, !isOwner || term != current {
             if term != current { for peer in peers.keys { peers[peer]?.rewind() } }
             (role, term, inheritedAt, sweep, nextReport) = (.owner(since: now), current, now, 0..<0, now)
@@ -344,10 +354,18 @@ struct FlowMirror: Sendable {
         }
         // The owner's configuration may have no kernel frontend yet.
         if peers[member] == nil, waited > Timing.silence * 2 { return (isFit, behindSince) = (true, nil) }
-        let age = syncedAt?.duration(to: now)
-        let isResyncing = isFit && stream?.isComplete != true
-        isFit = age.map { $0 < (isResyncing ? Timing.resync : Timing.silence) } ?? false
+        isFit = syncedAt.map { $0.duration(to: now) < syncAgeMax(under: member, now: now) } ?? false
         if !isFit, behindSince == nil { behindSince = syncedAt ?? owner.since }
+    }
+
+    /// How long ago a fit standby may last have had all flows.
+    private func syncAgeMax(under member: MemberID, now: Instant) -> Duration {
+        guard isFit else { return Timing.silence }
+        let lagMax = stream?.isComplete == true ? Timing.silence : Timing.resync
+        // A silent owner may be dead. Its standbys must stay fit until the core knows, or a worse node could be elected.
+        let gapMax = Timing.report * 2
+        let isSilent = peers[member].map { $0.lastContactAt.duration(to: now) > gapMax } ?? false
+        return isSilent ? max(lagMax, owner.timeout + gapMax) : lagMax
     }
 
     private mutating func send(now: Instant) {

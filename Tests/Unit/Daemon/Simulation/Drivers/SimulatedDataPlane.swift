@@ -126,7 +126,7 @@ final class SimulatedForwarder: ForwarderDriver {
         (installed == nil ? KernelForwarder.Report() : report, exchange(&datagrams, with: []))
     }
 
-    func update(owner: MemberID?, term: UInt64, members: [MemberID]) { self.owner = owner }
+    func update(owner: MemberID?, term: UInt64, members: [MemberID], timeout: Duration) { self.owner = owner }
     func receive(_ payload: [UInt8], from sender: MemberID, boot: UInt64) { received.append(payload) }
     func stop(keepsFlows: Bool) { (self.keepsFlows, installed) = (keepsFlows, nil) }
 }
