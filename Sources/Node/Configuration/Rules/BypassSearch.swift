@@ -1,5 +1,5 @@
 // BypassSearch: finds the requests that reach a backend past a frontend's password, login, allow list, or denied or
-// rate-limited path. Pure.
+// rate-limited path, and those that a rewrite takes past the route to a guarded backend. Pure.
 //
 // It uses two dry runs: one of the configuration, and one without those guards. The second says which backend and path
 // a guarded request leads to. Every other way to that backend's servers is then tried in both. So each finding is a real
@@ -18,6 +18,14 @@ struct BypassSearch {
         let url: String
         let frontend: String
         let way: GuardFinding.Way
+    }
+
+    /// A request that a rewrite turns into a path whose route leads to a guard, but that takes another backend.
+    struct Detour {
+        let guardedBackend: Int
+        let rule: Int
+        let url: String
+        let backend: String
     }
 
     private struct Target: Hashable {
@@ -96,11 +104,47 @@ struct BypassSearch {
             for other in routes(toServersOf: target.backend) where budget > 0 {
                 // Another frontend often serves a denied path on purpose, such as metrics on an internal port.
                 if other.frontendIndex == frontend ? exceptsHosts : !rule.admitsOnlySome { continue }
-                found += bypasses(past: passed, at: path, through: other, to: target)
+                let open = openRequests(
+                    to: target, at: path, on: other.exampleHost ?? Self.unknownHost, through: other,
+                    rewrites: other.entrance.settings.requestRules)
+                found += open.map { Bypass(passed: passed, url: $0.url, frontend: other.entrance.name, way: $0.way) }
                 if stopsAtFirst, !found.isEmpty { return found }
             }
         }
         return found
+    }
+
+    /// At most one for each backend.
+    mutating func detours() -> [Detour] {
+        limit = nil
+        let lists = frontends.map(\.settings.requestRules) + backends.map(\.requestRules)
+        guard lists.joined().contains(where: { $0.path != nil }) else { return [] }
+        var found: [Int: Detour] = [:]
+        for route in routes where budget > 0 && found[route.backendIndex] == nil {
+            found[route.backendIndex] = detour(around: route)
+        }
+        return found.values.sorted { $0.guardedBackend < $1.guardedBackend }
+    }
+
+    private mutating func detour(around route: FileRoute) -> Detour? {
+        let rules = backends[route.backendIndex].requestRules
+        let frontend = route.frontendIndex
+        let host = route.exampleHost ?? Self.unknownHost
+        guard rules.contains(where: \.admitsOnlySome), let path = route.examplePath,
+            let wanted = target(frontend, host, path), wanted.backend == route.backendIndex,
+            let rule = run(guarded, frontend, host, path).matchingBackendRules.first(where: { rules[$0].admitsOnlySome }
+            )
+        else { return nil }
+        for other in routes(toServersOf: wanted.backend) where budget > 0 {
+            guard other.frontendIndex == frontend, other.backendIndex != wanted.backend,
+                other.exampleHost ?? host == host
+            else { continue }
+            let rewrites = backends[other.backendIndex].requestRules + other.entrance.settings.requestRules
+            let open = openRequests(to: wanted, at: path, on: host, through: other, rewrites: rewrites)
+            guard let request = open.first(where: { !$0.way.prefix.isEmpty }) else { continue }
+            return Detour(guardedBackend: wanted.backend, rule: rule, url: request.url, backend: request.way.backend)
+        }
+        return nil
     }
 
     /// The ways to a backend, followed by those to other backends that have one of its servers.
@@ -116,19 +160,20 @@ struct BypassSearch {
         return trace.gates.contains(number)
     }
 
-    private mutating func bypasses(
-        past passed: Guard, at guardedPath: String, through route: FileRoute, to wanted: Target
-    ) -> [Bypass] {
+    /// The requests that reach a target through a route, and meet no guard.
+    /// - Parameter rewrites: the rules whose prefixes are tried before the path.
+    private mutating func openRequests(
+        to wanted: Target, at guardedPath: String, on host: String, through route: FileRoute, rewrites: [RequestRule]
+    ) -> [(url: String, way: GuardFinding.Way)] {
         let frontend = route.entrance
         if case .required = frontend.tls?.clientCertificates { return [] }
-        let host = route.exampleHost ?? Self.unknownHost
         let reached = Target(backend: route.backendIndex, path: wanted.path)
-        let prefixes = frontend.settings.requestRules.lazy.compactMap(\.path?.from).prefix(8)
+        let prefixes = rewrites.lazy.compactMap(\.path?.from).prefix(8)
         var prefixByPath = [guardedPath: ""]
         for prefix in (prefixes + [route.examplePath ?? "", ""]).map(\.withoutFinalSlash) {
             prefixByPath[prefix + wanted.path] = prefix
         }
-        var found: [Bypass] = []
+        var found: [(url: String, way: GuardFinding.Way)] = []
         for (path, prefix) in prefixByPath.sorted(by: { $0.key < $1.key }) {
             guard target(route.frontendIndex, host, path) == reached else { continue }
             let trace = run(guarded, route.frontendIndex, host, path)
@@ -144,8 +189,7 @@ struct BypassSearch {
                 host: route.exampleHost, path: route.examplePath.flatMap { path.hasPrefix($0) ? $0 : nil },
                 prefix: prefix, backend: backend,
                 guardedBackend: reached == wanted ? nil : backends[wanted.backend].name)
-            found.append(
-                Bypass(passed: passed, url: "\(scheme)://\(host)\(port)\(path)", frontend: frontend.name, way: way))
+            found.append((url: "\(scheme)://\(host)\(port)\(path)", way: way))
         }
         return found
     }

@@ -42,6 +42,16 @@ extension ConfigurationReader {
         }
         report.isBypassSearchComplete = search.isComplete
         report.warnOfGuardFindings(from: start)
+        for detour in search.detours() { warn(of: detour, in: elements(backends[detour.guardedBackend].rules)) }
+    }
+
+    // WHY no `GuardFinding`: a new finding needs consent, and released versions apply such a file without it.
+    private mutating func warn(of detour: BypassSearch.Detour, in rules: [Setting]) {
+        guard detour.rule < rules.count else { return }
+        report.warn(
+            rules[detour.rule],
+            "can be bypassed: \(detour.url) is rewritten to a path that this backend guards, but reaches the same server "
+                + "through backend \"\(detour.backend)\"; add a guard for that URL")
     }
 
     mutating func checkGuards(ofPolicy rules: [RequestRule], _ setting: Setting) {
