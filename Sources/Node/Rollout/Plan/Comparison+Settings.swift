@@ -155,7 +155,8 @@ extension Comparison {
 
     /// No client notices this, but `triad rollback` can't undo it.
     var requestLogChanges: [Plan.Change] {
-        let (before, after) = (old.configuration.log, new.configuration.log)
+        let before = old.configuration.log
+        let after = new.configuration.log
         guard before.keepsRequests, let kept = before.keep else { return [] }
         let text: String
         if !after.keepsRequests || after.keep == nil {
