@@ -124,6 +124,21 @@ def test_capitals_reach_a_shared_server_only_through_its_guards(stage, key):
     assert stage.get("/Admin/a", ANN).request["target"] == "/Admin/a"
 
 
+def test_capitals_meet_the_guards_while_a_command_makes_a_server_shared(stage):
+    api, sso = ruled([])
+    guarded = sso | {"name": "admin", "rules": [{"answer": 403}]}
+    stage.start([])
+    frontends = [frontend | {"routes": [{"path": "/admin", "backend": "admin"}]} for frontend in stage.frontends([])]
+    stage.node.reload(frontends=frontends, backends=[api, sso, guarded]).expect()
+    assert stage.get("/Admin").status == 200
+    stage.node.triad("add", "admin/shared", api["servers"][0]["address"]).expect()
+    wait("the guard", lambda: stage.get("/Admin").status == 403)
+    stage.node.reload(frontends=frontends, backends=[guarded, api, sso]).expect()
+    assert [stage.get(target).status for target in ("/Admin", "/Other")] == [403, 200]
+    stage.node.triad("remove", "admin/shared").expect()
+    wait("the default backend", lambda: stage.get("/Admin").status == 200)
+
+
 def test_no_parameter_takes_a_route_past_a_backends_header_rules(stage):
     api, sso = ruled([{"setRequestHeaders": {"X-User": "guest"}}])
     stage.start([])

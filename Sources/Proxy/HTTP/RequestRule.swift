@@ -33,8 +33,6 @@ public struct RequestRule: Sendable, Equatable {
     /// Whether the rule restricts access. Some servers treat `/admin/` like `/admin`, so its exact paths also match with a
     /// trailing slash.
     var keepsOut: Bool { isGate || answer == .status(403) }
-    /// Whether the rule restricts or hides its paths. They match in any case, as they do on some servers.
-    var ignoresCase: Bool { keepsOut || answer == .status(404) }
     /// Whether a request must pass a check of this rule before later rules count.
     public var isGate: Bool { rateLimit != nil || users != nil || forwardAuth != nil }
     /// Whether the rule keeps requests from servers: it is a gate, or responds with an error.
@@ -42,7 +40,7 @@ public struct RequestRule: Sendable, Equatable {
         if case .status(400...) = answer { return true }
         return isGate
     }
-    /// Whether the rule is a guard that protects something, so that weakening it needs consent.
+    /// Whether the rule is a guard that protects something. Weakening it needs consent, and its paths match in any case.
     public var protects: Bool {
         guard case .status(let status) = answer else { return isGate }
         return isGate || Self.protects(status: status)

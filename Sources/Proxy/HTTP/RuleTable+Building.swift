@@ -15,7 +15,7 @@ extension RuleTable {
             var entry = Rule(backend: Int32(clamping: rule.backend.map(slots) ?? -1))
             entry.conditions = append(rule.conditions, &texts, pool)
             entry.guarded =
-                rule.ignoresCase
+                rule.protects
                 ? append(rule.conditions, &texts, pool, pathsInAnyCase: true, addsSlash: rule.keepsOut)
                 : entry.conditions
             for (index, condition) in zip(entry.guarded, rule.conditions) where rule.isGuard {
@@ -24,6 +24,7 @@ extension RuleTable {
             let first = exceptions.count
             for group in rule.exceptions { exceptions.append(append(group, &texts, pool)) }
             entry.exceptions = first..<exceptions.count
+            if rule.backend != nil { addExpressionsInAnyCase(of: rule, entry) }
             if let path = rule.path { entry.path = edit(path, of: rule, entry, &texts, pool) }
             entry.answer = answer(of: rule, entry, &texts, pool)
             (entry.isGate, entry.isGuard) = (rule.isGate, rule.isGuard)
@@ -157,6 +158,15 @@ extension RuleTable {
     }
 
     // MARK: conditions
+
+    /// Lets RouteTable+Readings ask which backend a rule with `pathMatches` would choose in another case.
+    private mutating func addExpressionsInAnyCase(of rule: RequestRule, _ entry: Rule) {
+        let indices = Array(entry.conditions) + exceptions[entry.exceptions].joined()
+        for case (let index, .expression(.path, let choices)) in zip(indices, rule.allConditions) {
+            let wider = choices.map { (try? RegularExpression($0.text, ignoresCase: true)) ?? $0 }
+            conditions[index].choicesInAnyCase = TablePart(expressions.append(wider))
+        }
+    }
 
     private mutating func append(
         _ added: [RuleCondition], _ texts: inout TextStore, _ pool: borrowing BufferPool, pathsInAnyCase: Bool = false,

@@ -88,7 +88,10 @@ extension RuleTable {
             return false
         case .path:
             var condition = condition
-            if request.ignoresCase { condition.ignoresCase = true }
+            if request.ignoresCase {
+                condition.ignoresCase = true
+                if !condition.choicesInAnyCase.range.isEmpty { condition.choices = condition.choicesInAnyCase.range }
+            }
             return holds(path: condition, by: readers, request, pool)
         case .method: return holds(method: condition, by: readers, request, fields, pool)
         case .host:

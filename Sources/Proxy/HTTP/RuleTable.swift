@@ -42,6 +42,8 @@ struct RuleTable {
         var name = BufferRange()
         /// A range in `patterns`, `expressions` or `networks`, of which one must match.
         var choices = 0..<0
+        /// Replaces `choices` for `RuleRequest.ignoresCase`, unless it is empty.
+        var choicesInAnyCase = TablePart()
         var isExpression = false
         var isSecure = false
         var ignoresCase = false
@@ -60,7 +62,7 @@ struct RuleTable {
     struct Rule {
         /// A range in `conditions`.
         var conditions = 0..<0
-        /// The same conditions for `Readers.any`, with the wider paths of `RequestRule.ignoresCase` and `keepsOut`.
+        /// The same conditions for `Readers.any`, with the wider paths of `RequestRule.protects` and `keepsOut`.
         var guarded = 0..<0
         /// A range in `exceptions`.
         var exceptions = 0..<0
@@ -256,7 +258,7 @@ struct RuleRequest {
     /// The path as normalized by `RequestPath`, and the offset of its last segment's parameters, if they are kept.
     var path = BufferRange()
     var pathNameEnd = Int.max
-    /// The path is read by a server that ignores case. Regular expressions say themselves whether they do.
+    /// The path is read by a server that ignores case.
     var ignoresCase = false
     var client: SocketAddress
     /// The connection's address, if rules test it in place of the client's.

@@ -14,30 +14,59 @@ public struct SharedServers: Sendable, Equatable, BitwiseCopyable {
     func evades(_ other: SharedServers) -> Bool { group == other.group && other.isGuarded && guards != other.guards }
 
     /// Sets `BackendRules.sharedServers` of all backends.
-    /// - Parameter servers: identifies the servers of each backend.
+    /// - Parameter servers: identifies the configured servers of each backend.
     public static func mark<Server: Hashable>(_ backends: inout [BackendSettings], servers: [Set<Server>]) {
-        var users: [Server: [Int]] = [:]
-        for (index, own) in servers.enumerated() {
-            for server in own { users[server, default: []].append(index) }
+        for (number, members) in groups(connectedBy: servers).enumerated() {
+            let marks = marks(group: number, rules: members.map { backends[$0].requestRules })
+            for (index, mark) in zip(members, marks) { backends[index].rules.sharedServers = mark }
         }
-        for first in servers.indices {
+    }
+
+    /// Joins the groups that only the addresses in use connect, as after a deploy or a DNS lookup. All arguments are by backend.
+    static func extend(_ configured: [SharedServers?], by addresses: [[SocketAddress]], rules: [[RequestRule]])
+        -> [SharedServers?]
+    {
+        enum Link: Hashable {
+            case group(Int32)
+            case address(SocketAddress)
+        }
+        let links = zip(configured, addresses).map { mark, addresses in
+            addresses.map(Link.address) + (mark.map { [Link.group($0.group)] } ?? [])
+        }
+        var extended = configured
+        for (number, members) in groups(connectedBy: links).enumerated() {
+            let joined = Set(members.map { configured[$0]?.group })
+            guard joined.count > 1 || joined == [nil] else { continue }
+            let marks = marks(group: ProxyLimits.backendsMax + number, rules: members.map { rules[$0] })
+            for (index, mark) in zip(members, marks) { extended[index] = mark }
+        }
+        return extended
+    }
+
+    /// The indices of the backends in each group of two or more.
+    private static func groups<Link: Hashable>(connectedBy links: [some Collection<Link>]) -> [[Int]] {
+        var users: [Link: [Int]] = [:]
+        for (index, own) in links.enumerated() {
+            for link in own { users[link, default: []].append(index) }
+        }
+        return links.indices.compactMap { first in
             var members: Set<Int> = []
             var open = [first]
             while let index = open.popLast() {
                 guard members.insert(index).inserted else { continue }
-                for server in servers[index] { open += users.removeValue(forKey: server) ?? [] }
+                for link in links[index] { open += users.removeValue(forKey: link) ?? [] }
             }
-            if members.count > 1 { mark(members.sorted(), of: &backends, group: first) }
+            return members.count > 1 ? members.sorted() : nil
         }
     }
 
-    private static func mark(_ members: [Int], of backends: inout [BackendSettings], group: Int) {
-        let guards = members.map { backends[$0].requestRules.filter(\.protects) }
-        if guards.allSatisfy({ $0 == guards.first }) { return }
-        for (index, own) in zip(members, guards) {
+    /// One mark for each member of a group; empty if all have the same guards.
+    private static func marks(group: Int, rules: [[RequestRule]]) -> [SharedServers] {
+        let guards = rules.map { $0.filter(\.protects) }
+        if guards.allSatisfy({ $0 == guards.first }) { return [] }
+        return guards.map { own in
             let number = own.isEmpty ? -1 : guards.firstIndex(of: own) ?? -1
-            backends[index].rules.sharedServers = SharedServers(
-                group: Int32(clamping: group), guards: Int32(clamping: number))
+            return SharedServers(group: Int32(clamping: group), guards: Int32(clamping: number))
         }
     }
 }

@@ -14,7 +14,7 @@ struct FrontendTables {
     private(set) var compressions: ContiguousArray<CompressionRules> = []
     /// Indexed by frontend slot.
     private var sources: ContiguousArray<Source> = []
-    /// By slot, the backends that have rules or their own compression.
+    /// By slot, the backends that have rules, shared servers or their own compression.
     private var backendSources: [Int: BackendSource] = [:]
     /// The latest `RuleList.version`.
     private var version: Int32 = 0
@@ -45,9 +45,19 @@ struct FrontendTables {
 
     mutating func adopt(_ entry: BackendEntry) {
         let known = backendSources.removeValue(forKey: entry.slot)
-        if entry.settings.requestRules.isEmpty, entry.settings.compression == .inherited { return }
+        let needsNoRules = entry.settings.requestRules.isEmpty && entry.settings.rules.sharedServers == nil
+        if needsNoRules, entry.settings.compression == .inherited { return }
         let isSame = known?.entry.settings.requestRules == entry.settings.requestRules
         backendSources[entry.slot] = BackendSource(entry: entry, version: version(isSame ? known?.version : nil))
+    }
+
+    /// One result for each backend of the table; empty if none has a guard.
+    func sharedServers(in table: [BackendSlots]) -> [SharedServers?] {
+        let rules = table.map { backendSources[$0.slot]?.entry.settings.requestRules ?? [] }
+        guard rules.joined().contains(where: \.protects) else { return [] }
+        let configured = table.map { backendSources[$0.slot]?.entry.settings.rules.sharedServers }
+        let addresses = table.map { $0.servers.map(\.address).filter { !$0.isAny } }
+        return SharedServers.extend(configured, by: addresses, rules: rules)
     }
 
     /// See `ReplacementTable.adopt`.

@@ -22,6 +22,14 @@ extension Worker {
         for backend in table where backend.slot < backends.count { balance(backend) }
         excludeUnlisted(listed)
         if needsCount { countPresent() }
+        findSharedServers()
+    }
+
+    private mutating func findSharedServers() {
+        let marks = tables.sharedServers(in: serverTable)
+        for (backend, mark) in zip(serverTable, marks) where backend.slot < backends.count {
+            backends[backend.slot].setSharedServers(mark)
+        }
     }
 
     /// The servers of a removed backend get no more health checks, so its requests would wait in vain for one to come up.
@@ -46,6 +54,7 @@ extension Worker {
         let indices = Dictionary(zip(serverTable.map(\.slot), serverTable.indices)) { first, _ in first }
         var unbalanced: Set<Int> = []
         var needsCount = false
+        var hasMoved = false
         for change in changes {
             let entry = leased(change.entry)
             guard change.slot < backends.count, let index = indices[change.slot] else { continue }
@@ -55,6 +64,7 @@ extension Worker {
                 ? change.number : serverTable[index].servers.firstIndex { $0.slot == entry.slot }
             guard let number else { continue }
             let old = serverTable[index].servers[number]
+            if old.address != entry.address { hasMoved = true }
             let isSameRole =
                 old.connectionsMax == entry.connectionsMax && old.selection == entry.selection
                 && old.newPercent == entry.newPercent && old.cohort == entry.cohort && old.isCanary == entry.isCanary
@@ -69,6 +79,7 @@ extension Worker {
         }
         for index in unbalanced { balance(serverTable[index]) }
         if needsCount { countPresent() }
+        if hasMoved { findSharedServers() }
     }
 
     func changesHealth(_ entry: ServerSlot) -> Bool {

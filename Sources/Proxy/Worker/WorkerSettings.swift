@@ -181,6 +181,8 @@ struct BackendState {
         failingSinceMs = nil
     }
 
+    mutating func setSharedServers(_ shared: SharedServers?) { rules.sharedServers = shared }
+
     /// Requests no longer wait for a server to come up, until the next `adopt`.
     mutating func stopAwaitingServers() { rules.serverWaitMs = 0 }
 

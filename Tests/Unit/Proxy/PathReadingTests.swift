@@ -120,9 +120,22 @@ import Testing
         }
     }
 
-    @Test func aHiddenPathIsHiddenInAnyCase() {
-        let rules = [rule(path("/admin", .exact)) { $0.answer = .status(404) }]
-        #expect(["/admin", "/Admin", "/admin/"].map { outcome($0, rules: rules) } == ["404", "404", "web"])
+    @Test(arguments: [(400, "400"), (404, "404"), (429, "429"), (410, "web"), (503, "web")])
+    func aDeniedPathIsDeniedInAnyCase(status: Int, withCapital: String) {
+        let rules = [rule(path("/admin", .exact)) { $0.answer = .status(status) }]
+        let outcomes = ["/admin", "/Admin", "/admin/"].map { outcome($0, rules: rules) }
+        #expect(outcomes == ["\(status)", withCapital, "web"])
+    }
+
+    @Test(arguments: [
+        ("^/admin", "/Admin", "403"), ("^/Admin", "/admin", "403"), ("^/admin", "/Other", "web"),
+        ("^/(?!Public)", "/Public", "web"), ("(?-i)^/[A-Z]", "/page", "web"),
+    ])
+    func caseEvadesNoPatternThatChoosesAGuardedBackend(pattern: String, target: String, expected: String) throws {
+        let rules = [rule(.expression(.path, [try RegularExpression(pattern)])) { $0.backend = 1 }]
+        let closed = [rule { $0.answer = .status(403) }]
+        #expect(outcome(target, rules: rules, apiRules: closed, servers: [[1], [1]]) == expected)
+        #expect(outcome(target, rules: rules, apiRules: closed, servers: [[1], [2]]) == "web")
     }
 
     /// A second server in a chain decodes `%3B`, and then drops the rest of the segment.

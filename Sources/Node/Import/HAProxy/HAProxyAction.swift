@@ -41,6 +41,10 @@ struct HAProxyAction {
     var limitsSource: Bool { members.contains { $0.hasPrefix("rateLimit: ") && !$0.contains(" by: ") } }
     /// The proxy responds itself, so the request reaches no server.
     var answers: Bool { members.contains { $0.hasPrefix("redirect: ") || $0.hasPrefix("answer: ") } }
+    /// The rule responds with a status that denies access.
+    var protects: Bool {
+        RuleAnswer.statuses.contains { RequestRule.protects(status: $0) && members.first == "answer: \($0)" }
+    }
     var writesCertificate: Bool { fields.contains { $0.value?.contains("{clientCertificate") == true } }
 
     /// The action denies access or only removes headers, so it must apply to every request that might match.

@@ -216,8 +216,7 @@ struct HAProxyRules {
         if let edited = action.editedHeader, earlier.contains(where: { $0.name.lowercased() == edited }) {
             slips.append("only the server's own values are edited, not those that earlier lines set or add")
         }
-        let ignoresCase = [HAProxyAction.refused, "answer: 404"].contains(action.members.first)
-        if !isWidened, condition.isWiderInRefusals, ignoresCase {
+        if !isWidened, condition.isWiderInRefusals, action.protects {
             isWidened = true
             slips.append(
                 "this and later deny rules ignore case and a trailing slash: denying /a also denies /A/, "
