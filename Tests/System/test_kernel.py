@@ -287,13 +287,17 @@ def test_a_node_without_the_flows_isnt_chosen_and_resets_what_it_lacks(cluster, 
         ask(uncopied)
 
 
-def test_a_node_that_returns_as_the_owner_dies_isnt_chosen(cluster, net):
+@pytest.mark.parametrize("delay", [0, 1.3])
+def test_a_node_that_returns_as_the_owner_dies_isnt_chosen(cluster, net, delay):
+    """With the delay, it returns after the other standby has missed the owner's flows for a second, but before the election."""
     net.start()
     owner, (informed, absent) = cluster.owner(), cluster.standbys()
     cluster.switch.ip(f"link set {absent}-eth0 nomaster")
     answer = ask(connection := net.connect())
     wait("the campaign", lambda: "receives no heartbeat" in absent.process.output)
-    cluster.switch.ip(f"link set {owner}-eth0 nomaster", f"link set {absent}-eth0 master br0")
+    cluster.switch.ip(f"link set {owner}-eth0 nomaster")
+    time.sleep(delay)
+    cluster.switch.ip(f"link set {absent}-eth0 master br0")
     wait("another owner", lambda: any(node.status()["vips"][0]["heldHere"] for node in (informed, absent)))
     assert informed.status()["role"] == "leader" and ask(connection) == answer
 
