@@ -3,7 +3,7 @@
 //
 // It uses two dry runs: one of the configuration, and one without those guards. The second says which backend and path
 // a guarded request leads to. Every other way to that backend's servers is then tried in both. So each finding is a real
-// request, but the search may miss some: it derives no request from a regular expression, a header or a query.
+// request, but the search may miss some: it derives no request from a header or a query, and few from patterns.
 
 package import Proxy
 
@@ -106,7 +106,7 @@ struct BypassSearch {
                 if other.frontendIndex == frontend ? exceptsHosts : !rule.admitsOnlySome { continue }
                 let open = openRequests(
                     to: target, at: path, on: other.exampleHost ?? Self.unknownHost, through: other,
-                    rewrites: other.entrance.settings.requestRules)
+                    rewrites: other.entrance.settings.requestRules.lazy.compactMap(\.path))
                 found += open.map { Bypass(passed: passed, url: $0.url, frontend: other.entrance.name, way: $0.way) }
                 if stopsAtFirst, !found.isEmpty { return found }
             }
@@ -130,7 +130,7 @@ struct BypassSearch {
         let rules = backends[route.backendIndex].requestRules
         let frontend = route.frontendIndex
         let host = route.exampleHost ?? Self.unknownHost
-        guard rules.contains(where: \.admitsOnlySome), let path = route.examplePath,
+        guard rules.contains(where: \.admitsOnlySome), let path = route.examplePath ?? route.patternStart,
             let wanted = target(frontend, host, path), wanted.backend == route.backendIndex,
             let rule = run(guarded, frontend, host, path).matchingBackendRules.first(where: { rules[$0].admitsOnlySome }
             )
@@ -139,8 +139,9 @@ struct BypassSearch {
             guard other.frontendIndex == frontend, other.backendIndex != wanted.backend,
                 other.exampleHost ?? host == host
             else { continue }
-            let rewrites = backends[other.backendIndex].requestRules + other.entrance.settings.requestRules
-            let open = openRequests(to: wanted, at: path, on: host, through: other, rewrites: rewrites)
+            let rules = backends[other.backendIndex].requestRules + other.entrance.settings.requestRules
+            let open = openRequests(
+                to: wanted, at: path, on: host, through: other, rewrites: rules.lazy.compactMap(\.prefixChange))
             guard let request = open.first(where: { !$0.way.prefix.isEmpty }) else { continue }
             return Detour(guardedBackend: wanted.backend, rule: rule, url: request.url, backend: request.way.backend)
         }
@@ -161,14 +162,15 @@ struct BypassSearch {
     }
 
     /// The requests that reach a target through a route, and meet no guard.
-    /// - Parameter rewrites: the rules whose prefixes are tried before the path.
+    /// - Parameter rewrites: their prefixes are tried before the path.
     private mutating func openRequests(
-        to wanted: Target, at guardedPath: String, on host: String, through route: FileRoute, rewrites: [RequestRule]
+        to wanted: Target, at guardedPath: String, on host: String, through route: FileRoute,
+        rewrites: some Sequence<PathChange>
     ) -> [(url: String, way: GuardFinding.Way)] {
         let frontend = route.entrance
         if case .required = frontend.tls?.clientCertificates { return [] }
         let reached = Target(backend: route.backendIndex, path: wanted.path)
-        let prefixes = rewrites.lazy.compactMap(\.path?.from).prefix(8)
+        let prefixes = rewrites.prefix(8).map(\.from)
         var prefixByPath = [guardedPath: ""]
         for prefix in (prefixes + [route.examplePath ?? "", ""]).map(\.withoutFinalSlash) {
             prefixByPath[prefix + wanted.path] = prefix
@@ -237,6 +239,14 @@ extension FileRoute {
     fileprivate var exampleHost: String? { requests.host?.replacing("*", with: "any") }
     fileprivate var examplePath: String? {
         requests.path == RequestSet.anyPath ? choosingRule?.example(of: .path) : requests.path.text
+    }
+
+    /// The path with which the `pathMatches` of the choosing rule begins.
+    fileprivate var patternStart: String? {
+        for case .expression(.path, let expressions) in choosingRule?.conditions ?? [] {
+            return expressions.first.flatMap { RequestRule.literalStart(of: $0.text) }.map(String.init)
+        }
+        return nil
     }
 }
 

@@ -51,7 +51,7 @@ extension ConfigurationReader {
         report.warn(
             rules[detour.rule],
             "can be bypassed: \(detour.url) is rewritten to a path that this backend guards, but reaches the same server "
-                + "through backend \"\(detour.backend)\"; add a guard for that URL")
+                + "through backend \"\(detour.backend)\"; guard that URL in the frontend's rules")
     }
 
     mutating func checkGuards(ofPolicy rules: [RequestRule], _ setting: Setting) {
@@ -292,14 +292,18 @@ extension RequestRule {
             || ["-real-ip", "-client-ip", "-connecting-ip"].contains(where: name.hasSuffix)
     }
 
+    /// `/admin` for `^/admin(/|$)`.
+    static func literalStart(of pattern: String) -> Substring? {
+        pattern.hasPrefix("^/") ? pattern.dropFirst().prefix { $0.isLetter || $0.isNumber || "/-_".contains($0) } : nil
+    }
+
     /// The rule's rewrite, if it replaces one prefix with another. That includes `^/old/(.*)` to `/new/{1}`.
-    fileprivate var prefixChange: PathChange? {
+    var prefixChange: PathChange? {
         guard let template = path?.template else { return path }
         guard template.pieces.count == 2, case .text(let to) = template.pieces[0], template.pieces[1] == .capture("1")
         else { return nil }
         for case .expression(.path, let expressions) in conditions {
-            guard let pattern = expressions.first?.text, pattern.hasPrefix("^/") else { continue }
-            let from = pattern.dropFirst().prefix { $0.isLetter || $0.isNumber || "/-_".contains($0) }
+            guard let pattern = expressions.first?.text, let from = Self.literalStart(of: pattern) else { continue }
             guard ["(.*)", "(.+)", "(/.*)"].contains(where: pattern[from.endIndex...].hasPrefix) else { continue }
             let prefixes = [from, to[...]].map { String($0.dropLast($0.hasSuffix("/") ? 1 : 0)) }
             return PathChange(from: prefixes[0], to: prefixes[1])
