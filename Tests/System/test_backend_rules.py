@@ -130,13 +130,29 @@ def test_capitals_meet_the_guards_while_a_command_makes_a_server_shared(stage):
     stage.start([])
     frontends = [frontend | {"routes": [{"path": "/admin", "backend": "admin"}]} for frontend in stage.frontends([])]
     stage.node.reload(frontends=frontends, backends=[api, sso, guarded]).expect()
-    assert stage.get("/Admin").status == 200
+    wait("the default backend", lambda: stage.get("/Admin").status == 200)
     stage.node.triad("add", "admin/shared", api["servers"][0]["address"]).expect()
     wait("the guard", lambda: stage.get("/Admin").status == 403)
     stage.node.reload(frontends=frontends, backends=[guarded, api, sso]).expect()
     assert [stage.get(target).status for target in ("/Admin", "/Other")] == [403, 200]
+
+    stage.node.process.stop()
+    stage.node.start()
+    wait("the port", lambda: stage.node.run("ss", "-Htln", "sport = :80").out)
+    assert stage.get("/Admin").status == 403
+    stage.node.process.wait_for("leader-elected")
     stage.node.triad("remove", "admin/shared").expect()
     wait("the default backend", lambda: stage.get("/Admin").status == 200)
+
+
+def test_rate_limits_of_two_backends_refuse_no_capitals(stage):
+    api, sso = ruled([{"rateLimit": {"rate": "1000/s"}}])
+    limited = api | {"name": "login", "rules": [{"rateLimit": {"rate": "1/h"}}]}
+    stage.start([])
+    frontends = [frontend | {"routes": [{"path": "/login", "backend": "login"}]} for frontend in stage.frontends([])]
+    stage.node.reload(frontends=frontends, backends=[api, sso, limited]).expect()
+    stage.node.process.wait_for("login/a is up")
+    assert [stage.get("/Login").status for _ in range(2)] == [200, 429]
 
 
 def test_no_parameter_takes_a_route_past_a_backends_header_rules(stage):

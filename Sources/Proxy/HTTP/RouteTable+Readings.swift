@@ -39,9 +39,11 @@ extension RouteTable {
     /// - Parameters:
     ///   - ruled: returns the backend that the frontend's rules choose for a reading; -1: none.
     ///   - routed: returns the backend for the result of a route lookup, which may be the default one; nil: none.
+    ///   - protection: returns the strictest guard of a backend that a reading may meet.
     func destination(
         of request: RuleRequest, _ choice: BackendChoice, _ pool: borrowing BufferPool, ruled: (RuleRequest) -> Int32,
-        routed: (Int32?) -> Int32?, traits: (Int32) -> BackendTraits
+        routed: (Int32?) -> Int32?, traits: (Int32) -> BackendTraits,
+        protection: (Int32, RuleRequest) -> RuleTable.Protection
     ) -> Destination? {
         var destination = Destination(backend: choice.backend)
         // A rule that doesn't examine the path chooses its backend for all readings.
@@ -97,8 +99,13 @@ extension RouteTable {
                 found != destination.backend,
                 let other = traits(found).sharedServers, own.evades(other)
             else { continue }
+            var reading = request
+            RuleTable.read(&reading, habits, buffer, pool)
+            let evaded = protection(found, reading)
+            let met = protection(destination.backend, reading)
+            guard evaded > .none, evaded >= met else { continue }
             // A request can't pass the guards of two backends, and another reading may not belong to the other one.
-            guard !own.isGuarded, ambiguities.isEmpty else { return nil }
+            guard met < .access, ambiguities.isEmpty else { return nil }
             destination.backend = found
         }
         return destination
@@ -137,10 +144,15 @@ extension RouteTable {
 }
 
 extension IncomingRequest {
+    /// Whether a rule has changed the path that the client asked for.
+    func isRewritten(from asked: RuleRequest) -> Bool {
+        !pathStart.isEmpty || head.path.lowerBound != asked.target.lowerBound
+    }
+
     /// Replaces the path to forward by its plain spelling, unless a rule has rewritten it.
     /// - Parameter scratch: the buffer that the rules were given. The spelling follows `asked.path` in it.
     mutating func spellPlainly(_ asked: RuleRequest, scratch: Int32, _ pool: borrowing BufferPool) throws(Refusal) {
-        guard pathStart.isEmpty, head.path.lowerBound == asked.target.lowerBound else { return }
+        if isRewritten(from: asked) { return }
         let first = asked.path.buffer == scratch ? asked.path.count : 0
         var writer = HeadWriter(pool, scratch, at: first)
         pool.bytes(from.part(asked.target)) { RequestPath.writePlain($0, pool, into: &writer) }

@@ -163,8 +163,7 @@ extension RuleTable {
     private mutating func addExpressionsInAnyCase(of rule: RequestRule, _ entry: Rule) {
         let indices = Array(entry.conditions) + exceptions[entry.exceptions].joined()
         for case (let index, .expression(.path, let choices)) in zip(indices, rule.allConditions) {
-            let wider = choices.map { (try? RegularExpression($0.text, ignoresCase: true)) ?? $0 }
-            conditions[index].choicesInAnyCase = TablePart(expressions.append(wider))
+            conditions[index].choicesInAnyCase = TablePart(expressions.append(choices.map(\.inAnyCase)))
         }
     }
 

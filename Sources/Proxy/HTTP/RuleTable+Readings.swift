@@ -71,6 +71,28 @@ extension RuleTable {
         return evaluate(list, reading, fields, admitted: .max, pool).backend
     }
 
+    /// The strictest guard of a backend that a request may meet.
+    /// - Parameter isRewritten: the backend would see another path than the reading's.
+    func protection(
+        by list: RuleList, for reading: RuleRequest, isRewritten: Bool, _ fields: FieldTable,
+        _ pool: borrowing BufferPool
+    ) -> Protection {
+        // The frontend may still change the host and the headers.
+        func isFinal(_ part: Condition.Part) -> Bool {
+            part == .source || part == .listed || part == .path && !isRewritten
+        }
+        expressions.renewBudget()
+        var found = Protection.none
+        for index in list.rules.range where rules[index].protection > found {
+            var mayApply = true
+            for index in rules[index].guarded where mayApply && isFinal(conditions[index].part) {
+                mayApply = holds(conditions[index], by: .any, reading, fields, pool)
+            }
+            if mayApply || expressions.isExhausted { found = rules[index].protection }
+        }
+        return found
+    }
+
     /// Evaluates the rules for a request; nil if it must be rejected because its path is ambiguous.
     /// - Parameter scratch: a buffer for normalized paths. Afterwards `request.path` is the usual reading, perhaps in
     ///   there.

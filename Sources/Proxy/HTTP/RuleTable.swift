@@ -96,7 +96,15 @@ struct RuleTable {
 
         /// The servers by whose reading the rule matches.
         var readers = Readers.usual
+
+        var protection: Protection {
+            let denies = answer.map { RequestRule.protects(status: $0.answer.status) } ?? false
+            return denies || users >= 0 || login >= 0 ? .access : limit >= 0 ? .rate : .none
+        }
     }
+
+    /// What a guard restricts.
+    enum Protection: Comparable { case none, rate, access }
 
     /// The part of a path that rules examine.
     enum Attention: Comparable { case none, beginnings, ends }

@@ -8,7 +8,7 @@ public struct SharedServers: Sendable, Equatable, BitwiseCopyable {
     /// Equal within a group for backends with the same guards; -1 for one without any.
     private let guards: Int32
 
-    var isGuarded: Bool { guards >= 0 }
+    private var isGuarded: Bool { guards >= 0 }
 
     /// Whether a request through this backend could reach a server of the other one without passing its guards.
     func evades(_ other: SharedServers) -> Bool { group == other.group && other.isGuarded && guards != other.guards }
@@ -20,6 +20,11 @@ public struct SharedServers: Sendable, Equatable, BitwiseCopyable {
             let marks = marks(group: number, rules: members.map { backends[$0].requestRules })
             for (index, mark) in zip(members, marks) { backends[index].rules.sharedServers = mark }
         }
+    }
+
+    /// For a backend whose servers aren't known yet, so that any other may have them too.
+    static func assumed(backend: Int, rules: [RequestRule]) -> SharedServers {
+        SharedServers(group: -1, guards: rules.contains(where: \.protects) ? Int32(clamping: backend) : -1)
     }
 
     /// Joins the groups that only the addresses in use connect, as after a deploy or a DNS lookup. All arguments are by backend.

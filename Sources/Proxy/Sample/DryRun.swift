@@ -256,7 +256,7 @@ public final class DryRun {
         if verdict.backend >= 0 { chosen = Int(verdict.backend) }
         guard let chosen else { return trace.outcome = .response(status: 404, location: nil) }
         let destination = try destination(
-            of: asked, chosen: chosen, isByRule: verdict.backend >= 0, frontend, tables, &trace)
+            of: asked, chosen: chosen, verdict, frontend, tables, &trace)
         let backend = Int(destination.backend)
         trace.backend = backend
         if request.head.framing.plainBytes > settings.limits.bodyBytesMax(of: settings.backends[backend].rules) {
@@ -294,11 +294,12 @@ public final class DryRun {
     }
 
     private func destination(
-        of asked: RuleRequest, chosen: Int, isByRule: Bool, _ frontend: FrontendSettings, _ tables: Tables,
+        of asked: RuleRequest, chosen: Int, _ verdict: RuleTable.Verdict, _ frontend: FrontendSettings,
+        _ tables: Tables,
         _ trace: inout Trace
     ) throws(Refusal) -> Destination {
         let choice = BackendChoice(
-            backend: Int32(chosen), isByRule: isByRule, routes: tables.routes,
+            backend: Int32(chosen), isByRule: verdict.backend >= 0, routes: tables.routes,
             attention: rules.attention(of: tables.rules, toHostOf: asked, fields, pool))
         var taken: [Int] = []
         let found = routes.destination(
@@ -307,7 +308,10 @@ public final class DryRun {
                 if let route { taken.append(Int(route)) }
                 return Self.backend(of: route, in: frontend).map { Int32($0) }
             },
-            traits: { BackendTraits(settings.backends[Int($0)].rules, backendRules[Int($0)]) })
+            traits: { BackendTraits(settings.backends[Int($0)].rules, backendRules[Int($0)]) },
+            protection: {
+                rules.protection(by: backendRules[Int($0)], for: $1, isRewritten: verdict.path != nil, fields, pool)
+            })
         guard let found else { throw .pathReadings }
         if found.backend != chosen {
             trace.cause = taken.last { frontend.routes[$0].backend == found.backend }.map { .route($0) } ?? .frontend

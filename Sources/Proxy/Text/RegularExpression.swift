@@ -44,6 +44,12 @@ public final class RegularExpression: Equatable, @unchecked Sendable {
 
     deinit { clinux_pattern_free(code) }
 
+    /// The same pattern, ignoring case, unless it selects capitals as such: `^/[A-Z]{5}$` must not match `/about`.
+    var inAnyCase: RegularExpression {
+        if text.contains("A-Z"), !text.contains("a-z") { return self }
+        return (try? RegularExpression(text, ignoresCase: true)) ?? self
+    }
+
     /// Puts a callout, which counts a step, wherever matching can resume after backtracking: behind each `|` and each
     /// quantifier.
     private static func withCallouts(_ text: String) -> String {

@@ -52,9 +52,11 @@ struct FrontendTables {
     }
 
     /// One result for each backend of the table; empty if none has a guard.
-    func sharedServers(in table: [BackendSlots]) -> [SharedServers?] {
+    /// - Parameter isComplete: false while a starting node may still lack deployed servers and the addresses of names.
+    func sharedServers(in table: [BackendSlots], isComplete: Bool) -> [SharedServers?] {
         let rules = table.map { backendSources[$0.slot]?.entry.settings.requestRules ?? [] }
         guard rules.joined().contains(where: \.protects) else { return [] }
+        guard isComplete else { return zip(table, rules).map { SharedServers.assumed(backend: $0.slot, rules: $1) } }
         let configured = table.map { backendSources[$0.slot]?.entry.settings.rules.sharedServers }
         let addresses = table.map { $0.servers.map(\.address).filter { !$0.isAny } }
         return SharedServers.extend(configured, by: addresses, rules: rules)

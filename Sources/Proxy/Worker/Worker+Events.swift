@@ -227,7 +227,10 @@ extension Worker {
         if mail.stop { isStopping = true }
         let begins = mail.draining && !isDraining
         isDraining = mail.draining
-        isStarting = mail.isStarting
+        if isStarting != mail.isStarting {
+            isStarting = mail.isStarting
+            findSharedServers()
+        }
         young.areReported = mail.reportsConnections
         challenges = mail.challenges
         if begins { leaveSessions() }

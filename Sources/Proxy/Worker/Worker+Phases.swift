@@ -114,9 +114,14 @@ extension Worker {
             backend: exchanges[slot].backend, isByRule: request.isRoutedByRule,
             routes: first..<first + Int(frontends[frontend].routeCount),
             attention: tables.rules.attention(of: list, toHostOf: asked, fields, buffers))
+        let isRewritten = request.isRewritten(from: asked)
         let destination = tables.routes.destination(
             of: asked, choice, buffers, ruled: { tables.rules.backend(list, for: $0, fields, buffers) },
-            routed: { $0 ?? fallback }, traits: { BackendTraits(backends[Int($0)].rules, backends[Int($0)].ruleList) })
+            routed: { $0 ?? fallback }, traits: { BackendTraits(backends[Int($0)].rules, backends[Int($0)].ruleList) },
+            protection: {
+                tables.rules.protection(
+                    by: backends[Int($0)].ruleList, for: $1, isRewritten: isRewritten, fields, buffers)
+            })
         guard let destination else { throw .pathReadings }
         if destination.needsPlainSpelling { try request.spellPlainly(asked, scratch: scratch, buffers) }
         return destination.backend

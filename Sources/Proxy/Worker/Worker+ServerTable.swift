@@ -25,8 +25,8 @@ extension Worker {
         findSharedServers()
     }
 
-    private mutating func findSharedServers() {
-        let marks = tables.sharedServers(in: serverTable)
+    mutating func findSharedServers() {
+        let marks = tables.sharedServers(in: serverTable, isComplete: !isStarting)
         for (backend, mark) in zip(serverTable, marks) where backend.slot < backends.count {
             backends[backend.slot].setSharedServers(mark)
         }

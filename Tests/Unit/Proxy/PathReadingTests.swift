@@ -109,7 +109,21 @@ import Testing
         }
         #expect(outcome("/Administration") == "web")
         #expect(outcome("/Admin", servers: [[1], [2]]) == "web")
-        #expect(outcome("/Admin", own: [rule(path("/other")) { $0.answer = .status(403) }]) == "400")
+        #expect(outcome("/Admin", own: [rule(path("/other")) { $0.answer = .status(403) }]) == "403")
+        #expect(outcome("/Admin", own: [rule(path("/admin")) { $0.answer = .status(404) }]) == "400")
+    }
+
+    @Test func caseChangesNothingWhereNoGuardWouldApply() {
+        func outcome(_ target: String, rules: [RequestRule] = []) -> String {
+            self.outcome(
+                target, rules: rules + [rule(path(".jpg", .end)) { $0.backend = 1 }],
+                defaultRules: [rule(path("/metrics")) { $0.answer = .status(404) }],
+                apiRules: [rule(path("/private")) { $0.answer = .status(403) }], servers: [[1], [1]])
+        }
+        #expect(outcome("/IMG_1.JPG") == "web")
+        #expect(outcome("/Private/IMG_1.JPG") == "403")
+        let strip = rule(path("/app")) { $0.path = PathChange(from: "/app", to: "") }
+        #expect(outcome("/app/private/IMG_1.JPG", rules: [strip]) == "400")
     }
 
     @Test func caseChangesNothingBetweenBackendsWithTheSameGuards() {
@@ -129,7 +143,7 @@ import Testing
 
     @Test(arguments: [
         ("^/admin", "/Admin", "403"), ("^/Admin", "/admin", "403"), ("^/admin", "/Other", "web"),
-        ("^/(?!Public)", "/Public", "web"), ("(?-i)^/[A-Z]", "/page", "web"),
+        ("^/(?!Public)", "/Public", "web"), ("^/[A-Z]{5}$", "/about", "web"), ("^/admin/[A-Za-z]+", "/Admin/a", "403"),
     ])
     func caseEvadesNoPatternThatChoosesAGuardedBackend(pattern: String, target: String, expected: String) throws {
         let rules = [rule(.expression(.path, [try RegularExpression(pattern)])) { $0.backend = 1 }]
