@@ -99,16 +99,30 @@ extension RouteTable {
                 found != destination.backend,
                 let other = traits(found).sharedServers, own.evades(other)
             else { continue }
-            var reading = request
-            RuleTable.read(&reading, habits, buffer, pool)
-            let evaded = protection(found, reading)
-            let met = protection(destination.backend, reading)
+            let evaded = Self.strictest(request, ambiguities, buffer, pool) { protection(found, $0) }
+            let met = Self.strictest(request, ambiguities, buffer, pool) { protection(destination.backend, $0) }
             guard evaded > .none, evaded >= met else { continue }
             // A request can't pass the guards of two backends, and another reading may not belong to the other one.
-            guard met < .access, ambiguities.isEmpty else { return nil }
+            guard met < .access, ambiguities.isSubset(of: .parameters) else { return nil }
             destination.backend = found
         }
         return destination
+    }
+
+    /// The strictest protection of any reading of the path.
+    private static func strictest(
+        _ request: RuleRequest, _ ambiguities: PathHabits, _ scratch: Int32, _ pool: borrowing BufferPool,
+        of protection: (RuleRequest) -> RuleTable.Protection
+    ) -> RuleTable.Protection {
+        var found = RuleTable.Protection.none
+        var reading = request
+        var number = 0
+        while let habits = ambiguities.reading(number) {
+            RuleTable.read(&reading, habits, scratch, pool)
+            found = max(found, protection(reading))
+            number += 1
+        }
+        return found
     }
 
     /// Whether the path's plain spelling has none of the avoidable ambiguities.

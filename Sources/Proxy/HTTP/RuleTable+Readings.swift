@@ -79,7 +79,7 @@ extension RuleTable {
     ) -> Protection {
         // The frontend may still change the host and the headers.
         func isFinal(_ part: Condition.Part) -> Bool {
-            part == .source || part == .listed || part == .path && !isRewritten
+            part == .source || part == .listed || part == .method || part == .path && !isRewritten
         }
         expressions.renewBudget()
         var found = Protection.none

@@ -118,10 +118,13 @@ import Testing
             self.outcome(
                 target, rules: rules + [rule(path(".jpg", .end)) { $0.backend = 1 }],
                 defaultRules: [rule(path("/metrics")) { $0.answer = .status(404) }],
-                apiRules: [rule(path("/private")) { $0.answer = .status(403) }], servers: [[1], [1]])
+                apiRules: [path("/private"), .text(.method, [TextPattern("POST")])].map {
+                    rule($0) { $0.answer = .status(403) }
+                }, servers: [[1], [1]])
         }
         #expect(outcome("/IMG_1.JPG") == "web")
         #expect(outcome("/Private/IMG_1.JPG") == "403")
+        #expect(outcome("/Private/IMG_1.JPG;jsessionid=1") == "403")
         let strip = rule(path("/app")) { $0.path = PathChange(from: "/app", to: "") }
         #expect(outcome("/app/private/IMG_1.JPG", rules: [strip]) == "400")
     }
