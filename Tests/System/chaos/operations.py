@@ -10,7 +10,7 @@ import random
 import signal
 import time
 from collections.abc import Callable, Iterator, Sequence
-from contextlib import contextmanager
+from contextlib import AbstractContextManager, contextmanager, nullcontext
 from dataclasses import dataclass
 from pathlib import Path
 
@@ -299,6 +299,10 @@ def sicken(world: World, server: str, sickness: str, meanwhile: str) -> None:
     def is_avoided() -> list[bool]:
         return [any(f"shop/{server} is avoided" in text for text in texts) for texts in world.problems().values()]
 
+    def enough_clients() -> AbstractContextManager[None]:
+        """Slowness shows only in dozens of responses, and most of the usual clients may be banned."""
+        return world.clients.crowd(interval=0.05) if sickness == "lags" else nullcontext()
+
     world.expect("servers in use", lambda: not any(one["avoided"] for one in world.owner().servers("shop")))
     stayed: set[int] = set()
 
@@ -311,7 +315,8 @@ def sicken(world: World, server: str, sickness: str, meanwhile: str) -> None:
 
     with world.history.excusing(began_the_silence, limit=math.inf):
         world.servers.sickness[server] = sickness
-        world.expect("an avoided server", lambda: all(is_avoided()))
+        with enough_clients():
+            world.expect("an avoided server", lambda: all(is_avoided()))
         if arguments := {"handover": ["standby"], "apply": ["header"]}.get(meanwhile):
             OPERATIONS[meanwhile].action(world, *arguments)
         time.sleep(DELAY)
