@@ -22,6 +22,7 @@ from harness.network import run
 
 pytestmark = [pytest.mark.needs("haproxy"), pytest.mark.busy]
 FILES, SLOW_FILES, REQUESTS = 50, 2000, 120
+RARE_FILES = {"port-in-a-bare-host": 54041089, "route-by-allowed-characters": 54041417}
 PORTS = {name: port for port, name in enumerate(["a", "b", "c", "d", "web", "other"], 20_001)}
 VARIABLES = PORTS | {name: f"127.0.0.1:{PORTS[name]}" for name in "abcd"}
 # By part of the request, the text of the note that announces its normalization.
@@ -31,7 +32,8 @@ EXCUSES = {"host": "hosts match in any case", "path": "paths are decoded", "head
 def pytest_generate_tests(metafunc):
     first = (metafunc.config.option.seed - 1) * SLOW_FILES
     marks = [[] if index < FILES else [pytest.mark.slow] for index in range(SLOW_FILES)]
-    metafunc.parametrize("seed", [pytest.param(first + index, marks=mark) for index, mark in enumerate(marks)])
+    drawn = [pytest.param(first + index, marks=mark) for index, mark in enumerate(marks)]
+    metafunc.parametrize("seed", drawn + [pytest.param(seed, id=name) for name, seed in RARE_FILES.items()])
 
 
 @dataclass(frozen=True)

@@ -12,6 +12,13 @@ extension HAProxyTest {
 
     static func host(_ fetch: HAProxyFetch, _ texts: HAProxyTexts, _ context: HAProxyScope) -> HAProxyTest? {
         if texts.isFound, fetch.converters.isEmpty { return HAProxyTest(true) }
+        // The converter has removed the port, so haproxy never finds a literal that has one.
+        let isLiteral = texts.method != "reg" && texts.patterns != nil
+        if fetch.converters == ["field(1,:)"], isLiteral, texts.values.contains(where: { $0.contains(":") }) {
+            let rest = texts.values.filter { !$0.contains(":") }
+            if rest.isEmpty { return HAProxyTest(false) }
+            return host(fetch, HAProxyTexts(method: texts.method, rest, ignoresCase: texts.hasFlag), context)
+        }
         guard fetch.converters.allSatisfy({ ["field(1,:)", "host_only"].contains($0) }),
             let exact = header(texts, isBare: !fetch.converters.isEmpty)
         else { return nil }

@@ -54,9 +54,11 @@ extension HAProxyTest {
             test?.fragile = paths
         }
         // A list of allowed characters must also cover the parameters in `/a;x/b`, which rules drop.
-        if expressions != nil, context.bounds.contains(.below), let parameters = try? RegularExpression(";.*/"),
+        if let expressions, context.bounds.contains(.below), let parameters = try? RegularExpression(";.*/"),
             texts.values.contains(where: { $0.contains("[") && $0.hasSuffix("$") })
         {
+            // A rule that chooses a backend also drops those in `/a;x`.
+            if context.selectsBackend { test?.fragile = asking { $0.pathPatterns = expressions } }
             test?.fragile += asking { $0.pathPatterns = [parameters] }
         }
         // `path_sub admin` also matches `/a;admin/b`, and only a regular expression sees those parameters.
