@@ -127,6 +127,7 @@ class Life:
             time.sleep(self.chance.random())
         self.cluster.wait_until_healthy()
         wait("the site", self.serves)
+        wait("all nodes to know the first owner", lambda: not any(node.status().get("outages") for node in self.cluster.nodes))
 
     # Clients.
 
