@@ -37,6 +37,17 @@ import Testing
         #expect(symptoms(reading(round, count: 20), reading(Self.clean)).isEmpty)
     }
 
+    /// All nodes lose 40% for three seconds, and then the host's rate limit takes a few echoes.
+    @Test func aCommonFaultThatAStalledNodeMissedBlamesNobody() {
+        var history = PathHistory()
+        for lost in [0, 0, 0, 0, 8, 9, 7, 1, 0, 1, 0, 1, 0] {
+            history.record(PathRound(sent: 20, received: 20 - lost), isClose: true, now: Self.start)
+        }
+        #expect(symptoms(history.reading, reading(Self.clean, count: 10)).isEmpty)
+        #expect(symptoms(history.reading, reading(Self.clean, count: 12)) == [.randomLoss])
+        #expect(symptoms(reading(Self.lossy, count: 13), reading(Self.clean, count: 10)) == [.randomLoss])
+    }
+
     @Test func filteredProbesAreNoLoss() { #expect(symptoms(reading(Self.silent), reading(Self.clean)).isEmpty) }
 
     @Test func aLargerMTUThanTheOthersHaveIsNoFault() {
@@ -140,7 +151,9 @@ import Testing
         var report = PathReport()
         report.isLossy = true
         report.addresses = [path(.node).host, path(.node, 2).host]
-        for number in 1...29 { report.readings[path(.node, number)] = reading(Self.lossy, count: 20) }
+        var sent = reading(Self.lossy, count: 20)
+        sent.lostInBurst = 0
+        for number in 1...29 { report.readings[path(.node, number)] = sent }
         let bytes = Bulletin.paths(report).encode()
         #expect(bytes.count <= Envelope.payloadBytesMax)
         #expect(Bulletin.decode(bytes) == .paths(report))

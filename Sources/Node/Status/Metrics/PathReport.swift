@@ -38,6 +38,8 @@ package struct PathReading: Equatable, Sendable {
     package var lost = 0
     /// Those of `lost` that would have opened a flow in a stateful firewall. This isn't sent.
     package var lostNew = 0
+    /// Those of `lost` in the two worst rounds. This isn't sent either.
+    package var lostInBurst = 0
     /// The rounds that lost small packets.
     package var lossyRounds = 0
     /// The rounds that lost all large packets, and the size of those.

@@ -63,6 +63,7 @@ struct PathHistory: Sendable {
             if round.lacksLarge { reading.roundsWithoutLarge += 1 }
             reading.largeBytes = round.largeBytes
         }
+        reading.lostInBurst = rounds.filter { !$0.isSilent }.map(\.lost).sorted().suffix(2).reduce(0, +)
         return reading
     }
 

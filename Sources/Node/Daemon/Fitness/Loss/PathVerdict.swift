@@ -38,6 +38,9 @@ enum PathVerdict {
             let isOtherClean = other.roundsWithoutLarge <= 1 && other.loss <= cleanLossMax
             return isComparable && own.roundsWithoutLarge >= faultyRoundsMin && isOtherClean
         case .randomLoss:
+            // A report is up to one round old. If more are missing, as after a stall, they may be those of a common fault.
+            var own = own
+            if other.rounds < own.rounds - 1 { own.lost -= own.lostInBurst }
             let isLossy = own.lossyRounds >= faultyRoundsMin && own.loss >= lossMin
             // A path to a node needs a second one, so each may be less certain.
             let isSignificant = zScore(own, other) >= (kind.endsAtNode ? 3 : 4.5)
