@@ -68,17 +68,35 @@ import Testing
         #expect(rows(events) == ["outage shop, for 10s: why; 110 requests failed"])
     }
 
-    @Test func thePassingCheckOfARisingServerIsNoCause() {
+    /// The texts of the start and the end of an outage whose servers change after five seconds.
+    private func causes(first: [BackendFact.Server], then later: [BackendFact.Server]) -> [String] {
         var watch = OutageWatch(node: "n1")
         var events: [KeptEvent] = []
         for second in 0..<30 {
-            let problem = Problem(.outage, "clients of backend shop get errors: why").about(["shop"]).ofBackend
-            var findings = Findings(10...20 ~= second ? [problem] : [], [])
-            findings.acute = ["shop"]
-            findings.downReasons["shop"] = second < 15 ? "refused" : "HTTP 200"
+            var fact = BackendFact(name: "shop", servers: second < 15 ? first : later)
+            fact.outage = 10...20 ~= second ? "why" : nil
+            let findings = Findings(fact.problems, [fact])
             events += watch.step(findings, hasClients: true, nowMs: Int64(second) * 1_000)
         }
-        #expect(events.map(\.text) == ["refused", "refused"])
+        return events.map(\.text)
+    }
+
+    @Test func thePassingCheckOfARisingServerIsNoCause() {
+        let refusing = BackendFact.Server(id: "a", isDown: true, reason: "refused")
+        let rising = BackendFact.Server(id: "a", isDown: true, reason: "HTTP 200")
+        let cause = "no server was up (refused)"
+        #expect(causes(first: [refusing], then: [rising]) == [cause, cause])
+    }
+
+    @Test func aDrainRemainsACauseWhenItsServerRestarts() {
+        let drained = BackendFact.Server(id: "a", isOutOfService: true)
+        let refusing = BackendFact.Server(id: "b", isDown: true, reason: "refused")
+        let planned = "all servers were drained, evacuated or in maintenance"
+        #expect(causes(first: [drained], then: [drained]) == [planned, planned])
+        #expect(causes(first: [drained], then: [refusing]) == [planned, "\(planned), then no server was up (refused)"])
+        #expect(
+            causes(first: [drained, drained], then: [drained, refusing]).last
+                == "\(planned), then no server in service was up (refused)")
     }
 
     @Test func serversThatFailTogetherAreOneRow() {

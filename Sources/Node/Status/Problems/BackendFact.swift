@@ -14,6 +14,8 @@ package struct BackendFact: Fact {
         package var id: String
         /// The agreed health is "down", and no operator has drained the server or put it in maintenance.
         var isDown = false
+        /// An operator has drained or evacuated the server, or put it in maintenance.
+        var isOutOfService = false
         /// The server is down by design: a replica in standby, or a spare.
         var isIdle = false
         /// For a server that is down, the result of the last health check.
@@ -127,7 +129,8 @@ package struct BackendFact: Fact {
     /// Why no server responds at all; nil if one responds, with any status.
     var unserved: String? {
         let all =
-            "every request to its servers fails; check the servers' logs, and look for `refusal` and `shortage` in the nodes' logs"
+            "every request to its servers fails; check the servers' logs for a crash, and whether they expect HTTPS; look for "
+            + "`refusal` and `shortage` in the nodes' logs"
         let why = outage ?? (failsEverything ? networkCause.map { "every request fails, \($0)" } ?? all : nil)
         return why.map { Self.outage(of: name, $0, serverWaitMs: serverWaitMs) }
     }
@@ -217,8 +220,8 @@ extension BackendFact {
                     let reason = server.health == .down ? server.lastReason(situation.checks) : ""
                     return Server(
                         id: server.id.server, isDown: server.health == .down && server.admin == .ready,
-                        isIdle: server.idleness(reason: reason) != nil, reason: reason,
-                        minute: work?.minute ?? .idle, lately: work?.now ?? .idle)
+                        isOutOfService: server.admin != .ready, isIdle: server.idleness(reason: reason) != nil,
+                        reason: reason, minute: work?.minute ?? .idle, lately: work?.now ?? .idle)
                 })
             (fact.isUsed, fact.isDiscovered) = (used.contains(index), backend.isDiscovered)
             fact.clients = metrics.outcomes(of: backend.name, now: now)

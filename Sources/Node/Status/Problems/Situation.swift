@@ -87,16 +87,13 @@ package struct Findings: Sendable, Equatable {
     var requests: [String: OwnRequests] = [:]
     /// The backends whose clients get no response right now, whether or not requests have ended.
     var acute: Set<String>
-    /// For each backend whose servers are all down, what the checks report.
-    var downReasons: [String: String] = [:]
+    /// By backend.
+    var lacks: [String: ServerLack] = [:]
 
     init(_ problems: [Problem], _ backends: [BackendFact]) {
         self.problems = problems
         acute = Set(backends.lazy.filter { $0.unserved != nil || $0.clients.lately[.overdue] > 0 }.map(\.name))
-        for backend in backends where backend.outage != nil && backend.servers.allSatisfy(\.isDown) {
-            let reason = backend.servers.first { !$0.reason.isEmpty }?.reason
-            downReasons[backend.name] = "no server was up\(reason.map { " (\($0))" } ?? "")"
-        }
+        for backend in backends where backend.outage != nil { lacks[backend.name] = ServerLack(backend.servers) }
         failingOpen = Set(backends.lazy.filter(\.failsOpen).map(\.name))
         unserved = backends.lazy.filter { $0.isUsed && !$0.isDiscovered }.compactMap(\.unserved).first
     }

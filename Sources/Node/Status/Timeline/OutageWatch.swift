@@ -14,8 +14,8 @@ package struct OutageWatch: Sendable {
 
     private struct Report {
         let sinceMs: Int64
-        /// Why the servers went down. Later checks may pass while the servers are still down.
-        var downReason: String?
+        /// The first planned and the first unplanned lack, in order. Later checks may pass while the servers are down.
+        var lacks: [ServerLack] = []
         /// Why the backend last hung or lacked servers. The error rate that lingers afterwards says less.
         var acuteCause: String?
     }
@@ -58,8 +58,13 @@ package struct OutageWatch: Sendable {
             guard reports[subject] == nil else { continue }
             let isAcute = findings.acute.contains(subject)
             var report = before[subject] ?? Report(sinceMs: nowMs)
-            report.downReason = report.downReason ?? findings.downReasons[subject]
-            if isAcute { report.acuteCause = report.downReason ?? problem.cause }
+            if let lack = findings.lacks[subject], !report.lacks.contains(where: { $0.isPlanned == lack.isPlanned }) {
+                report.lacks.append(lack)
+            }
+            if isAcute {
+                let lacks = report.lacks.map(\.text).joined(separator: ", then ")
+                report.acuteCause = lacks.isEmpty ? problem.cause : lacks
+            }
             reports[subject] = report
             let known = episodes[subject]
             guard var episode = known ?? begin(problem, isAcute: isAcute, sinceMs: report.sinceMs, nowMs: nowMs)
