@@ -14,6 +14,7 @@ from zlib import crc32
 import pytest
 
 from harness import program, wait
+from harness.manual import DOCS, parse
 from harness.network import TIMEOUT
 
 APP = 8080
@@ -87,11 +88,11 @@ class Stage:
         with self.node.entered():
             return socket.create_connection(("127.0.0.1", 80), TIMEOUT)
 
-    def post(self, body=b"", respond=()):
+    def post(self, body=b"", respond=(), path="/"):
         """Sends a list of byte strings in chunks. Returns the response, with its body in `text`."""
         with closing(http.client.HTTPConnection("shop.example")) as connection:
             connection.sock = self.connect()
-            connection.putrequest("POST", "/")
+            connection.putrequest("POST", path)
             is_chunked = isinstance(body, list)
             connection.putheader(*(("Transfer-Encoding", "chunked") if is_chunked else ("Content-Length", len(body))))
             for line in respond:
@@ -240,6 +241,15 @@ def test_a_pattern_edits_each_line_of_a_header(stage):
     response = stage.post(respond=["set-cookie: session=1; Domain=app", "Set-Cookie: theme=dark", "X-End: a", "X-Long: abc"])
     assert response.headers.get_all("Set-Cookie") == ["session=1; Domain=shop.example; Secure", "theme=dark"]
     assert (response.getheader("X-End"), response.getheader("X-Long")) == ("a!", "-")
+
+
+def test_the_manuals_rule_moves_only_the_cookies_of_its_application(stage):
+    stage.start(parse(re.search(r"(?m)^rules: .*Set-Cookie.*", (DOCS / "routing.md").read_text())[0]))
+    sent = ["a=1; Path=/", "b=1; path=/; HttpOnly", "c=1; Path=/cart"]
+    moved = ["a=1; Path=/app", "b=1; Path=/app; HttpOnly", "c=1; Path=/app/cart"]
+    for path, expected in {"/app": moved, "/app/login": moved, "/apple": sent, "/": sent}.items():
+        response = stage.post(path=path, respond=[f"Set-Cookie: {cookie}" for cookie in sent])
+        assert response.headers.get_all("Set-Cookie") == expected
 
 
 def test_a_replacement_and_its_header_may_be_empty(stage):

@@ -170,7 +170,7 @@ extension Configuration {
             ).unless(needsHTTP)
             Key(
                 "redirect", \.redirects, .redirect,
-                "Redirects requests to the same URL over HTTPS, with status 308 and the port of the TLS frontend. If a router forwards 443 to another port, use a rule with `redirect: \"https://{host}\"` instead.",
+                "Redirects requests to the same URL over HTTPS, with status 308 and the port of the first HTTPS frontend in the file. For another port, as behind a router that forwards 443, use a rule with `redirect: \"https://{host}\"` instead.",
                 onChange: .sample
             )
             .unless(needsHTTP)
