@@ -83,7 +83,9 @@ def _traefik(bench: Bench, engine: DockerAPI) -> Process:
     options = ["global.checkNewVersion=false", f"entrypoints.websecure.address=127.0.0.1:{port}"]
     options += [f"providers.file.filename={proxies.write(f'{bench.work}/tls.yaml', json.dumps(tls))}"]
     options += [f"providers.docker.endpoint={engine.url}"]
-    process = Process("traefik", ["traefik", *(f"--{option}" for option in options)], [bench.proxy_core], bench.work, port)
+    command = ["traefik", *(f"--{option}" for option in options)]
+    # Traefik prefers this variable to its option, and the caller may have set it.
+    process = Process("traefik", command, [bench.proxy_core], bench.work, port, {"DOCKER_HOST": engine.url})
     bench.running.append(process)
     return process
 
