@@ -123,6 +123,8 @@ def apply(world: World, setting: str) -> None:
 def canary(world: World, setting: str) -> None:
     """Applies a change under enough traffic for a canary, which takes a minute."""
     unless(is_unknown(world, {setting}))
+    # The new limit refuses the clients' large uploads, and the canary would rightly fail.
+    unless(setting == "applications" and not world.has(setting))
     # A busy machine can double a response time of a millisecond, and the canary would rightly fail.
     with world.servers.responding_after(0.3), world.clients.crowd(), toggling(world, {setting}):
         # The owner judges by its recent traffic whether a canary is possible.
