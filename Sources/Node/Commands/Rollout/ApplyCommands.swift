@@ -102,13 +102,21 @@ enum ApplyCommands {
         // The plan is void once somebody else has changed the configuration.
         order.ifRevision = response.json["revision"].integer
         // An outdated copy of the file would remove nodes. Scripts change members without --yes, so only a person is asked.
-        let changesMembers = plan["changes"].elements.contains { $0["kind"].text == "members" }
-        guard plan["needsConsent"].flag || changesMembers && Console.canAsk, !order.acceptsPlan else { return true }
-        order.acceptsPlan = Console.canAsk && Console.ask("Apply this change? [y/N] ")
+        let members = plan["changes"].elements.filter { $0["kind"].text == "members" }.compactMap { $0["text"].text }
+        guard plan["needsConsent"].flag || !members.isEmpty && Console.canAsk, !order.acceptsPlan else { return true }
+        order.acceptsPlan = Console.canAsk && Console.ask(question(changing: members))
         if !order.acceptsPlan {
             Console.error("triad apply: nothing changed\(Console.canAsk ? "" : ": \(ChangeOrder.consentNeeded)")")
         }
         return order.acceptsPlan
+    }
+
+    /// - Parameter members: the plan's lines about nodes that join or leave, which are easy to miss among the others.
+    private static func question(changing members: [String]) -> String {
+        if members.isEmpty { return "Apply this change? [y/N] " }
+        return Printable.lines(members.map { "\($0).\n" }.joined())
+            + "If you didn't mean to change `nodes`, your file is outdated: start from `triad show > FILE`.\n"
+            + "Change the nodes of the cluster? [y/N] "
     }
 
     /// Whether the refusal names, with the system's error for a missing file, one that `--with-files` would send.
