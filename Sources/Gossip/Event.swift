@@ -227,13 +227,15 @@ public enum Effect: Equatable, Sendable {
     case yield(order: UInt64)
     /// Forward TCP packets for the VIP that belong to no local connection to draining members. nil stops forwarding.
     case forward(to: FlowRoute?)
-    /// More than the state of existing servers has changed.
+    /// More than the state of existing servers has changed in `Member.tableInUse`.
     /// - Parameter backends: those whose records or deploys have changed.
     case tableChanged(backends: [String])
     /// This server's admin state, weight or agreed health changed.
     case serverChanged(ServerID)
     /// A document was published or discarded.
     case documentsChanged
+    /// The member has caught up. The effects just before this one have reported all that it had missed.
+    case caughtUp
     /// A member was added or removed, or its voting status or address changed. See `Member.configuration.roster`.
     case membersChanged
     /// The process must restart, because the members were renumbered. The new numbering is already on disk.

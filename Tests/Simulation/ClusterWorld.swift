@@ -307,7 +307,7 @@ final class ClusterWorld {
         case .drop(let order): commandFence(node, .drop(order: order))
         case .yield(let order): commandFence(node, .yield(order: order))
         case .forward(let route): commandFence(node, .forward(to: self.route(route, of: node)))
-        case .tableChanged, .serverChanged, .documentsChanged: break
+        case .tableChanged, .serverChanged, .documentsChanged, .caughtUp: break
         case .membersChanged:
             updateSlots(node)
             updateRules(node)

@@ -24,19 +24,6 @@ extension Member {
         return max(table.bans.clockMs, banClock.timeMs + elapsedMs)
     }
 
-    /// Whether the table still lacks entries that this member had stored before its start.
-    public var isBehindStoredLog: Bool { appliedIndex < min(reportedIndex, log.lastIndex) }
-
-    /// The bans to enforce. A restarted member doesn't know which stored entries are committed, and may serve clients
-    /// before a leader tells it. So until then it counts them all.
-    public var enforcedBans: BanTable {
-        var bans = table.bans
-        for entry in unapplied.prefix(while: { $0.index <= reportedIndex }) {
-            if case .bans(let change) = entry.command { _ = bans.apply(change) }
-        }
-        return bans
-    }
-
     /// The command in the oldest format that has its effect, so that a downgrade stays possible. While some member needs
     /// that format, a network keeps only its longest ban.
     func compatible(_ command: Command, now: Instant) -> Command {
@@ -78,7 +65,7 @@ extension Member {
         guard case .bans(let change) = entry.command, entry.index > reportedIndex else { return }
         if role != .leader || entry.term != term { banClock = BanClock(timeMs: change.clockMs, at: now) }
         guard outcome == .done, !change.networks.isEmpty else { return }
-        logEvent(.ban, change.text)
+        announce(LogEvent(kind: .ban, text: change.text))
     }
 }
 

@@ -71,7 +71,7 @@ extension Member {
         verifiedIndex = max(verifiedIndex, commitIndex)
         adoptRoster()
         backendsChanged(changed)
-        emit(.documentsChanged)
+        announce(.documentsChanged)
         snapshotApplied(now: now)
     }
 

@@ -105,7 +105,7 @@ extension Member {
             else { continue }
             table.presume(server, health, reason: reason, atMs: wallClockMs)
             fitness.reachChanged()
-            emit(.serverChanged(server))
+            announce(.serverChanged(server))
             logEvent(
                 health == .up ? .serverUp : .serverDown, "\(server) is \(health.rawValue): \(reason)",
                 about: .server(server))

@@ -123,6 +123,7 @@ extension Member {
             applyCommitted(now: now)
             // The leader's commit index may be stale until it has committed an entry of its own term.
             let isCurrent = append.commit > 0 && log.term(at: append.commit) == append.term
+            if isCurrent, appliedIndex >= append.commit { reachedReportedEnd(now: now) }
             // Until the log has a roster, the leader must number the members as this member does.
             let isKnown = log.roster != nil || append.countsAlike
             if isRecovering, isKnown, isCurrent, min(verifiedIndex, log.durableIndex) >= append.commit { join() }
@@ -223,10 +224,11 @@ extension Member {
         if hasNewSet { backendsChanged(backends) } else { for server in changed { serverChanged(server) } }
         // Verdicts may have been waiting for room.
         if hasNewSet, wasFull || table.capacity != capacity { dueVerdicts.insertAll() }
-        if table.documents.revisions != revisions { emit(.documentsChanged) }
+        if table.documents.revisions != revisions { announce(.documentsChanged) }
         // Once the table needs no newer wire version, compact the newer entries off the disk to allow a downgrade.
         if newestVersion > WireVersion.oldest, table.wireVersion < newestVersion { return takeSnapshot(trailing: 0) }
-        // A restarted member serves from its snapshot until a leader commits, and must not use replaced or evacuated servers.
+        // After a downgrade, the member serves from its snapshot until a leader commits, and must not use replaced or
+        // evacuated servers.
         if appliedIndex > log.baseIndex + UInt64(Limits.logEntriesMax)
             || (table.deploys.digest, table.evacuations.digest) != withheld
         {
@@ -251,7 +253,7 @@ extension Member {
             let later = servers.dropFirst(servers.partitioningIndex { $0.backend < backend })
             for server in later.prefix(while: { $0.backend == backend }) { dueVerdicts.insert(server) }
         }
-        emit(.tableChanged(backends: backends))
+        announce(.tableChanged(backends: backends))
     }
 
     mutating func recountServers() {
@@ -264,7 +266,7 @@ extension Member {
     private mutating func serverChanged(_ server: ServerID) {
         dueVerdicts.insert(server)
         fitness.reachChanged()
-        emit(.serverChanged(server))
+        announce(.serverChanged(server))
     }
 
     private mutating func describe(_ command: Command) {

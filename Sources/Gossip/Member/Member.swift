@@ -11,6 +11,7 @@
 //   Member+Offer.swift        entries for a candidate whose log is behind
 //   Member+Replication.swift  appends, commit, apply                                             PeerProgress
 //   Member+CatchUp.swift      snapshots, and peers that can't reach the leader
+//   Member+Replay.swift       what the runtime sees while the member catches up                  Replay
 //   Member+Ownership.swift    the lease, the fence, released terms                               Ownership, FenceOrders
 //   Member+Forced.swift       owning the VIP without a quorum
 //   Member+Flows.swift        connections that outlive a VIP move                                PlannedMove, PeerFlows
@@ -116,7 +117,9 @@ public struct Member: Sendable {
 
     // Log and table
     package internal(set) var log: ReplicatedLog
+    /// The result of the applied entries. The runtime acts on `tableInUse`.
     public internal(set) var table: BackendTable
+    var replay: Replay
     public internal(set) var commitIndex: UInt64
     public internal(set) var appliedIndex: UInt64
     /// The log matches the current leader's up to this index.
@@ -124,8 +127,6 @@ public struct Member: Sendable {
     var incoming: IncomingSnapshot?
     /// The servers in use, sorted: those from the configuration and those added at run time.
     public internal(set) var servers: [ServerID]
-    /// The last log index at start. Entries up to it were reported as events in an earlier run.
-    let reportedIndex: UInt64
 
     // Ownership
     var lease: LeaderLease
@@ -191,10 +192,10 @@ public struct Member: Sendable {
             table = BackendTable()
         }
         log = ReplicatedLog(recovered: recovered, roster: table.documents.roster)
+        replay = Replay(snapshot: table, log: log, now: now)
         knowsAll = false
         commitIndex = log.baseIndex
         appliedIndex = log.baseIndex
-        reportedIndex = log.lastIndex
         servers = table.servers(configured: configuration.servers)
         lease = LeaderLease(me: configuration.me, now: now)
         ballot = Ballot(me: configuration.me, now: now)
@@ -220,6 +221,7 @@ public struct Member: Sendable {
     /// Processes one event. The caller must then drain `nextEffect()`.
     /// - Parameter now: never earlier than in the previous call.
     public mutating func step(_ event: Event, now: Instant) {
+        beginCatchingUpIfStale(now: now)
         switch event {
         case .tick: break
         case .message(let message, let sender, let boot): receive(message, from: sender, boot: boot, now: now)
@@ -262,6 +264,7 @@ public struct Member: Sendable {
             reconfigure(servers: servers, leadership)
         }
         runTimers(now: now)
+        checkIfCurrent(now: now)
     }
 
     /// The next effect to carry out, in order; nil when there is none.
@@ -334,7 +337,7 @@ public struct Member: Sendable {
         var event = LogEvent(kind: kind, text: text, about: subject, atMs: atMs)
         event.entry = appliedIndex
         event.request = log[appliedIndex]?.request
-        emit(.log(event))
+        announce(event)
     }
 
     /// Requests durable writes, and returns the ticket that `.persisted` will report.

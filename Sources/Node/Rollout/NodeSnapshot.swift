@@ -30,7 +30,10 @@ package struct NodeSnapshot: Sendable {
     package var log: RevisionLog? = RevisionLog()
     /// The configured and the retired gossip keys (`Keyring`).
     package var documentKeys: [[UInt8]] = []
+    /// The node has a quorum and has caught up with it, so `log` is current.
     package var hasQuorum = false
+    /// The last revision when the node last caught up; nil: it hasn't yet. The node learned of the later ones at once.
+    package var lastMissed: Int?
     package var ports = OwnPorts()
     /// The nodes that keep the cluster from selecting a server for `balance: "single"`.
     package var nodesWithoutSelections: [String] = []
@@ -101,7 +104,7 @@ package struct NodeSnapshot: Sendable {
     func filePlan(for proposal: Proposal, _ text: [UInt8]) throws -> (plan: FilePlan, changes: FileChanges) {
         let (log, record) = (log ?? RevisionLog(), file.record(of: id))
         var plan = filePlan(text, log, record)
-        try plan.catchUp(after: record.taken ?? log.last?.number ?? 0)
+        try plan.catchUp(after: record.taken ?? log.last?.number ?? 0, lastMissed: lastMissed ?? .max)
         plan.warnings = []
         let changes =
             if let target = proposal.rollbackTarget { plan.undo(after: target) } else {

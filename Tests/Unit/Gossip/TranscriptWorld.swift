@@ -172,7 +172,7 @@ struct TranscriptWorld {
                 words += "; from \(text.name(hop.from)) \(hop.to.map { "to \(text.name($0))" } ?? "nowhere")"
             }
             emit(node, "forwards unknown connections to \(words)")
-        case .tableChanged, .serverChanged, .documentsChanged, .membersChanged, .startAgain: break
+        case .tableChanged, .serverChanged, .documentsChanged, .caughtUp, .membersChanged, .startAgain: break
         case .answer(let request, let outcome):
             emit(node, "answers change \(request.number): \(text.describe(outcome))")
         case .log(let note): emit(node, "\(note.kind.rawValue): \(note.text)")

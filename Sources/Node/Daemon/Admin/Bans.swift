@@ -43,11 +43,11 @@ final class Bans: Component {
         let isPaused = pausedUntil.map { view.now < $0 } ?? false
         guard !task.isPending, !isPaused else { return }
         pausedUntil = nil
-        let (table, timeMs) = (view.core.table.bans, view.core.banTime(now: view.now))
-        let state = (table.digest, timeMs < table.nextEndMs && !view.core.isBehindStoredLog ? 0 : timeMs / 1_000)
+        let (table, timeMs) = (view.table.bans, view.core.banTime(now: view.now))
+        let state = (table.digest, timeMs < table.nextEndMs ? 0 : timeMs / 1_000)
         guard state != published else { return }
-        let isStarted = task.start { [dataPlane, enforced = view.core.enforcedBans] in
-            let bans = enforced.active(at: timeMs)
+        let isStarted = task.start { [dataPlane] in
+            let bans = table.active(at: timeMs)
             guard var builder = try? AddressSet.Builder(capacity: bans.count) else { return 0 }
             for ban in bans { if let network = Network(ban.network) { builder.add(network) } }
             dataPlane.bans = builder.finish()
@@ -57,7 +57,7 @@ final class Bans: Component {
     }
 
     private func change(_ request: BanRequest, _ ticket: AdminTicket, _ view: NodeView) {
-        let (isBan, bans) = (request.action != .unban, view.core.table.bans)
+        let (isBan, bans) = (request.action != .unban, view.table.bans)
         if isBan, view.configuration.frontends.isEmpty {
             return respond(
                 ticket, 409, "bans apply to frontends, and this cluster has none; block the address in the firewall")
@@ -91,7 +91,7 @@ final class Bans: Component {
 
     /// The effect of a change on the current bans.
     private func describe(_ change: BanChange, _ view: NodeView) -> [String] {
-        let (bans, timeMs) = (view.core.table.bans, view.core.banTime(now: view.now))
+        let (bans, timeMs) = (view.table.bans, view.core.banTime(now: view.now))
         func networks(with condition: (Ban) -> Bool) -> [String] {
             change.networks.filter { bans[$0].contains { $0.endMs > timeMs && condition($0) } }
         }

@@ -25,7 +25,7 @@ final class AgreedCertificates: Component {
         // A reload may change the gossip keys, which decrypt the documents.
         case .started, .core(.documentsChanged), .configurationChanged(.file):
             credentials = view.configuration.dnsCredentialsDigest
-            let documents = view.core.table.documents.published
+            let documents = view.table.documents.published
             if !documents.isEmpty || view.configuration.acme.dns != nil { System.forbidCoreDumps() }
             decoder.update(documents, gossipKeys: view.documentKeys)
             publish()
@@ -71,7 +71,7 @@ final class AgreedCertificates: Component {
         let duty = CertificateOrders.Duty(
             leads: view.maintainsDocuments, sites: view.configuration.orderedSites, acme: view.configuration.acme,
             challengeTypes: view.configuration.challengeTypes)
-        scout.order(duty, view.core.table.documents.published, gossipKeys: view.documentKeys)
+        scout.order(duty, view.table.documents.published, gossipKeys: view.documentKeys)
     }
 }
 

@@ -44,7 +44,7 @@ final class ContainerReports: Component {
         case .request(.forgetContainers(let name, let hasConsent), let ticket):
             enqueue(.forget(name, hasConsent: hasConsent), ticket)
         case .core(.serverChanged(let id)) where id.backend.hasPrefix(Inventory.backendPrefix):
-            if view.core.table[id]?.health == .down { nextSweep = view.now }
+            if view.table[id]?.health == .down { nextSweep = view.now }
         case .configurationChanged(.file): nextSweep = view.now
         case .secondElapsed:
             if view.configuration.docker != nil { configuredAt = view.now }
@@ -81,7 +81,7 @@ final class ContainerReports: Component {
     private func startNext(_ view: NodeView) {
         guard let (work, ticket) = sweep(view).map({ ($0, nil) }) ?? queue.dequeue() else { return }
         var job = InventoryJob(
-            view.configuration, view.core.table.documents.published, keys: view.documentKeys, known: view.containers)
+            view.configuration, view.table.documents.published, keys: view.documentKeys, known: view.containers)
         (job.me, job.leader, job.leads, job.wallMs) = (view.me, view.leader, view.maintainsDocuments, view.wallMs)
         job.stamps = heard.mapValues(\.stamp)
         job.outdated = view.support(for: WireVersion.containers).older.filter(view.isAlive).map(view.name)
@@ -101,7 +101,7 @@ final class ContainerReports: Component {
         nextSweep = view.now.advanced(by: Limit.sweepInterval)
         let list = view.servers.list
         // Containers with random names would fill the server table.
-        let unused = view.core.table.records.filter {
+        let unused = view.table.records.filter {
             $0.id.backend.hasPrefix(Inventory.backendPrefix) && $0.address == nil && list.position(of: $0.id) == nil
         }
         if !unused.isEmpty { feed(.locate(unused.map { LocatedServer($0.id, address: nil) })) }

@@ -8,20 +8,16 @@ import NodeStatus
 import NodeSupport
 
 final class Containers: Component {
-    /// How long a node with a quorum waits for the end of its own log, which a new leader may have replaced.
-    private static let replayTimeout = Duration.seconds(5)
     private static let eventsMax = 10
 
     private let task: BackgroundTask<(inventory: Inventory, isNew: Bool)>
     @Output private var inventory: Inventory
-    /// The node starts with the containers in its whole log, and ignores the older states that it replays.
-    private var replayEnd: UInt64
     private var isStale = false
     private var served: Set<String>
 
     init(_ start: NodeStart, _ drivers: Drivers, _ output: Output<Inventory>) {
         (task, _inventory) = (BackgroundTask("containers", on: drivers.tasks), output)
-        (replayEnd, served) = (drivers.storage.recovered.entries.last?.index ?? 0, Self.served(in: start.configuration))
+        served = Self.served(in: start.configuration)
         super.init()
         inventory = start.inventory
     }
@@ -38,9 +34,7 @@ final class Containers: Component {
                 if isNew { announce(.containersChanged) }
             }
             guard isStale else { return }
-            if view.uptime > Self.replayTimeout, view.leader != nil { replayEnd = 0 }
-            guard view.core.appliedIndex >= replayEnd else { return }
-            isStale = !task.start { [inventory, documents = view.core.table.documents, keys = view.documentKeys] in
+            isStale = !task.start { [inventory, documents = view.table.documents, keys = view.documentKeys] in
                 let fresh = Inventory(documents.published, Vault(gossipKeys: keys), former: inventory)
                 return (fresh, !fresh.hasSameDocuments(as: inventory))
             }

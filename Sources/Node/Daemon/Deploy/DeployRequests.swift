@@ -31,7 +31,7 @@ final class DeployRequests: Component {
     }
 
     private func serve(_ request: DeployRequest, _ ticket: AdminTicket, _ view: NodeView) {
-        let (name, last) = (request.backend, view.core.table.deploys[request.backend])
+        let (name, last) = (request.backend, view.table.deploys[request.backend])
         if let scope = ticket.scope {
             guard scope.backends.contains(name) else {
                 return respond(ticket, 403, "token \(scope.name) may deploy only \(scope.backends.listed(atMost: 10))")
@@ -193,7 +193,7 @@ final class DeployRequests: Component {
             writer.field("ok", true)
             writer.field("text", status?.summary ?? "backend \(backend) has no deploy")
             status?.write(to: &writer)
-            writer.field("warning", view.core.table.deploys[backend].flatMap { warning(about: $0, view) })
+            writer.field("warning", view.table.deploys[backend].flatMap { warning(about: $0, view) })
             writer.field("alreadyUndone", isAlreadyUndone)
             writer.array("notes") { writer in for note in endingStates(in: backend, view) { writer.element(note) } }
             writer.array("inUse") { writer in
@@ -210,7 +210,7 @@ final class DeployRequests: Component {
 
     /// The `maint` and `drain` of the servers that the running deploy replaces.
     private func endingStates(in backend: String, _ view: NodeView) -> [String] {
-        guard let deploy = view.core.table.deploys[backend], deploy.isRunning, deploy.progress.phase != .returning
+        guard let deploy = view.table.deploys[backend], deploy.isRunning, deploy.progress.phase != .returning
         else { return [] }
         let old = Set(deploy.plan.ids(.old))
         return view.servers.site.servers(of: backend).filter { $0.operatorState != .ready && old.contains($0.id) }

@@ -38,7 +38,7 @@ final class Deploys: Component {
     override func step(_ event: NodeEvent, _ view: NodeView) {
         switch event {
         case .tick:
-            if assign(view.core.table.deploys.digest, to: &digest) { adoptDeploys(view) }
+            if assign(view.table.deploys.digest, to: &digest) { adoptDeploys(view) }
             if !running.isEmpty, view.now >= reviewAt { review(view) }
         case .decided(.deploy(let backend, nil), _): proposed.remove(backend)
         default: break
@@ -52,7 +52,7 @@ final class Deploys: Component {
     }
 
     override func addFacts(to situation: inout Situation, _ view: NodeView) {
-        for deploy in view.core.table.deploys.all where deploy.isRunning || deploy.plan.origin == .file {
+        for deploy in view.table.deploys.all where deploy.isRunning || deploy.plan.origin == .file {
             let late = running[deploy.plan.backend].flatMap {
                 $0.machine.since.duration(to: view.now) > .seconds(10) ? $0 : nil
             }
@@ -61,7 +61,7 @@ final class Deploys: Component {
     }
 
     private func adoptDeploys(_ view: NodeView) {
-        let (before, deploys) = (exchange(&running, with: [:]), view.core.table.deploys.all.filter(\.isRunning))
+        let (before, deploys) = (exchange(&running, with: [:]), view.table.deploys.all.filter(\.isRunning))
         for deploy in deploys {
             let kept = before[deploy.plan.backend].flatMap { $0.machine.deploy.revision == deploy.revision ? $0 : nil }
             running[deploy.plan.backend] = kept ?? RunningDeploy(machine: DeployMachine(deploy, now: view.now))
@@ -118,7 +118,7 @@ final class Deploys: Component {
         let id = ServerID(backend: deploy.plan.backend, server: member.name)
         guard let position = view.servers.list.position(of: id) else { return .disabled("\(id) is not in use") }
         let server = view.servers.list.backends[position.backend][position.number]
-        if let admin = view.core.table[id]?.admin, admin != .ready {
+        if let admin = view.table[id]?.admin, admin != .ready {
             return .disabled("\(id) is set to \(admin.rawValue)")
         }
         if let machine = server.evacuatedWith { return .disabled("\(id) is evacuated with \(machine)") }
@@ -159,7 +159,7 @@ extension Component {
     /// - Returns: false if the plan is too large to be stored.
     func propose(_ plan: Deploy.Plan, for ticket: AdminTicket?, _ view: NodeView) -> Bool {
         let commands = DeployChange.begin(
-            plan, after: view.core.table.deploys[plan.backend], by: view.me, atMs: view.wallMs)
+            plan, after: view.table.deploys[plan.backend], by: view.me, atMs: view.wallMs)
         for command in commands ?? [] {
             announce(.propose(command, command == commands?.last ? .deploy(backend: plan.backend, ticket) : .nobody))
         }
@@ -175,7 +175,7 @@ extension Component {
 
 extension NodeView {
     func deployPlanner(_ backend: Int) -> DeployPlanner {
-        DeployPlanner(configuration.located(by: names), backend: backend, servers.list, core.table)
+        DeployPlanner(configuration.located(by: names), backend: backend, servers.list, table)
     }
 
     /// nil if the deploy has ended, or if this node has yet to observe its latest step.
@@ -184,7 +184,7 @@ extension NodeView {
     }
 
     func deployStatus(of backend: String) -> DeployStatus? {
-        core.table.deploys[backend].map { deploy in
+        table.deploys[backend].map { deploy in
             let detail = running(deploy).map {
                 hasQuorum ? $0.machine.detail($0.seen, now: now) : "paused without a quorum"
             }

@@ -70,7 +70,7 @@ final class EvacuationRequests: Component {
         case .decided(.request(let ticket), let outcome):
             calls = calls.compactMap { $0.ticket == ticket ? resume($0, after: outcome, view) : $0 }
         case .core(.tableChanged):
-            rechecks = rechecks.filter { grant, _ in view.core.table.evacuations.records.contains { $0.grant == grant }
+            rechecks = rechecks.filter { grant, _ in view.table.evacuations.records.contains { $0.grant == grant }
             }
         case .tick where !calls.isEmpty && view.now >= reviewAt:
             reviewAt = view.now.advanced(by: Self.interval)
@@ -82,7 +82,7 @@ final class EvacuationRequests: Component {
     /// The machine's record, or a new one. Responds if the machine is unknown or outside the token's scope.
     private func find(_ machine: String, _ ticket: AdminTicket, _ view: NodeView) -> Evacuation? {
         let fresh = view.servers.list.machines.evacuation(of: machine)
-        let table = view.core.table.evacuations
+        let table = view.table.evacuations
         let agreed = table[machine] ?? table.records.first { !$0.address.isEmpty && $0.address == fresh.address }
         let record = agreed ?? fresh
         let (contents, address) = (MachineContents(record, view), SocketAddress(address: record.address, port: 0))
@@ -107,7 +107,7 @@ final class EvacuationRequests: Component {
     }
 
     private func restore(_ record: Evacuation, _ ticket: AdminTicket, _ view: NodeView) {
-        let (machine, table) = (record.machine, view.core.table.evacuations)
+        let (machine, table) = (record.machine, view.table.evacuations)
         guard view.hasQuorum else { return respond(ticket, 503, lackOfQuorum(view)) }
         let contents = MachineContents(record, view)
         let hosts = contents.hosts
@@ -139,10 +139,10 @@ final class EvacuationRequests: Component {
     private func review(_ before: Call, _ view: NodeView) -> Call? {
         var call = before
         let name = call.record.machine
-        call.record = view.core.table.evacuations[name] ?? view.servers.list.machines.evacuation(of: name)
+        call.record = view.table.evacuations[name] ?? view.servers.list.machines.evacuation(of: name)
         let age = call.arrivedAt.duration(to: view.now)
         let isDue = age >= max(Self.holdTime, min(view.configuration.gossip.heartbeat * 6, .seconds(8)))
-        let hasAppliedGrant = call.request.grant.map { view.core.appliedIndex >= $0 } ?? true
+        let hasAppliedGrant = call.request.grant.map { view.core.indexInUse >= $0 } ?? true
         guard view.hasQuorum, hasAppliedGrant else {
             if isDue {
                 respond(call.ticket, 503, view.hasQuorum ? "\(view.node.id) is catching up" : lackOfQuorum(view))
@@ -173,7 +173,7 @@ final class EvacuationRequests: Component {
             return finish(call, .safe, "\(call.record.machine) can be evacuated now\(effect)")
         }
         call.phase = .granting
-        return propose(.grant(record(for: call, machine, view), basis: view.core.table.evacuationBasis), for: call)
+        return propose(.grant(record(for: call, machine, view), basis: view.table.evacuationBasis), for: call)
     }
 
     /// Why a grant has to wait although the cluster could do without the machine.
@@ -183,7 +183,7 @@ final class EvacuationRequests: Component {
         if let member = machine.nodes.first(where: { view.isAlive($0) && view.metrics(of: $0) == nil }) {
             return "\(view.name(member)) has sent no metrics yet"
         }
-        for other in view.core.table.evacuations.records {
+        for other in view.table.evacuations.records {
             guard let refusal = other.refusal(of: call.ticket.scope?.name ?? ""),
                 !machine.hosts.isDisjoint(with: view.servers.list.machines.hosts(of: other))
             else { continue }
@@ -208,7 +208,7 @@ final class EvacuationRequests: Component {
     ) -> Call? {
         var call = before
         let name = call.record.machine
-        guard let record = view.core.table.evacuations[name], record.firstGrant <= grant else {
+        guard let record = view.table.evacuations[name], record.firstGrant <= grant else {
             return finish(call, .restored, "\(name) was restored meanwhile, and must not go down")
         }
         let hazards = EvacuationSafety(view).hazards(

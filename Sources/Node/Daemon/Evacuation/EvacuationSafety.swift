@@ -64,7 +64,7 @@ struct EvacuationSafety {
     /// A change in progress that could make `hazards` wrong by the time the machine is down.
     func change(affecting machine: MachineContents) -> String? {
         if view.roster.isChanging { return "the cluster's members are changing" }
-        if let server = machine.servers.first(where: { view.core.table.deploys[$0.id.backend]?.isRunning == true }) {
+        if let server = machine.servers.first(where: { view.table.deploys[$0.id.backend]?.isRunning == true }) {
             return "a deploy of \(server.id.backend) is in progress"
         }
         if view.changeView.pending != nil || view.changeView.unconfirmed != nil || !view.servers.held.byBackend.isEmpty
@@ -106,7 +106,7 @@ struct EvacuationSafety {
     private func absence(of member: MemberID, isPresent: Bool) -> String? {
         let id = view.name(member)
         if let machine = view.host(of: member).flatMap({ view.servers.list.evacuatedHosts[$0] }) {
-            let note = view.core.table.evacuations[machine]?.note ?? ""
+            let note = view.table.evacuations[machine]?.note ?? ""
             return "\(id) is out" + (machine == id ? "" : " with \(machine)") + (note.isEmpty ? "" : " for `\(note)`")
                 + (isPresent ? "" : " and unreachable")
         }
@@ -138,7 +138,7 @@ struct EvacuationSafety {
     ) -> String? {
         let backend = view.configuration.backends[index]
         let list = view.servers.list
-        if let selected = view.core.table.selections[backend.name], let address = SocketAddress(selected.address),
+        if let selected = view.table.selections[backend.name], let address = SocketAddress(selected.address),
             hosts.contains(address.at(0))
         {
             // With another usable server, the evacuation itself would move the writers.
@@ -163,7 +163,7 @@ struct EvacuationSafety {
         let evacuated = Set(others.compactMap(\.evacuatedWith)).sorted()
         let losesServer = regular.contains { hosts.contains($0.address.at(0)) && $0.health != .down }
         let keepsServer = others.contains { $0.isUsable && doubt($0) == nil }
-        let keepsSelection = view.core.table.selections[name] != nil
+        let keepsSelection = view.table.selections[name] != nil
         guard losesServer, !keepsServer, !keepsSelection, !evacuated.isEmpty else { return nil }
         return
             "\(name) would have only backup servers (wait for the return of \(evacuated.listed(atMost: 3)), or pass `--accept \(name)`)"

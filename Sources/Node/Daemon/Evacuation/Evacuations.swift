@@ -35,19 +35,19 @@ final class Evacuations: Component {
     override func deadline(now: Instant) -> Instant? { timers.isEmpty ? nil : reviewAt }
 
     override func step(_ event: NodeEvent, _ view: NodeView) {
-        guard !timers.isEmpty || !view.core.table.evacuations.isEmpty else { return }
+        guard !timers.isEmpty || !view.table.evacuations.isEmpty else { return }
         switch event {
         case .serversPublished(isRebuilt: true): adopt(view)
         case .tick where view.now >= reviewAt:
             reviewAt = view.now.advanced(by: Self.interval)
-            for record in view.core.table.evacuations.records { review(record, view) }
+            for record in view.table.evacuations.records { review(record, view) }
         default: break
         }
     }
 
     /// Tells the core and the drain what is on the machines.
     private func adopt(_ view: NodeView) {
-        let records = view.core.table.evacuations.records
+        let records = view.table.evacuations.records
         let machines = records.map { MachineContents($0, view) }
         let before = exchange(&timers, with: [:])
         for record in records { timers[record.grant] = before[record.grant] ?? Timers(grantedAt: view.now) }
@@ -116,7 +116,7 @@ final class Evacuations: Component {
             !view.kernel.report.own.isSending
         else { return false }
         guard view.turnsClientsAway else { return true }
-        return view.core.table.evacuations.records.allSatisfy { record in
+        return view.table.evacuations.records.allSatisfy { record in
             let age = timers[record.grant]?.grantedAt.duration(to: view.now) ?? .zero
             return record.phase != .draining || age >= Self.probeTime && dataPlane.connections == 0
         }
@@ -155,7 +155,7 @@ final class Evacuations: Component {
 
     override func addMetrics(to row: inout NodeRow, _ view: NodeView) {
         (row[.machineBoot], row[.isStopping]) = (machineBoot, view.move.exit == nil ? 0 : 1)
-        row[.vacatedIndex] = hasVacated(view) ? view.core.appliedIndex : 0
+        row[.vacatedIndex] = hasVacated(view) ? view.core.indexInUse : 0
     }
 
     override func addFacts(to situation: inout Situation, _ view: NodeView) {
@@ -168,7 +168,7 @@ final class Evacuations: Component {
     }
 
     private func reports(_ view: NodeView) -> [StatusReport.EvacuatedMachine] {
-        view.core.table.evacuations.records.map { record in
+        view.table.evacuations.records.map { record in
             let machine = MachineContents(record, view)
             var report = StatusReport.EvacuatedMachine(record, wallMs: view.wallMs)
             report.nodes = machine.nodes.map(view.name)

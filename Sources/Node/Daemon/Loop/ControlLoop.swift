@@ -29,7 +29,7 @@ final class ControlLoop {
 
     /// - Parameter wrap: lets a test observe or break components.
     init(_ start: NodeStart, _ drivers: Drivers, wrap: (Component) -> Component = { $0 }) {
-        let outputs = Outputs(servers: SiteServers(start.configuration, ServerInputs(table: start.core.table)))
+        let outputs = Outputs(servers: SiteServers(start.configuration, ServerInputs(table: start.core.tableInUse)))
         (self.drivers, gossip, nextSecond, knownBoot) = (drivers, start.gossip, start.now, drivers.storage.formerBoot)
         stallGapNs = UInt64((start.core.configuration.timing.summary + Member.stallMin).nanoseconds)
         view = NodeView(start, outputs, drivers)

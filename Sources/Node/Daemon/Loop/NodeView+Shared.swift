@@ -26,8 +26,8 @@ extension NodeView {
     /// This node leads a cluster that supports documents, and has applied all earlier writes.
     var maintainsDocuments: Bool { core.hasAppliedOwnTerm && hasQuorum && core.wireVersion >= WireVersion.documents }
 
-    /// A live peer has applied entries that this node lacks.
-    var isBehindPeers: Bool { peers.contains { $0.isAlive && ($0.applied ?? 0) > core.appliedIndex } }
+    /// A live peer has applied entries that this node doesn't use yet.
+    var isBehindPeers: Bool { peers.contains { $0.isAlive && ($0.applied ?? 0) > core.indexInUse } }
 
     var possibleOwners: [MemberID] { members.filter { isAlive($0) && !isWitness($0) } }
 
@@ -51,7 +51,7 @@ extension NodeView {
 
     /// The machine with this address is expected to be down, so that is no problem.
     func isInMaintenance(_ host: SocketAddress?) -> Bool {
-        let record = host.flatMap { servers.list.evacuatedHosts[$0] }.flatMap { core.table.evacuations[$0] }
+        let record = host.flatMap { servers.list.evacuatedHosts[$0] }.flatMap { table.evacuations[$0] }
         return record.map { !StatusReport.EvacuatedMachine($0, wallMs: wallMs).isOverdue } ?? false
     }
 

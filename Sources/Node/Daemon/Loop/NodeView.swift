@@ -120,8 +120,10 @@ struct NodeView {
     var leader: MemberID? { core.knownLeader(now: now) }
     var leads: Bool { core.role == .leader }
     var hasQuorum: Bool { core.hasQuorum(now: now) }
-    /// This node has a quorum, and has applied all that it had stored before its start.
-    var hasCaughtUp: Bool { hasQuorum && !core.isBehindStoredLog }
+    /// This node has a quorum, and `table` is the cluster's current state.
+    var hasCaughtUp: Bool { hasQuorum && !core.isCatchingUp }
+    /// The agreed state to act on. Unlike `core.table`, it skips the past states of a log that the node replays.
+    var table: BackendTable { core.tableInUse }
     /// The VIP's owner.
     var owner: MemberID? { core.owner(now: now) }
     var isOwnedElsewhere: Bool { owner.map { $0 != me } ?? false }

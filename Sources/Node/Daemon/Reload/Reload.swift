@@ -135,7 +135,7 @@ final class Reload: Component {
             // Without a quorum, the servers' health is unknown and a manual edit is the only way.
             let servers =
                 view.hasQuorum
-                ? ConfigurationLoader.AgreedServers(table: view.core.table, names: view.names, log: view.revisions.log)
+                ? ConfigurationLoader.AgreedServers(table: view.table, names: view.names, log: view.revisions.log)
                 : nil
             let purpose = certificates.beginReload(requests: state.requested)
             let isStarted = task.start { [keyring, file = view.file] in

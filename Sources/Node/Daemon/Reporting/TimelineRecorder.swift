@@ -9,23 +9,15 @@ import NodeStorage
 import NodeSupport
 
 final class TimelineRecorder: Component {
-    /// How long a follower may take to apply the entries that it has missed.
-    private static let catchUpTime = Duration.seconds(2)
-
     /// A step takes time for each backend that has failures.
     private let watching: BackgroundTask<(OutageWatch, [Journal.Record])>
     /// nil during a step.
     private var outages: OutageWatch?
-    /// When this node last had no leader to get entries from, or had yet to be synced.
-    private var outOfSyncAt: Instant
-    /// The end of the log at the last election. A leader has made the later entries itself.
-    private var inheritedIndex: UInt64 = 0
     private var fileHash: String
     private var lastRevision = 0
 
     init(_ start: NodeStart, _ drivers: Drivers) {
         watching = BackgroundTask("outages", on: drivers.tasks)
-        outOfSyncAt = start.now
         outages = OutageWatch(node: start.configuration.nodes[start.me.index].id)
         fileHash = start.configuration.source.hash
     }
@@ -40,12 +32,11 @@ final class TimelineRecorder: Component {
             for event in outages?.finish() ?? [] { keep(event, isUrgent: true) }
         case .problemsFound(let findings): watchOutages(findings, view)
         case .tick:
-            if view.leader == nil || !view.hasQuorum || view.core.isRecovering { outOfSyncAt = view.now }
             guard let (watch, records) = watching.take() else { return }
             outages = watch
             if !records.isEmpty { announce(.keep(.events, records, isUrgent: false)) }
         case .reloadFinished(problem: nil, let changes): recordReload(changes, view)
-        case .secondElapsed: recordRevisions(view)
+        case .secondElapsed where view.hasCaughtUp: recordRevisions(view)
         default: break
         }
     }
@@ -65,11 +56,6 @@ final class TimelineRecorder: Component {
 
     /// All nodes apply an entry of the cluster's log, some much later. The key lets the earliest record win.
     private func recordAgreed(_ note: LogEvent, _ view: NodeView) {
-        if note.kind == .leaderElected { inheritedIndex = view.core.lastIndex }
-        // Most entries have no time, and those that a new node catches up on may be months old.
-        let isOwn = view.leads && note.entry ?? .max > inheritedIndex
-        let isCatchingUp = !isOwn && outOfSyncAt.duration(to: view.now) < Self.catchUpTime
-        guard note.atMs > 0 || !isCatchingUp else { return }
         let kind = EventKind(note.kind)
         var event = view.event(kind, note.text, atMs: note.atMs > 0 ? note.atMs : nil)
         event.backend = note.subject?.backendName ?? ""

@@ -67,7 +67,7 @@ final class Examinations: Component {
         case .resolve(_, let next) where scoutUser != query.sender:
             if isLate { run(query, with: nil, next) } else { waits.append(wait) }
         case .resolve(let names, let next) where isLate || names.allSatisfy({ view.names[$0] != nil }):
-            run(query, with: (view.names, view.core.table), next)
+            run(query, with: (view.names, view.table), next)
         case .check(let servers, let machine, let next) where isLate || areChecked(servers.map(\.id) + machine.ids):
             run(query, with: scout.views, next)
             releaseScout(query)

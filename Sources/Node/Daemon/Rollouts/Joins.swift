@@ -63,7 +63,7 @@ final class Joins: Component {
 
     private func server(_ view: NodeView) -> JoinServer {
         JoinServer(
-            view.snapshot(inspectors), view.core.table.documents[Admissions.document],
+            view.snapshot(inspectors), view.table.documents[Admissions.document],
             waiting: newcomers.present(now: view.now))
     }
 

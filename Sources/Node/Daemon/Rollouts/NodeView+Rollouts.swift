@@ -23,7 +23,7 @@ extension NodeView {
     var changeView: ChangeView {
         var view = ChangeView()
         (view.node, view.boot, view.peers) = (node.id, boot, peerEndpoints)
-        (view.hasQuorum, view.leads, view.owner) = (hasQuorum, leads, owner.map(name))
+        (view.hasQuorum, view.leads, view.owner) = (hasCaughtUp, leads, owner.map(name))
         (view.log, view.version, view.undoneAlone) = (revisions.log, revisions.version, revisions.follower.undoneAlone)
         view.older = members.filter { $0 != me && (metrics(of: $0)?[.version] ?? .max) < Version.number }.map(name)
         view.unready = support(for: WireVersion.documents).lacking.filter { $0 != me }.map(name)
@@ -38,13 +38,14 @@ extension NodeView {
 
     func snapshot(_ inspectors: Inspectors) -> NodeSnapshot {
         var node = NodeSnapshot(configuration, me: me, inspectors)
-        (node.peers, node.log, node.hasQuorum) = (peerEndpoints, revisions.log, hasQuorum)
+        (node.peers, node.log, node.hasQuorum) = (peerEndpoints, revisions.log, hasCaughtUp)
+        node.lastMissed = revisions.lastMissed
         (node.ports, node.documentKeys, node.wallMs) = (addresses.ports, documentKeys, wallMs)
         node.uptime = uptime
         node.failedRequests = failedRequests.journal
         node.nodesWithoutSelections = support(for: WireVersion.selections).lacking.map(name)
         node.nodesWithoutOverrides = support(for: WireVersion.overrides).lacking.map(name)
-        node.agreed = servers.forced?.table ?? core.table
+        node.agreed = servers.forced?.table ?? table
         node.addedCertificates = certificates.addedNames
         node.holdsBackCertificates = reload.holdsBackCertificates
         return node

@@ -46,7 +46,7 @@ final class Queries: Component {
         case .attempt: reply(.content([]))
         case .progress: reply(.progress(view.revisions.follower.progress(running: view.configuration.source.hash)))
         case .standing:
-            reply(.standing(.init(problem: view.unready ?? "", version: Version.text, index: view.core.appliedIndex)))
+            reply(.standing(.init(problem: view.unready ?? "", version: Version.text, index: view.core.indexInUse)))
         case .restart:
             restartAt = view.now.advanced(by: Self.restartDelay)
             reply(.content([]))

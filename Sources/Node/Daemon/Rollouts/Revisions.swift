@@ -3,7 +3,7 @@
 //
 //   idle ── an input changed ──▶ following ──▶ idle
 //                                 ▲   ├── it has written files ──▶ reloading ──▶ idle
-//                                 └───┴── it has no record ──▶ asking the peers
+//                                 └───┴── it has missed the revision ──▶ asking the peers
 
 import Gossip
 import NodeRollout
@@ -15,6 +15,8 @@ struct RevisionState {
     var log: RevisionLog? = RevisionLog()
     /// Grows with every write of the log.
     var version: UInt64 = 0
+    /// The last revision when this node last caught up with the cluster; nil: it hasn't yet.
+    var lastMissed: Int?
     var follower = RevisionFollower.Status()
     /// This node has nothing left to do for the last revision, so its file isn't about to be replaced.
     var isSettled = false
@@ -44,8 +46,10 @@ final class Revisions: Component {
     private var input = RevisionFollower.Input()
     /// The node as the current pass sees it.
     private var snapshot: NodeSnapshot?
-    private var hadQuorum = false
+    private var hadCaughtUp = false
     private var needsPass = false
+    /// By then, a node that has caught up has heard all running peers.
+    private var hearsPeersAt = Instant(nanoseconds: 0)
 
     init(_ drivers: Drivers, _ output: Output<RevisionState>) {
         (inspectors, task) = (drivers.inspectors, BackgroundTask("revisions", on: drivers.tasks))
@@ -65,11 +69,14 @@ final class Revisions: Component {
             readLog(view)
             beginPass(prunes: false, view)
         case .core(.documentsChanged), .configurationChanged(.file): readLog(view)
-        case .secondElapsed: if view.hasQuorum != hadQuorum { needsPass = true }
+        case .core(.caughtUp):
+            state.lastMissed = state.log?.last?.number ?? 0
+            hearsPeersAt = view.now.advanced(by: view.core.configuration.timing.summary * 3)
+            state.isSettled = false
+            needsPass = true
         case .revisionExpired(let number): (input.expiredRevision, needsPass) = (number, true)
-        case .query(let query):
-            guard case .examine = query.request, query.node == view.node.id, input.examinedAfter == nil else { return }
-            (input.examinedAfter, needsPass) = (state.log?.last?.number ?? 0, true)
+        // An examination stores content, so the next pass removes what earlier ones have left.
+        case .query(let query): if case .examine = query.request, query.node == view.node.id { needsPass = true }
         case .answer(let query, let result):
             guard query.sender == .follower, case .asking(let awaited) = phase else { return }
             if case .success(.progress(let progress)) = result { input.peerProgress?.append(progress) }
@@ -94,7 +101,7 @@ final class Revisions: Component {
     }
 
     private func readLog(_ view: NodeView) {
-        let document = view.core.table.documents[RevisionLog.document]
+        let document = view.table.documents[RevisionLog.document]
         let version = document?.revision ?? 0
         guard version != state.version || view.documentKeys != keys else { return }
         keys = view.documentKeys
@@ -108,18 +115,18 @@ final class Revisions: Component {
     }
 
     private func tick(_ view: NodeView) {
+        if view.hasCaughtUp != hadCaughtUp { needsPass = true }
         if let (follower, next) = task.take() { resume(follower, next, view) }
         switch phase {
         case .reloading(_, let until) where view.now >= until: finishReload("the file wasn't read in time", view)
         case .idle(let until, let hasFailed) where needsPass || view.now >= until:
-            // Right after its start a node hasn't replayed the log, so it doesn't know which content is in use.
-            beginPass(prunes: !hasFailed && (!needsPass || input.examinedAfter != nil), view)
+            beginPass(prunes: !hasFailed, view)
         default: break
         }
     }
 
     private func beginPass(prunes: Bool, _ view: NodeView) {
-        (snapshot, hadQuorum, needsPass) = (view.snapshot(inspectors), view.hasQuorum, false)
+        (snapshot, hadCaughtUp, needsPass) = (view.snapshot(inspectors), view.hasCaughtUp, false)
         (input.prunes, input.reloadProblem, input.peerProgress) = (prunes, view.reload.problem, nil)
         input.refusedText = view.reload.refusedText
         reconcile(view)
@@ -144,6 +151,7 @@ final class Revisions: Component {
         case .reload(let revision):
             phase = .reloading(revision: revision, until: view.now.advanced(by: Self.reloadTimeout))
             announce(.reloadFile)
+        case .ask where view.now < hearsPeersAt: endPass(hasFailed: true, view)
         case .ask(let peers):
             (phase, input.peerProgress) = (.asking(awaited: peers.count), [])
             for peer in peers { announce(.query(Query(request: .progress, node: peer, sender: .follower))) }
@@ -160,7 +168,7 @@ final class Revisions: Component {
         phase = .idle(
             until: view.now.advanced(by: hasFailed ? Self.retryPause : Self.pruneInterval), hasFailed: hasFailed)
         if let follower { state.follower = follower.status }
-        state.isSettled = !hasFailed && !needsPass
+        state.isSettled = !hasFailed && !needsPass && hadCaughtUp
         // After a reload, the snapshot may be the last owner of a large configuration.
         if let node = snapshot.take(), needsPass { announce(.discard(node)) }
     }

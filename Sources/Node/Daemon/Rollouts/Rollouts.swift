@@ -144,7 +144,7 @@ final class Rollouts: Component {
             order.isAtOnce || samples.count == findings.count
         else { return }
         sampling[id] = nil
-        startJob(effect, of: id, view) { [table = view.core.table] node in
+        startJob(effect, of: id, view) { [table = view.table] node in
             let revision = try node.draft(order, proposal, findings, log)
             let plan = revision == nil || order.isAtOnce ? nil : try node.plan(proposal, findings, samples, table)
             return .event(.drafted(.success(ChangeDraft(revision: revision, plan: plan))))

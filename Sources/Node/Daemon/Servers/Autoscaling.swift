@@ -22,13 +22,13 @@ final class Autoscaling: Component {
                 continue
             }
             decision.record(load, rules, now: view.now)
-            let (current, serving) = (view.core.table.scaling(of: backend.name)?.desired, serving(index, view))
+            let (current, serving) = (view.table.scaling(of: backend.name)?.desired, serving(index, view))
             guard let (count, reason) = decision.decide(current: current, serving: serving, rules, now: view.now),
                 view.leads
             else { continue }
             feed(.scale(backend: backend.name, Scaling(desired: count, reason: reason, atMs: view.wallMs)))
         }
-        for record in view.core.table.scalings where view.leads && decisions[record.backend] == nil {
+        for record in view.table.scalings where view.leads && decisions[record.backend] == nil {
             feed(.scale(backend: record.backend, nil))
         }
     }
@@ -44,7 +44,7 @@ final class Autoscaling: Component {
     override func addStatus(to report: inout StatusReport, _ view: NodeView) {
         for (index, backend) in scaledBackends(view) where index < report.backends.count {
             guard let rules = backend.autoscale else { continue }
-            let agreed = view.core.table.scaling(of: backend.name)
+            let agreed = view.table.scaling(of: backend.name)
             report.backends[index].autoscale = StatusReport.Autoscale(
                 min: rules.min, max: rules.max, perServer: rules.share.perServer, unit: rules.share.unit,
                 serving: serving(index, view), desired: agreed?.desired, reason: agreed?.reason ?? "",

@@ -33,7 +33,7 @@ final class FormerServers: Component {
         let mayRollBack = view.revisions.log?.last?.awaitsConfirmation == true
         guard view.maintainsDocuments, view.nodesWithOtherBackends.isEmpty, !mayRollBack else { return [] }
         let list = view.servers.list
-        return view.core.table.records
+        return view.table.records
             .filter { $0.origin == .file && !$0.hasOrders && list.position(of: $0.id) == nil }.map(\.id)
     }
 }

@@ -31,7 +31,7 @@ final class Names: Component {
         // Repeated until the log has the addresses.
         case .namesResolved, .secondElapsed:
             reportServersWithoutAddress(view)
-            if view.leads, hasNames || view.core.table.hasLocatedServers { proposeAddresses(view) }
+            if view.leads, hasNames || view.table.hasLocatedServers { proposeAddresses(view) }
         default: break
         }
     }
@@ -77,9 +77,9 @@ final class Names: Component {
     }
 
     private func proposeAddresses(_ view: NodeView) {
-        let changed = view.configuration.relocations(by: answers, view.core.table)
+        let changed = view.configuration.relocations(by: answers, view.table)
         let rotated = turns.relocations(
-            of: view.configuration, by: answers, view.core.table, nowMs: view.now.nanoseconds / 1_000_000
+            of: view.configuration, by: answers, view.table, nowMs: view.now.nanoseconds / 1_000_000
         ) { scout.views[$0.description]?.verdict == .down }
         if !changed.isEmpty || !rotated.isEmpty { feed(.locate(changed + rotated)) }
     }

@@ -22,7 +22,7 @@ final class Overrides: Component {
     override func step(_ event: NodeEvent, _ view: NodeView) {
         switch event {
         case .core(.tableChanged), .configurationChanged(.file), .secondElapsed: needsReview = true
-        case .core(.serverChanged(let id)): if view.core.table[id]?.hasOverride == true { needsReview = true }
+        case .core(.serverChanged(let id)): if view.table[id]?.hasOverride == true { needsReview = true }
         case .decided(.overrides, let outcome):
             isProposing = false
             reviewAt = outcome == .done ? view.now : view.now.advanced(by: .seconds(1))
@@ -51,7 +51,7 @@ final class Overrides: Component {
     }
 
     private func nextCommands(_ view: NodeView) -> [Command] {
-        let table = view.core.table
+        let table = view.table
         guard !table.deploys.all.isEmpty || !table.overriddenBackends.isEmpty else {
             return table.commands(storing: [])
         }

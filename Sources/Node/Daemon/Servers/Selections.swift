@@ -39,7 +39,7 @@ final class Selections: Component {
     }
 
     private func renewLease(_ view: NodeView) {
-        if assign(view.core.table.selections.digest, to: &digest) || needsNumber {
+        if assign(view.table.selections.digest, to: &digest) || needsNumber {
             (number, isPending, needsNumber) = (number + 1, true, false)
         }
         let before = lease
@@ -49,12 +49,12 @@ final class Selections: Component {
 
     override func addFacts(to situation: inout Situation, _ view: NodeView) {
         for backend in backends {
-            guard let selected = view.core.table.selections[backend.name] else {
+            guard let selected = view.table.selections[backend.name] else {
                 let old = view.hasQuorum ? view.support(for: WireVersion.selections).lacking.map(view.name) : []
                 if !old.isEmpty { situation.facts.append(SelectionFact(backend: backend.name, .oldNodes(old))) }
                 continue
             }
-            let health = view.core.table[ServerID(backend: backend.name, server: selected.name)]?.health
+            let health = view.table[ServerID(backend: backend.name, server: selected.name)]?.health
             guard view.core.lacksDisks || view.core.isForced, !selected.isOpen || health != .up else { continue }
             situation.facts.append(SelectionFact(backend: backend.name, .cannotCommit))
         }

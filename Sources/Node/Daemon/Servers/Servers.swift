@@ -23,8 +23,6 @@ struct ServerState {
     var held = HeldServers()
     /// Replaces the agreed state while this node is forced to own the VIP.
     var forced: ForcedTable?
-    /// Replaces it from the start until the core applies its log.
-    var stored: StoredDrains?
     /// The workers have been sent every change.
     var isPublished = false
     var candidate: Candidate?
@@ -77,9 +75,7 @@ final class Servers: Component {
     override func deadline(now: Instant) -> Instant? { unpublished == .entries ? publishAt : nil }
 
     override func step(_ event: NodeEvent, _ view: NodeView) {
-        if let stored = state.stored, view.core.appliedIndex > stored.snapshotIndex { use(stored: nil, view) }
         switch event {
-        case .started: use(stored: StoredDrains(view.core), view)
         case .tick:
             if view.core.isForced != (state.forced != nil) { rebuild(view) }
             if state.candidate != nil, let servers = canaryTask.take() { adopt(servers) }
@@ -144,14 +140,6 @@ final class Servers: Component {
         noteChange(.list, of: backends + rebuilt)
     }
 
-    private func use(stored: StoredDrains?, _ view: NodeView) {
-        guard let backends = (stored ?? state.stored)?.backends.sorted() else { return }
-        state.stored = stored
-        let inputs = inputs(view)
-        let rebuilt = state.site.refresh(backends, of: view.configuration, inputs)
-        noteChange(.list, of: backends + rebuilt)
-    }
-
     /// Covers the whole site. That is needed only on a forced node.
     private func rebuild(_ view: NodeView) {
         state.forced =
@@ -181,7 +169,7 @@ final class Servers: Component {
 
     private func table(of site: SiteServers, _ held: inout HeldServers, _ view: NodeView) -> ServerTable {
         let table = held.complete(numbered(site.entries), of: site.list, answers: view.names)
-        return site.list.restrict(table, to: view.core.table.selections)
+        return site.list.restrict(table, to: view.table.selections)
     }
 
     private func publish(_ view: NodeView) {
@@ -302,7 +290,7 @@ final class Servers: Component {
     }
 
     private func table(of servers: Candidate.Servers, _ view: NodeView) -> ServerTable {
-        let entries = servers.current(beside: state.site, view.core.table) { backend in
+        let entries = servers.current(beside: state.site, view.table) { backend in
             max(rebuiltAt, changedAt[backend] ?? 0) > servers.revision
         }
         return numbered(entries)
@@ -349,7 +337,7 @@ final class Servers: Component {
 extension NodeView {
     func serverInputs(checks: Prober.Views) -> ServerInputs {
         ServerInputs(
-            table: servers.forced?.table ?? servers.stored?.table ?? core.table, names: names, checks: checks,
+            table: servers.forced?.table ?? table, names: names, checks: checks,
             revision: servers.revision)
     }
 }

@@ -44,8 +44,11 @@ final class VIPs: Component {
             update(view)
         case .tick:
             learnOwnership(view)
-            readLog(view)
-            propose(view)
+            // The list comes from the log itself, because a leader may own the VIPs before it has applied anything.
+            if !view.core.isCatchingUp || view.leads {
+                readLog(view)
+                propose(view)
+            }
             saving.take()
             if !saving.isPending, let write = owned.nextWrite() { saving.start(write) }
         default: break

@@ -5,6 +5,8 @@
 // that the revision gave it. For a revision without a record, the log tells which files it sent and which they
 // replaced. The admin token and the gossip key are never part of a plan, although revisions of older versions contain
 // them.
+//
+// A revision that the node has missed doesn't replace a file that was modified later, such as a renewed certificate.
 
 import Glibc
 import NodeConfiguration
@@ -16,8 +18,10 @@ struct FilePlan {
 
     /// The difference between the disk and the result of all steps.
     private(set) var net = FileChanges()
-    /// Files that a rollback doesn't restore, and why.
+    /// Files that aren't written or restored, and why.
     var warnings: [String] = []
+    /// Whether a revision's file is written if the node lacks it.
+    var createsFiles = true
 
     private let file: NodeFile
     private let text: [UInt8]
@@ -27,6 +31,8 @@ struct FilePlan {
     private let fetch: Fetch
     /// The changes of the revisions that `catchUp` has planned.
     private var planned: [Int: FileChanges] = [:]
+    /// The missed revision that is being planned.
+    private var missed: Revision?
 
     /// - Parameter text: the configuration that the node will use with the files.
     init(
@@ -39,24 +45,36 @@ struct FilePlan {
     }
 
     /// Plans the revisions after `taken`, in order.
+    /// - Parameter lastMissed: the revisions up to this one were agreed while the node was away.
     /// - Returns: the changes of each, by its number.
-    @discardableResult mutating func catchUp(after taken: Int) throws -> [Int: FileChanges] {
+    @discardableResult mutating func catchUp(after taken: Int, lastMissed: Int = 0) throws -> [Int: FileChanges] {
         // The log doesn't know that this node has left a revision by itself, so the later steps start from that
         // revision.
         if let left = record.left, let confirmed = log.confirmed(before: left) {
             replay(log.revisions.filter { $0.number > confirmed.number && $0.number <= left }.map { changes(by: $0) })
         }
+        defer { missed = nil }
         for revision in log.revisions where revision.number > taken {
-            let earlier = log.revisions.filter { $0.number < revision.number }
-            let step =
-                if revision.origin > 0 {
-                    undo(after: earlier.last { $0.textNumber == revision.origin }?.number ?? 0, before: revision.number)
-                } else {
-                    try put(revision.ownFiles, from: revision.node)
-                }
-            planned[revision.number] = step
+            missed = revision.number <= lastMissed ? revision : nil
+            do { planned[revision.number] = try plan(revision) } catch {
+                // All nodes that had the files of an old revision may have been replaced since.
+                guard record.taken == nil, revision != log.last else { throw error }
+                warnings.append("the files of revision \(revision.number) aren't written: \(error)")
+            }
         }
         return planned
+    }
+
+    private mutating func plan(_ revision: Revision) throws -> FileChanges {
+        guard revision.origin > 0 else { return try put(revision.ownFiles, from: revision.node) }
+        let target = log.revisions.last { $0.number < revision.number && $0.textNumber == revision.origin }
+        return undo(after: target?.number ?? 0, before: revision.number)
+    }
+
+    /// Whether the file on disk was modified after the missed revision that is being planned.
+    private func isNewer(_ path: String) -> Bool {
+        guard let missed, net.byPath[path] == nil else { return false }
+        return Disk.modifiedMs("\(file.folder)/\(path)") ?? 0 > missed.atMs
     }
 
     /// Plans to write the files with this hash. Existing files keep their modes.
@@ -64,6 +82,11 @@ struct FilePlan {
         var step = FileChanges()
         for var sent in try hash.map({ try fetch($0, node) }) ?? [] where !secrets.includes(sent, in: file.folder) {
             let present = try current(sent.path)
+            if present == nil, !createsFiles { continue }
+            if let missed, present?.bytes != sent.bytes, isNewer(sent.path) {
+                warnings.append("\(sent.path.printable) stays, because it was modified after revision \(missed.number)")
+                continue
+            }
             sent.mode = present?.mode ?? sent.mode
             step.append(sent.path, from: present, to: sent)
             net.append(sent.path, from: present, to: sent)
@@ -98,7 +121,7 @@ struct FilePlan {
         for (path, change) in steps.flatMap(\.byPath) where !secrets.includes("\(file.folder)/\(path)") {
             do {
                 let present = try current(path)
-                if present?.bytes == change.before?.bytes {
+                if present?.bytes == change.before?.bytes, !isNewer(path) {
                     step.append(path, from: present, to: change.after)
                     net.append(path, from: present, to: change.after)
                 } else if present?.bytes != change.after?.bytes {

@@ -3,6 +3,7 @@
 //   new revision in the log ──▶ fetch its content ──▶ record what will be written ──▶ write the files ──▶ reload
 //
 // A node takes each revision once, so a later manual edit stays until the next revision, and the status reports it.
+// A revision that the node has missed may be older than its files (`MissedRevision`, `FilePlan`).
 // After a crash, the node completes the recorded writes before it loads its configuration (`NodeFile.start`).
 //
 // Without a quorum, a node leaves an expired, unconfirmed revision by itself. It takes the revision again if it was
@@ -24,8 +25,6 @@ package struct RevisionFollower: Sendable {
         package var refusedText: String?
         /// The unconfirmed revision that this node has to undo alone.
         package var expiredRevision: Int?
-        /// The last revision when this process first examined a configuration. It takes all later revisions.
-        package var examinedAfter: Int?
         /// The responses to `Next.ask`.
         package var peerProgress: [Progress]?
         package var prunes = false
@@ -81,20 +80,18 @@ package struct RevisionFollower: Sendable {
         if node.log == nil { report("a later version of Triad wrote the cluster's revisions: upgrade this node") }
         guard let log = node.log, let last = log.last else { return .rest }
         do {
-            guard let isNew = try mustApply(last, node, input) else { return .ask(node.living.map(\.id)) }
-            if isNew, try isForReplacedMachine(last, node, input) {
-                try skip(last, node)
-                updateDrift(from: last, node)
-                report(nil)
-                return .rest
-            } else if isNew {
-                try apply(last, log, node)
-            } else if input.expiredRevision == last.number, last.awaitsConfirmation, record.left != last.number {
+            // Until the node has caught up, its log may be outdated or end with an uncommitted revision.
+            if node.hasQuorum, isDue(last) {
+                guard let keepsText = try keepsText(despite: last, log, node, input) else {
+                    return .ask(node.living.map(\.id))
+                }
+                guard try apply(last, keepsText: keepsText, log, node) else { return try skip(last, node) }
+            } else if input.expiredRevision == last.number, mustUndo(last, node) {
                 try undoAlone(last, log, node)
             } else if record.unfinished != nil {
                 try finishWriting(node, lastEdit: record.edited)
             } else {
-                updateDrift(from: last, node)
+                if record.taken == last.number { updateDrift(from: last, node) }
                 return try retryReload(last, node, refusal: input.reloadProblem, now: now)
             }
             return .reload(revision: last.number)
@@ -174,51 +171,66 @@ package struct RevisionFollower: Sendable {
         if fresh != record, (try? node.file.history.write(fresh)) != nil { record = fresh }
     }
 
-    /// - Returns: nil if that depends on the peers' progress.
-    private mutating func mustApply(_ last: Revision, _ node: NodeSnapshot, _ input: Input) throws -> Bool? {
-        if let taken = record.taken { return last.number > taken || record.left == last.number && last.isConfirmed }
-        if let known = input.examinedAfter, last.number > known { return true }
-        // This node is new or has lost its data directory. Operators may have returned to manual files since that
-        // revision.
-        if node.running != last.text {
-            guard let answers = node.living.isEmpty ? [] : input.peerProgress else { return nil }
-            if answers.contains(where: { $0.running == last.text }) { return true }
-            if answers.isEmpty, !node.peers.isEmpty {
-                throw ChangeError(description: "no other node says whether it is still in use")
-            }
-        }
-        try skip(last, node)
-        return false
+    private func isDue(_ last: Revision) -> Bool {
+        last.number > record.taken ?? 0 || record.left == last.number && last.isConfirmed
     }
 
-    /// Whether the revision lists this node at the address of the machine that it replaces. Peers may still use such a
-    /// revision, and a node that replays the log may take it for a new one.
-    private func isForReplacedMachine(_ revision: Revision, _ node: NodeSnapshot, _ input: Input) throws -> Bool {
-        let wasExamined = input.examinedAfter.map { revision.number > $0 } ?? false
-        let hasFirstFile = record.former == nil
-        guard hasFirstFile, !wasExamined else { return false }
-        func address(in text: [UInt8]) -> SocketAddress? {
-            let nodes = NodeList.nodes(in: (try? SavedText.decode(text)) ?? "")
-            return nodes.first { $0.id == node.id }.flatMap { SocketAddress(address: $0.address, port: 0) }
+    /// A node with restored data may only lack the confirmation, so it doesn't overwrite a later edit.
+    private func mustUndo(_ last: Revision, _ node: NodeSnapshot) -> Bool {
+        guard last.awaitsConfirmation, record.taken == last.number, record.left != last.number else { return false }
+        return node.lastMissed != nil || node.fileDigest() == last.text
+    }
+
+    /// Whether this node's configuration file is at least as recent as the revision.
+    /// - Returns: nil if that depends on the peers' progress.
+    private func keepsText(despite last: Revision, _ log: RevisionLog, _ node: NodeSnapshot, _ input: Input) throws
+        -> Bool?
+    {
+        let wasMissed = last.number <= node.lastMissed ?? .max && record.left != last.number
+        guard wasMissed, let own = try? node.file.read() else { return false }
+        let hash = History.hash(own.text)
+        if hash == last.text { return true }
+        guard let answers = node.living.isEmpty ? [] : input.peerProgress else { return nil }
+        let missed = MissedRevision(last, log, peers: answers)
+        if !missed.isKnownToPeers, answers.count < node.living.count {
+            throw ChangeError(description: "no other node says whether it is still in use")
         }
-        guard let listed = address(in: try node.content(revision.text, .text, from: revision.node)) else {
-            return false
-        }
-        let isLocal = node.inspectors.machine.addresses?.contains(listed) ?? false
-        return !isLocal && listed != address(in: node.configuration.source.text)
+        if record.taken == nil { return missed.isSuperseded(byFirstFile: hash) }
+        let isValid = (try? node.file.load(for: .start).get()) != nil
+        return missed.isSuperseded(by: hash, editedAtMs: isValid ? Disk.modifiedMs(own.readPath) : nil)
     }
 
     /// Takes a revision without changing any file.
-    private mutating func skip(_ revision: Revision, _ node: NodeSnapshot) throws {
-        record.taken = revision.number
-        try node.file.history.write(record)
+    private mutating func skip(_ revision: Revision, _ node: NodeSnapshot) throws -> Next {
+        var next = record
+        next.taken = revision.number
+        try node.file.history.write(next)
+        record = next
+        updateDrift(from: revision, node)
+        report(nil)
+        return .rest
     }
 
-    private mutating func apply(_ revision: Revision, _ log: RevisionLog, _ node: NodeSnapshot) throws {
-        let text = try node.content(revision.text, .text, from: revision.node)
+    /// - Returns: false if the node keeps its configuration file and needs no other file either.
+    private mutating func apply(_ revision: Revision, keepsText: Bool, _ log: RevisionLog, _ node: NodeSnapshot) throws
+        -> Bool
+    {
+        let isInstalled = keepsText && record.taken == nil
+        // On a new machine whose clock is behind, the files that it has just been given would look old.
+        if isInstalled, node.wallMs < revision.atMs { return false }
+        let text = keepsText ? try node.file.read().text : try node.content(revision.text, .text, from: revision.node)
         var plan = node.filePlan(text, log, record)
+        // The node was given the files that are still in use, so the others have been removed.
+        plan.createsFiles = !isInstalled
+        let steps = try plan.catchUp(after: record.taken ?? 0, lastMissed: node.lastMissed ?? .max)
+        if isInstalled, plan.net.paths.isEmpty { return false }
+        if History.hash(text) != revision.text {
+            plan.warnings.append("this node keeps its configuration file, which is newer than that revision")
+        }
         var next = record
-        for (number, step) in try plan.catchUp(after: record.taken ?? revision.number - 1) {
+        for (number, step) in steps {
+            // If a node without a record has a revision's files already, only the log knows what they replaced.
+            if record.taken == nil, number != revision.number, step.paths.isEmpty { continue }
             next.fileChanges[number] = try node.file.history.keep(step)
         }
         next.fileChanges = next.fileChanges.filter { log[$0.key] != nil }
@@ -226,11 +238,14 @@ package struct RevisionFollower: Sendable {
         // then.
         if revision.files != nil, let previous = log.previous { _ = try? node.carried(by: previous) }
         if record.running != revision.text { next.former = record.running }
-        if record.taken != nil, let running = record.running, log.number(ofText: running) == nil {
+        if !keepsText, let running = record.running, log.number(ofText: running) == nil {
             next.edited = running
         }
         (next.taken, next.left) = (revision.number, nil)
         try write(text, plan, next, node, event: (revision.summary, false))
+        // The files get the revision's time, so that they never look newer than the next revision.
+        for path in plan.net.paths { Disk.setModified("\(node.file.folder)/\(path)", ms: revision.atMs) }
+        return true
     }
 
     /// Returns to the last confirmed configuration without the other nodes.

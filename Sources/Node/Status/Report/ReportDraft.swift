@@ -58,7 +58,7 @@ package struct ReportDraft: Sendable {
                     from: $0, of: backend, metrics.servers[$0.name] ?? ServerMetrics(),
                     work.work(with: $0.name, nodes: nodes, now: now), nodes: nodes, silent: silent)
             }
-            if let selected = core.table.selections[backend.name] {
+            if let selected = core.tableInUse.selections[backend.name] {
                 let isWithdrawn = servers.isWithdrawn(selected, of: index)
                 whole.backends[index].record(StatusReport.Selection(selected, isWithdrawn: isWithdrawn, wallMs: wallMs))
             }
@@ -70,7 +70,7 @@ package struct ReportDraft: Sendable {
         let certified = whole.traffic.frontends.map { $0.certifiedNames ?? [] }
         for (index, hosts) in configuration.hosts(certified: certified) { whole.backends[index].hosts = hosts }
         whole.certificates = configuration.servedCertificates
-        whole.denials.bans = BanList(core.enforcedBans, timeMs: core.banTime(now: now), wallMs: wallMs)
+        whole.denials.bans = BanList(core.tableInUse.bans, timeMs: core.banTime(now: now), wallMs: wallMs)
         whole.denials.lists = configuration.source.addressFiles.map {
             .init(file: $0.list.name, networks: $0.list.set.count)
         }

@@ -48,6 +48,13 @@ extension Disk {
         return (followsSymlink ? stat(path, &facts) : lstat(path, &facts)) == 0 ? facts.st_mode : nil
     }
 
+    /// When the content last changed, in milliseconds since 1970; nil if there is no such file.
+    package static func modifiedMs(_ path: String) -> Int64? {
+        var facts = stat()
+        guard stat(path, &facts) == 0 else { return nil }
+        return Int64(clamping: Int128(facts.st_mtim.tv_sec) * 1_000 + Int128(facts.st_mtim.tv_nsec / 1_000_000))
+    }
+
     package static func isRegularFile(_ path: String) -> Bool { (mode(of: path) ?? 0) & S_IFMT == S_IFREG }
 
     /// The device and inode, which are the same under all names of a file; nil if there is no such file.

@@ -107,6 +107,12 @@ package struct Disk: Sendable {
         }
     }
 
+    /// Sets a file's modification time, in milliseconds since 1970. If that fails, the file keeps its time.
+    package static func setModified(_ path: String, ms: Int64) {
+        let time = timespec(tv_sec: Int(clamping: ms / 1_000), tv_nsec: Int(clamping: ms % 1_000 * 1_000_000))
+        _ = utimensat(AT_FDCWD, path, [time, time], 0)
+    }
+
     package func truncate(_ file: File, to length: Int) throws(DiskError) {
         try explain("truncate", file.path) { layer throws(FileFault) in try layer.truncate(file.descriptor, length) }
     }

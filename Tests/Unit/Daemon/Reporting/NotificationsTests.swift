@@ -187,7 +187,7 @@ import Testing
         for kind: EventKind in [.vipAcquired, .leaderElected, .nodeUp, .serverUp] {
             #expect(events.last { $0.kind == kind.rawValue }?.subject != nil, "\(kind)")
         }
-        var core = bench.view.core
+        var core = try #require(cluster.owner).view.core
         core.describe(SelectedServer(name: "a", address: "10.0.0.1:1", isOpen: true), of: "db")
         var subject: EventSubject?
         while let effect = core.nextEffect() { if case .log(let note) = effect { subject = note.subject } }
