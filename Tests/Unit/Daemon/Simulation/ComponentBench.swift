@@ -25,7 +25,7 @@ final class ComponentBench {
         node = try SimulatedNode(model?.id ?? "n1", world)
         world.nodes = [node]
         let core = model?.view.core ?? node.start.core
-        outputs = Outputs(servers: SiteServers(node.start.configuration, ServerInputs(table: core.table)))
+        outputs = Outputs(servers: SiteServers(node.start.configuration, ServerInputs(table: core.tableInUse)))
         view = NodeView(node.start, outputs, node.drivers)
         view.core = core
     }

@@ -22,6 +22,11 @@ final class DaemonSimulation {
     var revisions: [(number: Int, settings: Set<SiteModel.Switch>)] = []
     /// A fault has been planned since the cluster last matched the model, so requests and clients may fail.
     private(set) var isDisturbed = true
+    /// The node that is off while an operation changes the cluster.
+    var absent: String?
+    var returning: ReturnWatch?
+    /// By node, its disk after each earlier step, and the number of the model's revisions until then.
+    private(set) var backups: [String: [(disk: SimulatedBackup, revisionCount: Int)]] = [:]
     private(set) var history: [String] = []
     /// The switches that have been on since the cluster last matched the model.
     private var settled: Set<SiteModel.Switch> = []
@@ -34,7 +39,8 @@ final class DaemonSimulation {
     private var owners: [(id: String, isAfterFault: Bool)] = []
 
     init(seed: UInt64, wrap: @escaping (Component) -> Component = { $0 }) throws {
-        cluster = try SimulatedCluster(model.text, files: ["list": model.list], seed: seed, wrap: wrap)
+        let files = ["list": model.list, "office": model.office]
+        cluster = try SimulatedCluster(model.text, files: files, seed: seed, wrap: wrap)
         world = cluster.world
         world.names["blog.test."] = [model.blogHost]
         world.failingServers = ["10.0.0.21:8099", "10.0.0.22:8099", "10.0.0.23:8099", "127.0.0.1:7299"]
@@ -45,9 +51,11 @@ final class DaemonSimulation {
     func run(steps: Int) throws {
         try converge()
         for _ in 0..<steps {
-            switch world.number(below: 5) {
+            switch world.number(below: 7) {
             case 0: try endure(world.pick(SimulatedFault.all))
             case 1, 2: try perform(world.pick(SimulatedOperation.all))
+            case 3: try perform(.named(world.pick(SimulatedOperation.edits)))
+            case 4: try perform(world.pick(SimulatedOperation.returns))
             default: try perform(world.pick(SimulatedOperation.all), during: world.pick(SimulatedFault.all))
             }
         }
@@ -105,12 +113,21 @@ final class DaemonSimulation {
         }
         try eventually("convergence", difference)
         (settled, isDisturbed, unservedSince) = (model.on, false, nil)
+        for node in cluster.nodes {
+            backups[node.id, default: []].append((try SimulatedBackup(of: node), model.revisedFiles.count))
+        }
     }
 
     // MARK: For operations
 
     /// The owner in half of the cases.
     func pickNode() -> SimulatedNode { world.pick(cluster.nodes + cluster.nodes.filter(\.ownsVIP)) }
+
+    /// The nodes that an operator can reach, unless a fault intervenes.
+    var present: [SimulatedNode] { cluster.nodes.filter { $0.id != absent } }
+
+    /// Until the step ends, requests and clients may fail as they do after a fault.
+    func expectFailures() { isDisturbed = true }
 
     /// - Returns: whether the switch is on now.
     @discardableResult
@@ -123,7 +140,7 @@ final class DaemonSimulation {
 
     /// - Returns: nil if the node is down or ends before it responds.
     func send(_ request: AdminRequest, to id: String? = nil) throws -> StatusResponse? {
-        let node = id.map { cluster[$0] } ?? world.pick(cluster.nodes)
+        let node = id.map { cluster[$0] } ?? world.pick(present)
         let call = node.statusPort.post(request)
         try cluster.run(within: .seconds(90), "the response to \(request.path)") {
             call.response != nil || !node.isRunning
@@ -188,6 +205,7 @@ final class DaemonSimulation {
             guard let owner, !owner.proxyDenies(client) || !owner.kernelDenies(client) else { continue }
             world.fail("guards hold: \(owner.id) lacks `\(name)`")
         }
+        if let violation = returning?.violation(in: world) { world.fail("no past: \(violation)") }
         if !isDisturbed, let gap = unservedSince?.duration(to: world.now), gap > Self.gapMax {
             world.fail("no gap: no node served clients for \(gap)")
         }

@@ -72,7 +72,7 @@ import Testing
         let runs = try (0..<2).map { _ in
             let simulation = try DaemonSimulation(seed: Seeds.traced ?? 0)
             try simulation.converge()
-            for operation in SimulatedOperation.all { try simulation.perform(operation) }
+            for operation in SimulatedOperation.all + SimulatedOperation.returns { try simulation.perform(operation) }
             for fault in SimulatedFault.all { try simulation.endure(fault) }
             return simulation
         }
@@ -89,7 +89,7 @@ import Testing
         let error = #expect(throws: SimulationError.self) {
             try simulation.converge()
             for name in ["reload", fault.operation] {
-                try simulation.perform(SimulatedOperation.all.first { $0.name == name }!)
+                try simulation.perform(.named(name))
             }
         }
         let violation = error?.violation ?? ""

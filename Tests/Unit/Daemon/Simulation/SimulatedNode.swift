@@ -177,6 +177,7 @@ extension SimulatedWorld {
         do {
             try FileManager.default.createDirectory(atPath: "\(folder)/\(id)", withIntermediateDirectories: true)
             try Disk().replace("\(folder)/\(id)/\(name)", with: Array(text.utf8))
+            Disk.setModified("\(folder)/\(id)/\(name)", ms: wallMs)
         } catch { fail("the test can't write \(name): \(error)") }
     }
 

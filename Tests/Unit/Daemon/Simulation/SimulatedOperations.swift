@@ -1,6 +1,8 @@
 // SimulatedOperations: what operators and faults do to the simulated cluster. An operation changes the model and sends its
 // commands. `DaemonSimulation` does the checking.
 
+import Foundation
+
 @testable import Gossip
 @testable import NodeAdminAPI
 @testable import NodeDaemon
@@ -31,8 +33,33 @@ struct SimulatedOperation: Sendable {
     let name: String
     let run: @Sendable (DaemonSimulation) throws -> Void
 
+    /// These give a returning node a past that it could bring back.
+    static let edits = ["apply", "send file", "reload", "edit file"]
+    static let returns = [
+        Self(name: "lost disk") { try $0.loseDisk(isNewMachine: false) },
+        Self(name: "new machine") { try $0.loseDisk(isNewMachine: true) },
+        Self(name: "restored backup") { try $0.restoreBackup() },
+        Self(name: "absence") { try $0.changeWithoutOneNode() },
+    ]
+
+    static func named(_ name: String) -> Self {
+        guard let found = (all + returns).first(where: { $0.name == name }) else {
+            preconditionFailure("there is no operation \(name)")
+        }
+        return found
+    }
+
     static let all = [
         Self(name: "apply") { try $0.apply() },
+        Self(name: "send file") {
+            $0.model.officeVersion += 1
+            try $0.apply(sendsFile: true)
+        },
+        Self(name: "edit file") {
+            $0.model.officeVersion += 1
+            try $0.reloadAll("office", $0.model.office)
+        },
+        Self(name: "long log") { try $0.lengthenLog() },
         Self(name: "canary") { try $0.canary() },
         Self(name: "harmful apply") { try $0.applyWithoutConsent() },
         Self(name: "rollback") { try $0.rollBack() },
@@ -99,14 +126,25 @@ struct SimulatedOperation: Sendable {
 }
 
 extension DaemonSimulation {
-    fileprivate func apply() throws {
+    fileprivate func apply(sendsFile: Bool = false) throws {
         toggle(world.pick(SiteModel.Switch.settings))
         try command(.change(.plan, ["text": model.text, "overwrite": true]))
+        let files = sendsFile ? [["path": "office", "base64": Data(model.office.utf8).base64EncodedString()]] : []
         let response = try command(
-            .change(.apply, ["text": model.text, "overwrite": true, "yes": true, "noCanary": true]))
-        model.applied = model.settings
+            .change(.apply, ["text": model.text, "files": files, "overwrite": true, "yes": true, "noCanary": true]))
+        recordRevision()
+        if sendsFile {
+            model.revisedFiles.append(["office": model.office])
+            // The model doesn't follow files through a rollback.
+            revisions = []
+        }
         guard let number = response.firstMatch(of: /"revision": ?(\d+)/).flatMap({ Int($0.1) }) else { return }
         revisions.append((number, model.settings))
+    }
+
+    private func recordRevision() {
+        model.applied = model.settings
+        model.revisedFiles.append(["triad.json5": model.text])
     }
 
     fileprivate func rollBack() throws {
@@ -118,7 +156,7 @@ extension DaemonSimulation {
         for name in SiteModel.Switch.settings where current.contains(name) != revision.settings.contains(name) {
             toggle(name)
         }
-        model.applied = model.settings
+        recordRevision()
         try command(.change(.rollback, ["revision": revision.number, "overwrite": true, "yes": true]))
     }
 
@@ -137,7 +175,7 @@ extension DaemonSimulation {
         sendTraffic { !isDone }
         try cluster.run(for: .seconds(2))
         toggle(.timeout)
-        model.applied = model.settings
+        recordRevision()
         let response = try command(.change(.apply, ["text": model.text, "overwrite": true, "yes": true]))
         if !isDisturbed, !response.contains("canary passed") {
             throw cluster.failure("commands succeed: the canary didn't pass")
@@ -161,7 +199,7 @@ extension DaemonSimulation {
     }
 
     fileprivate func reloadAll(_ file: String, _ text: String) throws {
-        for node in cluster.nodes {
+        for node in present {
             node.write(file, text)
             try command(.reload, on: node.id)
         }

@@ -25,6 +25,11 @@ struct SiteModel {
     /// The settings of the last revision.
     var applied: Set<Switch>?
 
+    /// Counts the versions of `office`, a list that revisions send and operators edit.
+    var officeVersion = 0
+    /// For each revision that an operation has made, the content that it gave the files, by their names.
+    var revisedFiles: [[String: String]] = []
+
     var settings: Set<Switch> { on.intersection(Switch.settings) }
 
     /// A part of each problem that the status must have.
@@ -34,6 +39,7 @@ struct SiteModel {
     }
 
     var list: String { "198.51.100.0/24\n" + (on.contains(.listed) ? "192.0.2.2\n" : "") }
+    var office: String { "203.0.113.\(officeVersion)\n" }
     var blogHost: String { on.contains(.nameMoved) ? "10.0.0.32" : "10.0.0.31" }
     var appServer: String { on.contains(.deployed) ? "10.0.0.41:8082" : "10.0.0.41:8081" }
     private var port: Int { on.contains(.newPort) ? 8081 : 8080 }
@@ -53,7 +59,8 @@ struct SiteModel {
             adaptive: true,
             alerts: {command: ['/bin/true']},
             frontends: [
-              {name: 'http', port: 80, backend: 'shop', routes: [{path: '/app', backend: 'app'}]},
+              {name: 'http', port: 80, backend: 'shop', routes: [{path: '/app', backend: 'app'}],
+               rules: [{fromFile: 'office', answer: 403}]},
               {name: 'blog', port: 81, mode: 'tcp', forward: 'kernel', backend: 'blog'},
               {name: 'db', port: 7000, mode: 'tcp', backend: 'db', rules: \(rules)},
               {name: 'kernel', port: 7001, mode: 'tcp', forward: 'kernel', backend: 'db', rules: \(rules)},
@@ -85,6 +92,7 @@ struct SiteModel {
         else { return "the proxy's writer" }
         if node.kernelWriters != node.proxyWriters { return "the kernel's writer" }
         if node.dataPlane.settings.timeouts.serverMs != timeoutMs { return "the timeout" }
+        if node.read("office") != office { return "the file `office`" }
         if node.fence?.settings.keys.map({ Int($0[0]) }) != [key] { return "the fence's keys" }
         if node.ownsVIP, node.dataPlane.isDraining { return "it owns the VIP and drains" }
         return node.fence?.hasAddresses == node.ownsVIP ? nil : "it keeps the VIP's address"
