@@ -1,19 +1,21 @@
-"""The procedures under "Lost machines" in the runbook work as they are written, and clients are served throughout.
+"""The procedures under "Lost machines" in the runbook work as they are written on a site with a history, and clients are served.
 
 test_recovery.py has the replacement of a machine by one with another address while the cluster has a quorum.
 """
 
 import re
 import shutil
+import signal
 
 import pytest
 
 from harness import ROOT, SERVERS, VIP, wait
 from harness.cluster import Node
-from harness.operations import agree, agree_on_server, member, prepare, responders, start_server
+from harness.operations import agree, agree_on_server, member, responders, start_server
+from harness.past import Past
 from test_joining import found
 
-pytestmark = [pytest.mark.needs("nft"), pytest.mark.usefixtures("ownership")]
+pytestmark = [pytest.mark.needs("nft", "openssl"), pytest.mark.usefixtures("ownership")]
 RUNBOOK = (ROOT / "cluster/docs/runbook.md").read_text()
 SYNCED = "storage: this node has synced the cluster state and takes part in elections"
 
@@ -27,24 +29,54 @@ def force(n1):
     assert "held by this node, FORCED without a quorum" in n1.triad("status").out
 
 
-def start_with_a_change(cluster):
-    prepare(cluster)
-    nodes = cluster.start()
-    nodes[0].triad("weight", "api/api_1", "7").expect()
-    agree_on_server(nodes, "api_1", weight=7)
-    return nodes
+def follow(heading, node, survivor, block=0):
+    """Runs a block of commands from the runbook. The harness takes the place of ssh and systemd."""
+    script = re.findall(r"```sh\n(.*?)```", RUNBOOK.partition(f"### {heading}\n")[2], re.DOTALL)[block]
+    code = ""
+    for line in script.splitlines():
+        match line.partition("#")[0].split():
+            case ["scp", "-rp", "n1:/etc/triad", "/etc"]:
+                shutil.copytree(survivor.folder, node.folder, ignore=shutil.ignore_patterns("data", "triad"), dirs_exist_ok=True)
+            case ["echo", "n2", ">", "/etc/triad/node"]:
+                node.write("node", f"{node}\n")
+            case ["systemctl", "enable", "--now", "triad"]:
+                start_service(node)
+            case ["triad", "invite"]:
+                code = survivor.triad("invite").out.split()[-1]
+            case ["triad", "join", "CODE"]:
+                node.triad("join", code, "--directory", node.folder).expect(f"is node {node}")
+                start_service(node)
+            case ["triad", "show", ">", name]:
+                (node.cluster.folder / name).write_text(survivor.triad("show").out)
+            case ["triad", "apply", name, *options]:
+                survivor.triad("apply", node.cluster.folder / name, *options).expect("is in use on n1, n2 and n3")
+            case _:
+                pytest.fail(f"the test doesn't know the runbook's command: {line}")
+
+
+def start_service(node):
+    node.process = node.spawn(node.name, node.binary, "run", "--directory", node.folder)
+
+
+def lose(node):
+    """The machine dies, and an empty one takes its place."""
+    node.kill()
+    node.process.log.unlink()
+    shutil.rmtree(node.folder)
+    node.folder.mkdir()
+    node.installed = None
+
+
+def start_with_a_history(cluster, binary=None):
+    past = Past(cluster)
+    past.start(cluster.add_nodes(), binary)
+    return past
 
 
 def start_empty(node):
     shutil.rmtree(node.folder / "data")
     node.process.log.unlink()
     node.start()
-
-
-def apply(node, text, *options):
-    file = node.cluster.folder / "new.json5"
-    file.write_text(text)
-    node.triad("apply", file, *options).expect("is in use on n1, n2 and n3")
 
 
 def releases(node):
@@ -57,13 +89,26 @@ def assert_repaired(cluster):
     wait("the end of the forced mode", lambda: not any(node.status()["forced"] for node in cluster.nodes))
 
 
+@pytest.mark.parametrize("others", ["current", "previous"])
+def test_a_lost_disk_and_a_lost_machine_bring_back_nothing(cluster, request, others):
+    past = start_with_a_history(cluster, request.getfixturevalue("previous") if others == "previous" else None)
+    n1, n2, n3 = cluster.nodes
+    for node, heading in ((n2, "A disk was lost"), (n3, "Replace a machine")):
+        cluster.handover(n1)
+        lose(node)
+        wait("the loss", lambda node=node: not member(n1.status(), node)["alive"])
+        follow(heading, node, n1)
+        node.process.wait_for(SYNCED)
+        assert_repaired(cluster)
+        past.assert_gone(node)
+
+
 @pytest.mark.parametrize("addresses", ["same", pytest.param("other", marks=pytest.mark.slow)])
 def test_two_lost_machines_are_replaced_while_the_survivor_serves(cluster, addresses):
-    n1, n2, n3 = start_with_a_change(cluster)
-    if addresses == "other":
-        apply(n1, "// The first revision.\n" + n1.triad("show").out)
-    n2.kill()
-    n3.kill()
+    past = start_with_a_history(cluster)
+    n1, n2, n3 = cluster.nodes
+    lose(n2)
+    lose(n3)
     force(n1)
 
     def replace(node, address):
@@ -72,9 +117,10 @@ def test_two_lost_machines_are_replaced_while_the_survivor_serves(cluster, addre
             node.address = address
             cluster.config["nodes"] = cluster.members(cluster.nodes)
             for survivor in cluster.nodes[: cluster.nodes.index(node)]:
-                survivor.reload().expect()
-            node.configure()
-        start_empty(node)
+                survivor.configure()
+                survivor.process.popen.send_signal(signal.SIGHUP)
+                wait("the reload", lambda survivor=survivor: address in survivor.triad("show").out)
+        follow("A disk was lost", node, n1)
 
     before = releases(n1)
     with cluster.no_request_fails():
@@ -87,18 +133,18 @@ def test_two_lost_machines_are_replaced_while_the_survivor_serves(cluster, addre
         assert_repaired(cluster)
         for node in (n2, n3):
             node.process.wait_for(SYNCED)
-        if addresses == "other":
-            assert "triad show > new.json5\ntriad apply new.json5 --overwrite" in RUNBOOK
-            wait("the report of the edit", lambda: n1.reports("no longer use revision"))
-            apply(n1, n1.triad("show").out, "--overwrite")
-            wait("the end of the report", lambda: not n1.reports("no longer use revision"))
     assert releases(n1) == before
+    for node in (n2, n3):
+        past.assert_gone(node)
+    follow("Replace a machine", n3, n1, block=1)
+    wait("the end of the report", lambda: not n1.reports("no longer use revision"))
 
 
 @pytest.mark.slow
 @pytest.mark.parametrize("returning", [1, 2])
 def test_lost_machines_return_while_the_survivor_serves(cluster, returning):
-    n1, *others = start_with_a_change(cluster)
+    start_with_a_history(cluster)
+    n1, *others = cluster.nodes
     for node in others:
         node.kill()
     force(n1)
@@ -115,7 +161,8 @@ def test_lost_machines_return_while_the_survivor_serves(cluster, returning):
 
 @pytest.mark.slow
 def test_a_survivor_that_restarts_is_forced_again_and_shows_what_it_uses(cluster):
-    n1, n2, n3 = nodes = start_with_a_change(cluster)
+    start_with_a_history(cluster)
+    n1, n2, n3 = nodes = cluster.nodes
     start_server(cluster, 9)
     banned = cluster.host("banned", "10.80.0.51")
     for change in (f"ban {banned.address}", "drain api/api_2", f"add api/added {SERVERS}:8089"):
@@ -143,7 +190,7 @@ def test_a_survivor_that_restarts_is_forced_again_and_shows_what_it_uses(cluster
 @pytest.mark.parametrize("role", ["standby", "owner"])
 def test_a_node_is_stopped_and_starts_with_an_empty_data_directory(cluster, role):
     """The procedure for a lost disk, for a restored snapshot, and for `TriadStatesDiffer`."""
-    start_with_a_change(cluster)
+    start_with_a_history(cluster)
     node = cluster.owner() if role == "owner" else cluster.standbys()[0]
     with cluster.no_request_fails():
         node.process.stop()
@@ -156,7 +203,8 @@ def test_a_node_is_stopped_and_starts_with_an_empty_data_directory(cluster, role
 
 @pytest.mark.slow
 def test_a_clone_is_reported_and_the_original_rejoins_when_it_is_switched_off(cluster):
-    nodes = start_with_a_change(cluster)
+    start_with_a_history(cluster)
+    nodes = cluster.nodes
     owner, original = cluster.owner(), cluster.standbys()[0]
     clone = Node(cluster, "clone")
     shutil.copytree(original.folder, clone.folder, dirs_exist_ok=True)

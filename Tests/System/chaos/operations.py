@@ -7,6 +7,8 @@ Most operations toggle: `ban far tool` bans that client, or lifts that ban. An o
 import json
 import math
 import random
+import re
+import shutil
 import signal
 import time
 from collections.abc import Callable, Iterator, Sequence
@@ -20,7 +22,8 @@ from chaos.configuration import MISTAKES, NEW_SETTINGS, PORTS, RELEASES, ROUTER,
 from chaos.history import DELAY, Exchange, Period
 from chaos.invariants import Violation, ViolationError
 from chaos.world import World, replace_file
-from harness import VIP, Node
+from harness import TOKEN, VIP, Node
+from harness.operations import member
 
 ROLES = ["owner", "owner", "former", "standby"]
 # The office is never blocked, so that its long connections always have something to lose.
@@ -487,6 +490,85 @@ def downgrade_and_upgrade(world: World, extent: str) -> None:
         hand_over(world, nodes[0])
     time.sleep(2)
     restart_with(world.binary)
+
+
+# Nodes that return with other data.
+
+
+def rebuild(world: World, node: Node, prepare: Callable[[], object]) -> None:
+    """Stops the node, empties its data directory, and starts it after `prepare`. Then the clients test its guards."""
+    last = max(world.revisions, default=0)
+
+    def is_synced() -> bool:
+        return "this node has synced" in node.process.output[start:]
+
+    def replace() -> None:
+        node.process.stop()
+        shutil.rmtree(node.folder / "data")
+        prepare()
+        node.start()
+        world.expect("a node that votes again", is_synced)
+
+    start = len(node.process.output)
+    restart_nodes(world, [node], replace)
+    hand_over(world, node)
+    output = node.process.output[start:]
+    older = [number for number in re.findall(r"reload: revision (\d+)", output) if int(number) < last]
+    if older or node.file.read_text() != world.cluster.text():
+        raise ViolationError(Violation("a node brought back the past", "its file", f"{node} loaded the revisions {older}"))
+    if events := re.findall(rf"{node} (?:ban|admin): .*", output):
+        raise ViolationError(Violation("a node brought back the past", "events", events[0]))
+
+
+@operation(2, ROLES, ["data", "machine"])
+def lose_disk(world: World, role: str, extent: str) -> None:
+    """The node starts with an empty data directory, or a new machine joins in its place."""
+    heal(world)
+    node = world.node(role)
+
+    def join() -> None:
+        for name in ("triad.json5", "gossip.key", "admin.token", "node"):
+            (node.folder / name).unlink(missing_ok=True)
+        inviter = next(other for other in world.nodes if other is not node)
+        world.expect("an unreachable node", lambda: not member(inviter.status(), node)["alive"])
+        code = world.command("invite", node=inviter).split()[-1]
+        world.command("join", code, "--directory", node.folder, node=node)
+
+    rebuild(world, node, join if extent == "machine" else lambda: None)
+
+
+@operation(2, ROLES)
+def back_up(world: World, role: str) -> None:
+    node = victim(world, role)
+    copy = world.cluster.folder / f"backup{next(world.cluster.numbers)}"
+
+    def stop_and_copy() -> None:
+        node.process.stop()
+        shutil.copytree(node.folder / "data", copy)
+        node.start()
+
+    restart_nodes(world, [node], stop_and_copy)
+    world.backup = node, copy
+
+
+@operation(2)
+def restore_backup(world: World) -> None:
+    """The node gets its old data directory back, beside the current file."""
+    if not world.backup:
+        raise SkipError
+    heal(world)
+    node, copy = world.backup
+    rebuild(world, node, lambda: shutil.copytree(copy, node.folder / "data"))
+
+
+@operation(1)
+def lengthen_log(world: World) -> None:
+    """Appends enough entries for a compaction, so that a node that returns gets a snapshot."""
+    owner = world.owner()
+    for _ in range(520):
+        response = owner.get(f"{owner.url}/admin/unban", '{"address": "198.51.100.1"}', Authorization=f"Bearer {TOKEN}")
+        if '"ok":true' not in response:
+            raise ViolationError(Violation("a command failed", "unban", response))
 
 
 # Faults of nodes.

@@ -14,4 +14,8 @@ SEQUENCES = {
         ban far operator, kill owner all, flush-firewall dead, apply backend-rules, freeze standby, partition owner, heal,
         settle, restart owner signal, evacuate-node standby, kill-all
     """,
+    "returns": """
+        apply guard, back-up standby, ban near tool, ban far operator, apply header, apply timeout, ban far operator,
+        reload guard, lose-disk standby data, restore-backup, lengthen-log, lose-disk owner machine
+    """,
 }

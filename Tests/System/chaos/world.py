@@ -67,6 +67,8 @@ class World:
         self.revisions: dict[int, set[str]] = {}
         self.checked: dict[Node, socket.socket] = {}
         self.former: Node | None = None
+        # The node whose data directory was last copied, and the copy.
+        self.backup: tuple[Node, Path] | None = None
         self.pristine: dict[Node, set[str]] = {}
         self.watch = StatusWatch(self.judge, self.well_nodes)
 
