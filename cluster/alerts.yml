@@ -36,7 +36,7 @@ groups:
       - alert: TriadOwnerForced
         expr: triad_leader_forced == 1
         labels: { severity: critical }
-        annotations: { summary: "{{ $labels.instance }} owns the VIP without a quorum, after `triad force-leader`" }
+        annotations: { summary: "{{ $labels.instance }} serves alone: it owns the VIP without a quorum" }
       - alert: TriadBackendDown
         # `triad import` creates the backend "nobody", which is empty on purpose.
         expr: max by (job, backend) (triad_backend_servers_up{backend!="nobody"}) == 0

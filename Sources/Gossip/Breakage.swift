@@ -37,6 +37,9 @@
         case forgetsSessionLeases = "forgets-session-leases"
         case forceEndsAtMajority = "force-ends-at-majority"
         case forcedOwnerIgnored = "forced-owner-ignored"
+        case servesUntested = "serves-untested"
+        case neverStandsDown = "never-stands-down"
+        case loneOwnerStays = "lone-owner-stays"
         /// Injected into the simulator's model of the fence, not the core: the gate's timeout exceeds the lease.
         case gateOutlivesLease = "gate-outlives-lease"
     }
@@ -47,7 +50,7 @@
         case preVoteUnsticky, voteUnsticky, voteUnstickyInTerm, voteTwice, votesForgetful, ignoresLogAge
         case noCheckQuorum, doneBeforeCommit, keepsConflicts, localApply, requestTwice, verdictOfOne, forwardsUpward
         case leaderNeedsDisk, fileDecides, ownTimingBinds, foundsByMajority, switchesAtOnce, forgetsSessionLeases
-        case forceEndsAtMajority, forcedOwnerIgnored
+        case forceEndsAtMajority, forcedOwnerIgnored, servesUntested, neverStandsDown, loneOwnerStays
     }
 #endif
 

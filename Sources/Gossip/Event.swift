@@ -46,6 +46,7 @@ public enum FenceReport: Equatable, Sendable {
     /// Whether the gate (nftables rules that expire with the lease) enforces every hold. Each fence reports this once,
     /// before its first hold.
     case gate(isUsable: Bool)
+    case link(LinkReport)
 }
 
 public enum Event: Sendable {
@@ -94,6 +95,12 @@ public enum Event: Sendable {
     case drained
     /// An operator forces this last survivor to own the VIP without a majority; see `forceProblem`.
     case forceLeader
+    /// Whether the last node may serve alone (Member+Survivor).
+    case withoutQuorum(serves: Bool)
+    /// What the previous run has stored. It must come before any message.
+    case survivorRecord(SurvivorRecord)
+    /// Another member's own latest test.
+    case linkTest(LinkTest, of: MemberID)
     /// An operator requests a handover. Any node forwards the request to the leader. It may be repeated.
     case requestHandover(to: MemberID?)
     /// As leader: the runtime is ready to transfer leadership to this member (nil: to the fittest).
@@ -227,6 +234,7 @@ public enum Effect: Equatable, Sendable {
     case yield(order: UInt64)
     /// Forward TCP packets for the VIP that belong to no local connection to draining members. nil stops forwarding.
     case forward(to: FlowRoute?)
+    case link(LinkOrder)
     /// More than the state of existing servers has changed in `Member.tableInUse`.
     /// - Parameter backends: those whose records or deploys have changed.
     case tableChanged(backends: [String])

@@ -42,6 +42,9 @@
             if [.forceEndsAtMajority, .forcedOwnerIgnored].contains(breakage) {
                 return ForcedRun(seed: seed, members: members) { $0.breakage = breakage }.run()
             }
+            if [.servesUntested, .neverStandsDown, .loneOwnerStays].contains(breakage) {
+                return SurvivorRun(seed: seed, members: members) { $0.breakage = breakage }.run()
+            }
             var simulation = ClusterRun(
                 seed: seed, members: members, seconds: seconds, hasFiles: Self.ofFiles.contains(breakage))
             simulation.settings.breakage = breakage

@@ -16,6 +16,9 @@ enum FenceCommand {
     case drop(order: UInt64)
     case yield(order: UInt64)
     case forward(to: FlowRoute?)
+    case link(LinkOrder)
+    /// Frames have arrived on the VIP's link.
+    case heard(LinkReport)
     /// The connections kept after a yield are over.
     case drained
     /// A hold's end may have come.
@@ -162,6 +165,8 @@ extension ClusterWorld {
             planFence(node, .drained, at: now + random.within(settings.drainNs))
         case .drained: if nodes[node].fence.isYielding { step(node, .drained) }
         case .forward(let route): forward(node, to: route)
+        case .link(let order): performLink(node, order)
+        case .heard(let news): report(node, .link(news))
         case .expire: expire(node)
         case .orphaned:
             nodes[node].fence.isYielding = false
@@ -321,6 +326,7 @@ extension ClusterWorld {
         logEvent("n\(node) \(present ? "answers for the VIP" : "is silent about the VIP")")
         checkOwners()
         checkOwnership(node)
+        if present { beginAnnouncements(node) }
     }
 
     // MARK: what happens to it

@@ -159,6 +159,7 @@ extension ClusterWorld {
     /// A member tells its fence to hold: no longer than a majority's answers allow.
     func checkHold(_ node: Int, until: Instant) {
         checks.promises.heldUntil[node] = until
+        if settings.hasLink { link?.wasForced[node] = nodes[node].member?.isForced == true }
         if settings.leadership.votesOnly(MemberID(node)) { checks.fail("n\(node) takes the VIP, and is to vote only") }
         // Who is alone has a majority in itself, and nothing passes that could be looked at. Who is forced needs none.
         let rosters = [rosterBefore, nodes[node].roster].compactMap { $0 }
@@ -179,7 +180,8 @@ extension ClusterWorld {
     func checkOwners() {
         var owner: Int?
         if nodes.contains(where: \.isWaking) { return }
-        for node in nodes.indices where isOwner(node) {
+        // SurvivorRun limits the time in which a lone owner answers beside another.
+        for node in nodes.indices where isOwner(node) && link?.wasForced[node] != true {
             if let owner { checks.fail("two owners: n\(owner) and n\(node)") }
             owner = node
         }

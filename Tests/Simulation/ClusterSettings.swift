@@ -26,6 +26,8 @@ struct ClusterSettings {
     var hasSingleServer = false
     /// Each node has a service and a leadership check (ClusterServices).
     var hasChecks = false
+    /// The nodes may serve alone, and the VIP's link is modelled (ClusterLink).
+    var hasLink = false
     var delayNs: ClosedRange<UInt64> = 50_000...400_000
     /// In thousandths.
     var loss: UInt64 = 0

@@ -110,6 +110,8 @@ final class ClusterWorld {
     var selections: SelectionModel?
     /// nil unless `settings.hasChecks`.
     var services: ServiceModel?
+    /// nil unless `settings.hasLink`.
+    var link: LinkModel?
     /// What arrives must be something that the node's version reads.
     var checksVersions = false
     /// An operator has begun to hand out another file.
@@ -170,6 +172,7 @@ final class ClusterWorld {
         if settings.isMixed { beginMixed() }
         if settings.hasSingleServer { beginSelections() }
         if settings.hasChecks { beginServices() }
+        if settings.hasLink { link = LinkModel(nodes: count) }
         for node in 0..<count { start(node) }
     }
 
@@ -307,6 +310,7 @@ final class ClusterWorld {
         case .drop(let order): commandFence(node, .drop(order: order))
         case .yield(let order): commandFence(node, .yield(order: order))
         case .forward(let route): commandFence(node, .forward(to: self.route(route, of: node)))
+        case .link(let order): commandFence(node, .link(order))
         case .tableChanged, .serverChanged, .documentsChanged, .caughtUp: break
         case .membersChanged:
             updateSlots(node)
@@ -423,6 +427,7 @@ final class ClusterWorld {
         nodes[node].returns = false
         startCheck(node)
         startFence(node)
+        startSurvivor(node)
         step(node, .wallClock(1_000_000 + Int64(now / 1_000_000)))
     }
 

@@ -4,7 +4,7 @@
 
 package struct SimulatorCommand {
     private static let usage = """
-        usage: simulator [--seeds N] [--seed S] [--nodes 1|3|5|7] [--seconds T] [--trace] [--fixed] [--mixed] [--slow-disks] [--bad-disks] [--witness] [--single] [--checks] [--network] [--forced] [--messages] [--shrink] [--keep I,J,…]
+        usage: simulator [--seeds N] [--seed S] [--nodes 1|3|5|7] [--seconds T] [--trace] [--fixed] [--mixed] [--slow-disks] [--bad-disks] [--witness] [--single] [--checks] [--network] [--forced] [--survivor] [--messages] [--shrink] [--keep I,J,…]
           --seeds N     lives to run, from the first seed on (1)
           --seed S      the first seed (0)
           --nodes N     members of the cluster at first (3)
@@ -14,6 +14,7 @@ package struct SimulatorCommand {
           --checks      each node has a leadership check of a service that fails, flaps and hangs
           --network     another kind of life: nodes lose packets and miss backends, some only while they own the VIP
           --forced      another kind of life: a majority is lost, a survivor is forced, and the machines return, some with empty disks
+          --survivor    another kind of life: the last node serves by itself, under faults of machines, gossip and the VIP's link
           --mixed       nodes of two wire versions: some begin with the former one and are upgraded when they restart
           --slow-disks  some disks, or all, take 50 to 600 ms for each write, all the time
           --bad-disks   disks are full, fail or stand still, some or all of them, also while all else is well
@@ -38,7 +39,8 @@ package struct SimulatorCommand {
     private var hasSingleServer = false
     private var hasChecks = false
     private var hasNetworkFaults = false
-    private var isForced = false
+    /// The option for a life in which the majority is lost.
+    private var withoutQuorum: String?
     private var hasSlowDisks = false
     private var hasBadDisks = false
     private var hasWitness = false
@@ -63,7 +65,7 @@ package struct SimulatorCommand {
             case "--single": hasSingleServer = true
             case "--checks": hasChecks = true
             case "--network": hasNetworkFaults = true
-            case "--forced": isForced = true
+            case "--forced", "--survivor": withoutQuorum = option
             case "--slow-disks": hasSlowDisks = true
             case "--bad-disks": hasBadDisks = true
             case "--witness": hasWitness = true
@@ -100,7 +102,7 @@ package struct SimulatorCommand {
         }
         if searches { return searchBreakages(runsMax: count > 1 ? Int(count) : 1000, print) }
         if hasNetworkFaults { return runNetworkFaults(print) }
-        if isForced { return runForced(print) }
+        if let withoutQuorum { return runWithoutQuorum(withoutQuorum, print) }
         let start = clock()
         var steps = 0
         var trace: UInt64 = 0
@@ -142,16 +144,20 @@ package struct SimulatorCommand {
         return 0
     }
 
-    private func runForced(_ print: @escaping (String) -> Void) -> Int32 {
+    private func runWithoutQuorum(_ option: String, _ print: @escaping (String) -> Void) -> Int32 {
         guard nodes > 1 else {
-            print("simulator: --forced needs 3, 5 or 7 nodes")
+            print("simulator: \(option) needs 3, 5 or 7 nodes")
             return 2
         }
         for seed in first..<first + count {
-            let run = ForcedRun(seed: seed, members: nodes, logging: logsEvents ? .streamed(print) : .silent)
-            guard let violation = run.run() else { continue }
+            let logging: EventLogging = logsEvents ? .streamed(print) : .silent
+            let result =
+                option == "--forced"
+                ? ForcedRun(seed: seed, members: nodes, logging: logging).run()
+                : SurvivorRun(seed: seed, members: nodes, logging: logging).run()
+            guard let violation = result else { continue }
             print("seed \(seed): \(violation)")
-            print("again: swift run -c release simulator --forced --seed \(seed) --nodes \(nodes) --trace")
+            print("again: swift run -c release simulator \(option) --seed \(seed) --nodes \(nodes) --trace")
             return 1
         }
         print("\(count) seeds from \(first) on, \(nodes) nodes: no violation")

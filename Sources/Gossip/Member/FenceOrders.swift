@@ -20,7 +20,7 @@ struct FenceOrders: Sendable {
     private(set) var isFailing = false
     /// Since when the fence has had a hold order without adding the address.
     private(set) var missingSince: Instant?
-    /// The last hold rests on `triad force-leader`, not on a lease.
+    /// The last hold was forced, and rests on no lease.
     private var wasForced = false
 
     /// A forced hold is in effect, or the fence has yet to report its end.

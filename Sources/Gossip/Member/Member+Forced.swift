@@ -1,4 +1,5 @@
-// Member+Forced: owning the VIP without a quorum, after `triad force-leader`. See "Forced ownership" in DESIGN.md.
+// Member+Forced: owning the VIP without a quorum, after `triad force-leader` or by the rules of Member+Survivor. See
+// "Forced ownership" in DESIGN.md.
 //
 //              forceLeader              this member is elected and gets a lease: the VIP stays
 //   standby ───────────────▶ forced ────────────────────────────────────────────────────────────▶ leader
@@ -9,22 +10,29 @@
 // member that hears this claim. So a second owner needs a majority that has no contact with the forced one.
 
 extension Member {
-    /// An operator forced this member to own the VIP without a majority.
+    /// This member owns the VIP without a majority.
     public var isForced: Bool { forcedHoldAt != nil }
 
     /// Why `triad force-leader` is refused on this member; nil if it is allowed.
     public func forceProblem(now: Instant) -> String? {
         if isBegunByForce(now: now) { return nil }
+        if isForced, !servesAlone { return "\(configuration.name(me)) is already forced to own the VIP" }
+        return takeoverProblem(now: now) ?? forcedPeer(now: now).map(ownerProblem)
+    }
+
+    private func ownerProblem(_ owner: MemberID) -> String {
+        "\(configuration.name(owner)) reports that it has the VIP"
+    }
+
+    /// Why this member may not take the VIP without a quorum, apart from a forced peer's hold that has yet to expire.
+    func takeoverProblem(now: Instant) -> String? {
         if !configuration.hasVIP { return "this cluster has no VIP" }
-        if isForced { return "\(configuration.name(me)) is already forced to own the VIP" }
         if configuration.isAside(me) { return whyAside(me) }
         if canElect(now: now) || hasCurrentQuorum(now: now) {
             return
                 "the cluster has a quorum and elects a leader by itself; use `triad handover` to move leadership"
         }
-        if let owner = reportedOwner(now: now) ?? forcedPeer(now: now), owner != me {
-            return "\(configuration.name(owner)) reports that it has the VIP"
-        }
+        if let owner = reportedOwner(now: now), owner != me { return ownerProblem(owner) }
         if configuration.fencing == .gate, !hasGate { return "fencing is \"gate\", and this node has no gate" }
         return move.hasResigned ? "\(configuration.name(me)) is stopping" : nil
     }
@@ -71,11 +79,15 @@ extension Member {
     mutating func forceLeader(now: Instant) {
         guard forceProblem(now: now) == nil else { return }
         if isBegunByForce(now: now) { return begin() }
-        forcedHoldAt = now
-        logEvent(
-            .forced,
+        survivor.beganForcedMode = false
+        beginForcedOwnership(
             "\(configuration.name(me)) was forced to own the VIP without a quorum: if other nodes are running, "
-                + "there may be two owners (split brain)", about: .thisNode)
+                + "there may be two owners (split brain)", now: now)
+    }
+
+    mutating func beginForcedOwnership(_ event: String, now: Instant) {
+        forcedHoldAt = now
+        logEvent(.forced, event, about: .thisNode)
     }
 
     /// A forced owner needs no lease. Its holds are still one lease long, so that the fence works as usual.
@@ -100,18 +112,18 @@ extension Member {
     /// Called once the cluster has a leader.
     mutating func endForcedOwnership() {
         guard isForced else { return }
+        let end = servesAlone ? "no longer serves alone" : "is no longer forced to own the VIP"
         forcedHoldAt = nil
-        logEvent(
-            .forced, "\(configuration.name(me)) is no longer forced to own the VIP: the cluster has a quorum again",
-            about: .thisNode)
+        logEvent(.forced, "\(configuration.name(me)) \(end): the cluster has a quorum again", about: .thisNode)
     }
 
     private var claimsVIPByForce: Bool { isForced || fence.isHeldByForce }
 
     /// The owner that this member's summaries name. Peers take a member that names itself and doesn't lead for a forced
-    /// owner, so a deposed leader doesn't name itself for the rest of its lease.
-    func advertisedOwner(now: Instant) -> MemberID? {
-        if claimsVIPByForce { return me }
+    /// owner, so a deposed leader doesn't name itself for the rest of its lease. A lone owner that can send but not
+    /// receive would keep a majority from its lease for good, so it makes its claim only to the peers that it hears.
+    func advertisedOwner(to peer: MemberID, now: Instant) -> MemberID? {
+        if claimsVIPByForce { return survivor.beganForcedMode && !hasRecentContact(peer, now: now) ? nil : me }
         let owner = owner(now: now)
         return owner == me && role != .leader ? nil : owner
     }
@@ -144,7 +156,7 @@ extension Member {
     /// Lets a forced owner campaign first, so that the VIP need not move. Its head start begins when an election can
     /// succeed.
     mutating func defersToForcedOwner(now: Instant) -> Bool {
-        guard role != .candidate, forcedPeer(now: now) != nil else { return false }
+        guard role != .candidate, forcedPeer(now: now) != nil || hasMetOwner else { return false }
         if !canElect(now: now) { electionTimer.endDeferring() }
         guard electionTimer.isDeferring(for: Self.deference, now: now) else { return false }
         role = .follower

@@ -9,6 +9,8 @@ extension Member {
     // MARK: Liveness
 
     mutating func recordContact(from peer: MemberID, boot: UInt64, now: Instant) {
+        // A peer that returns must hear a lone owner's claim before it can be elected.
+        if servesAlone, !hasRecentContact(peer, now: now) { nextSummary = now }
         peers[peer.index].lastContactAt = now
         if boot > peers[peer.index].boot {
             // The peer restarted before it was reported unreachable.
@@ -81,7 +83,8 @@ extension Member {
             let isAlive = isAlive(peer, now: now)
             guard isAlive != peers[peer.index].wasAlive else { continue }
             peers[peer.index].wasAlive = isAlive
-            if !isAlive { recordLoss(of: peer, now: now) }
+            // A peer that returns may have served alone meanwhile.
+            if isAlive { survivor.owesAnnouncement = true } else { recordLoss(of: peer, now: now) }
             dueVerdicts.insertAll()
             fitness.reachChanged()
             logEvent(
@@ -107,6 +110,7 @@ extension Member {
     mutating func sendSummaries(now: Instant) {
         nextSummary = now.advanced(by: timing.summary)
         updateLiveness(now: now)
+        recordStanding(now: now)
         discountStall(now: now)
         surveyReach(now: now)
         settleDispute(now: now)
@@ -131,7 +135,7 @@ extension Member {
             if role == .leader, last.wireVersion ?? 0 < WireVersion.checks { condition.failsChecks = false }
             if last.wireVersion ?? 0 < WireVersion.revisionFitness { condition.lacksRevision = false }
             let summary = Summary(
-                term: term, role: role, leader: leaderInContact(now: now), owner: advertisedOwner(now: now),
+                term: term, role: role, leader: leaderInContact(now: now), owner: advertisedOwner(to: peer, now: now),
                 applied: appliedIndex,
                 configuration: configuration.digest, sections: configuration.sections, condition: condition,
                 isRecovering: isRecovering,

@@ -98,13 +98,17 @@ extension Member {
             if holdsAddress { logEvent(.vipReleased, "\(configuration.name(me)) released the VIP", about: .vip) }
             // Peers let no leader take the VIP until a summary withdraws the claim.
             if fence.isHeldByForce { nextSummary = now }
+            if holdsAddress { holdLapsed() }
             guard fence.dropped(order: order, trustsStale: breaks(.oldDropReleases)) else { return }
+            // A forced hold counts for the current term, in which a member must not lead once it has released it.
+            if role == .candidate, lastLedTerm == term { becomeFollower(term: term, leader: nil, now: now) }
             if role != .leader, lastLedTerm > 0 { release() }
         case .failed(let reason):
             fence.failed()
             logEvent(.vipFailed, "\(configuration.name(me)): \(reason)", about: .vip)
         case .recovered: fence.recovered()
         case .gate(let isUsable): gateChanged(isUsable, now: now)
+        case .link(let report): hear(report, now: now)
         }
     }
 

@@ -30,6 +30,10 @@ extension Member {
                 + "free disk space or repair the disks"
             return emit(.answer(request, .unacknowledged("\(problem), so \(remedy)")))
         }
+        if isForced || forcedPeer(now: now) != nil, !canElect(now: now) {
+            let reason = "nothing was changed: a majority of the nodes must store each change, and there is no quorum"
+            return emit(.answer(request, .unacknowledged("\(reason); bring the missing nodes back")))
+        }
         guard proposals.count < Limits.proposalsMax else {
             return emit(.answer(request, .refused("\(proposals.count) changes are already pending; try again later")))
         }

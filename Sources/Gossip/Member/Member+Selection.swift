@@ -89,7 +89,10 @@ extension Member {
     private mutating func reportSelections(now: Instant) {
         selection.nextReport = now.advanced(by: SelectionState.reportInterval)
         // A forced owner that has restarted may have applied only an outdated selection.
-        if isForced && !hasUnappliedSelection || mayGrant(selection.inEffect, to: me, now: now) {
+        // A lone owner whose lease has ended may have missed a switch.
+        let hasLease = selection.leaseEnd.map { now < $0 } ?? false
+        let grantsItself = isForced && !hasUnappliedSelection && (hasLease || !servesAlone)
+        if grantsItself || mayGrant(selection.inEffect, to: me, now: now) {
             selection.leaseEnd = now.advanced(by: SelectionState.lease)
         } else if let currentLeader, currentLeader != me, wireVersion >= WireVersion.selections {
             send(.selectionReport(digest: selection.inEffect, stamp: now.nanoseconds / 1000), to: currentLeader)

@@ -14,6 +14,7 @@
 //   Member+Replay.swift       what the runtime sees while the member catches up                  Replay
 //   Member+Ownership.swift    the lease, the fence, released terms                               Ownership, FenceOrders
 //   Member+Forced.swift       owning the VIP without a quorum
+//   Member+Survivor.swift     serving alone when the link shows no other owner                   LinkRound, SurvivorRecord
 //   Member+Flows.swift        connections that outlive a VIP move                                PlannedMove, PeerFlows
 //   Member+Fitness.swift      handing over to a fitter or preferred member                       Fitness, Preemption
 //   Member+Network.swift      missed backends, missing abilities and packet loss                 ReachSurvey, Gaps, MovePause
@@ -137,8 +138,9 @@ public struct Member: Sendable {
     var fence = FenceOrders()
     /// The last term this member led; 0 for none.
     var lastLedTerm: UInt64
-    /// When to renew the hold next, if an operator forced this member to own the VIP without a majority.
+    /// When to renew the hold next, if this member owns the VIP without a majority.
     var forcedHoldAt: Instant?
+    var survivor = Survivor()
     /// Members on another link. Packets can't be forwarded to or from them, so a VIP move breaks connections.
     var offLink: [MemberID] = []
     /// The forwarding route that was last sent to the fence.
@@ -247,6 +249,9 @@ public struct Member: Sendable {
         case .forgotten(let boot): forget(boot: boot, now: now)
         case .drained: drained(now: now)
         case .forceLeader: forceLeader(now: now)
+        case .withoutQuorum(let serves): setWithoutQuorum(serves: serves)
+        case .survivorRecord(let stored): survivor.record = stored
+        case .linkTest(let result, let member): learn(result, of: member, now: now)
         case .requestHandover(let target): requestHandover(to: target, now: now)
         case .handover(let target): beginHandover(to: target, now: now)
         case .resign: resign(now: now)
@@ -284,6 +289,7 @@ public struct Member: Sendable {
             if role != .follower { earliest = min(earliest, ballot.askAgainAt) }
         }
         if let forcedHoldAt { earliest = min(earliest, forcedHoldAt) }
+        if let survivorDeadline { earliest = min(earliest, survivorDeadline) }
         if let selectionDeadline { earliest = min(earliest, selectionDeadline) }
         if let moveDeadline = move.deadline { earliest = min(earliest, moveDeadline) }
         return earliest
@@ -308,6 +314,7 @@ public struct Member: Sendable {
         endDrain(now: now)
         forwardFlows(now: now)
         renewHold(now: now)
+        tendSurvivor(now: now)
         renewForcedHold(now: now)
         persistVoteIfDirty()
     }

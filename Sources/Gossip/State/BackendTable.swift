@@ -281,7 +281,7 @@ public struct BackendTable: Equatable, Sendable {
     }
 
     /// Whether `locate` would change anything. Called once a second for each server that has a host name.
-    func isChanged(_ result: LocatedServer) -> Bool {
+    package func isChanged(_ result: LocatedServer) -> Bool {
         guard let record = agreed(result.server) else {
             return result.address != nil && records.count < capacity.records
         }

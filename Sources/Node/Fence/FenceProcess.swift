@@ -15,17 +15,17 @@ package import NodeSupport
 import ProxySystem
 
 package struct FenceProcess: ~Copyable {
-    private enum Source: UInt8 { case link = 1, doorbell, watch, tool, gate, gateTool, split }
+    enum Source: UInt8 { case link = 1, doorbell, watch, tool, gate, gateTool, split, neighbours }
 
     /// `settings.vips` also keeps VIPs that are no longer configured, until their addresses are gone.
-    private var settings: FenceSettings
+    var settings: FenceSettings
     /// The configured VIPs, in the main process's order.
-    private var named: [FenceAddress]
-    private var state: FenceState
-    private let reactor: Reactor
-    private var watch: AddressWatch
-    private var announcer: Announcer?
-    private var conflicts: ConflictWatch
+    var named: [FenceAddress]
+    var state: FenceState
+    let reactor: Reactor
+    var watch: AddressWatch
+    var announcer: Announcer?
+    var conflicts: ConflictWatch
     private var tool = FenceTool(.ip)
     private var gate: Gate
     private var splitter: Splitter
@@ -36,7 +36,7 @@ package struct FenceProcess: ~Copyable {
     private var release: [UInt8] = []
     /// The index that each VIP's interface had when the VIP was last seen on it.
     private var indices: [UInt32]
-    private var own = OwnAddresses()
+    var own = OwnAddresses()
     let localClients = LocalClients()
     /// When the routes of each VIP are due to be set again.
     private var routesAt: [Instant]
@@ -45,13 +45,14 @@ package struct FenceProcess: ~Copyable {
     private var localFaults = LocalFaults()
     /// When to check for faults next.
     private var faultCheckAt = Instant(nanoseconds: 0)
-    private var isObstructed = false
+    var isObstructed = false
     /// Indices of the VIPs being probed, which the cluster has never owned.
-    private var newVIPs: [Int] = []
-    private var probe = AddressProbe()
+    var newVIPs: [Int] = []
+    var probe = AddressProbe()
     /// The address conflict that the last probe found.
-    private var taken: LocalFault?
-    private var hardware = HardwareWatch()
+    var taken: LocalFault?
+    var hardware = HardwareWatch()
+    var tally = LinkTally()
     private var filterDrops = FilterDrops()
     private var reportedWarnings: [String] = []
     /// An address listing is pending until a killed `ip` has exited.
@@ -97,7 +98,7 @@ package struct FenceProcess: ~Copyable {
         }
     }
 
-    private static var now: Instant { Instant(nanoseconds: System.bootNanoseconds()) }
+    static var now: Instant { Instant(nanoseconds: System.bootNanoseconds()) }
 
     // MARK: events
 
@@ -106,6 +107,7 @@ package struct FenceProcess: ~Copyable {
         if let descriptor = gate.watchDescriptor {
             try? reactor.registerForReading(descriptor, Token(kind: Source.gate.rawValue, slot: 0))
         }
+        watchLinks()
         act()
         while !exiting {
             try inbox.pace(leaseEnd: state.gatedUntil, on: reactor, now: Self.now)
@@ -121,6 +123,7 @@ package struct FenceProcess: ~Copyable {
                 case .watch: readKernel()
                 case .tool: readTool()
                 case .gate, .gateTool: readGate()
+                case .neighbours: conflicts.receive()
                 case .link, .doorbell, .split, nil: break
                 }
             }
@@ -130,6 +133,7 @@ package struct FenceProcess: ~Copyable {
             if let warning = localClients.pollWarning() { warn(warning) }
             step(.tick)
             act()
+            reportLinks()
             if Self.now >= faultCheckAt { findLocalFaults() }
             for news in splitter.run(on: reactor, keep: announcer?.socket ?? -1, now: Self.now) { report(.split(news)) }
         }
@@ -144,7 +148,7 @@ package struct FenceProcess: ~Copyable {
         return Int32(max(0, min(milliseconds, 60_000)))
     }
 
-    private mutating func step(_ event: FenceState.Event) { state.step(event, now: Self.now) }
+    mutating func step(_ event: FenceState.Event) { state.step(event, now: Self.now) }
 
     private mutating func readMain() {
         let (commands, isClosed) = inbox.read(on: reactor)
@@ -175,6 +179,16 @@ package struct FenceProcess: ~Copyable {
         case .split(let order, let until):
             let recipients = gate.recipients(among: order.targets, &watch)
             splitter.accept(order, until: until, settings, recipients: recipients, now: Self.now)
+        case .routers(let routers):
+            // Frames from before the watch began are discarded here.
+            conflicts.receive()
+            reportLinks()
+            settings.routers = routers
+            watchLinks()
+        case .link(let order): obey(link: order)
+        case .ports(let ports):
+            gate.use(ports: ports)
+            step(.gate(.outdated))
         case .bye: step(.bye)
         }
     }
@@ -184,9 +198,11 @@ package struct FenceProcess: ~Copyable {
             switch change {
             case .overrun:
                 step(.overrun)
+                conflicts.interfacesChanged()
                 if gate.hasNewInterface() { step(.gate(.unsure)) }
                 announceNewMAC()
             case .link:
+                conflicts.interfacesChanged()
                 if gate.hasNewInterface() { step(.gate(.unsure)) }
                 announceNewMAC()
                 findLocalFaultsSoon()
@@ -405,7 +421,7 @@ package struct FenceProcess: ~Copyable {
         faultCheckAt = min(faultCheckAt, Self.now.advanced(by: .milliseconds(20)))
     }
 
-    private mutating func findLocalFaults() {
+    mutating func findLocalFaults() {
         let localFault = taken ?? localFaults.find(settings.vips, gateTable: settings.gateTable, own: own)
         isObstructed = localFault != nil
         let isStrict = state.isOwner && settings.vips.contains { KernelSettings.isStrict($0.interface) }
@@ -457,7 +473,7 @@ package struct FenceProcess: ~Copyable {
     private mutating func adoptVIPs() {
         indices = Gate.indices(of: settings)
         routesAt = Array(repeating: Instant(nanoseconds: 0), count: settings.vips.count)
-        conflicts.use(settings.vips)
+        watchLinks()
         gate.use(settings.vips)
         step(.gate(.outdated))
     }
@@ -475,62 +491,6 @@ package struct FenceProcess: ~Copyable {
     }
 
     static func text(_ vip: FenceAddress) -> String { "\(vip.text) on \(vip.interface)" }
-
-    // MARK: address conflicts
-
-    private mutating func probeConflicts(_ vips: [Int]) {
-        taken = nil
-        // Probing needs the packet socket.
-        newVIPs = announcer == nil ? [] : vips
-        if newVIPs.isEmpty { probe.end() } else { probe.begin(now: Self.now) }
-        for vip in newVIPs { _ = conflicts.pollClaim(vip) }
-        step(.inquiring(newVIPs))
-        if isObstructed { findLocalFaults() }
-    }
-
-    private mutating func advanceProbe() {
-        switch probe.next(now: Self.now) {
-        case nil: break
-        case .ask: for vip in newVIPs { announcer?.probeConflicts(settings.vips[vip]) }
-        case .evaluate:
-            let claims = newVIPs.compactMap { vip in foreignClaimant(vip).map { (vip, $0) } }
-            taken = claims.first.map { vip, station in
-                LocalFault(
-                    reason: "\(settings.vips[vip].address.host) is the address of another machine on "
-                        + "\(settings.vips[vip].interface), so it was not added: \(station.stationText) answers for it, and "
-                        + "this cluster has never owned it. Choose a spare address as the VIP, or remove it from that machine",
-                    impossible: claims.map(\.0))
-            }
-            if taken != nil { probe.beginAgain(now: Self.now) }
-            // Block the conflicting VIPs before allowing the others.
-            findLocalFaults()
-            step(.inquiring([]))
-        }
-    }
-
-    /// Returns the MAC address of a machine that claims the VIP and isn't a cluster node.
-    private mutating func foreignClaimant(_ vip: Int) -> [UInt8]? {
-        guard let station = conflicts.pollClaim(vip),
-            let index = Subprocess.interface(settings.vips[vip].interface)?.index
-        else { return nil }
-        let isNode = settings.members.contains { watch.hardware(of: $0, on: UInt32(index)) == station }
-        return isNode ? nil : station
-    }
-
-    /// Announces a changed MAC address, because neighbours would keep using the cached one. The node's own address is
-    /// announced too, or its peers couldn't reach it.
-    private mutating func announceNewMAC() {
-        let me = settings.members[settings.me.index]
-        let mine = own.interface(of: me).flatMap { Subprocess.interfaceName($0) }
-        for name in hardware.changes(of: settings.vips.map(\.interface) + [mine].compactMap { $0 }) {
-            for vip in settings.vips.indices where settings.vips[vip].interface == name {
-                step(.hardwareChanged(vip: vip))
-            }
-            // Frames for other nodes have it as their source.
-            step(.gate(.seeking))
-            if name == mine { _ = announcer?.announce(FenceAddress(address: me, prefix: 0, interface: name)) }
-        }
-    }
 
     private mutating func listAddresses() {
         // A killed `ip` may still complete a command, and that must not happen after the listing.
@@ -560,26 +520,14 @@ package struct FenceProcess: ~Copyable {
         }
     }
 
-    private mutating func announce(_ index: Int, _ isSettled: Bool) {
-        let vip = settings.vips[index]
-        // Until the VIP has settled here, a claim may still come from its former owner.
-        if let other = conflicts.pollClaim(index), isSettled {
-            report(
-                .contested(
-                    "\(vip.address.host) on \(vip.interface) is also in use by \(other.stationText)"))
-        }
-        guard let code = announcer?.announce(vip) else { return }
-        warn("\(vip.text) can't be announced on \(vip.interface): \(System.explain(code))")
-    }
-
     /// Reports each distinct warning once.
-    private mutating func warn(_ text: String) {
+    mutating func warn(_ text: String) {
         if reportedWarnings.contains(text) || reportedWarnings.count >= FenceLimits.vipsMax { return }
         reportedWarnings.append(text)
         report(.warning(text))
     }
 
-    private func report(_ answer: FenceAnswer) {
+    func report(_ answer: FenceAnswer) {
         if let link = inbox.link { _ = Subprocess.write(link, answer.encoded()) }
     }
 

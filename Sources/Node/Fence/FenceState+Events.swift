@@ -98,6 +98,8 @@ extension FenceState {
         case named([Naming])
         /// The MAC address of a VIP's interface changed.
         case hardwareChanged(vip: Int)
+        /// Repeat the announcement of these VIPs now, if they are owned.
+        case announce(vips: [Int])
         case gate(GateState.Event)
     }
 

@@ -132,6 +132,7 @@ struct FenceState: Sendable {
             slots[vip].announceAt = now
             slots[vip].announcements = 0
         case .hardwareChanged: break
+        case .announce(let vips): for vip in vips where slots[vip].announceAt != nil { slots[vip].announceAt = now }
         case .gate(let event): gate.step(event, now: now)
         }
         advance(now)

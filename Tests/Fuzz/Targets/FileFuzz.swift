@@ -1,6 +1,7 @@
 // FileFuzz: bytes as each file that a configuration names: keys, tokens, passwords, users, error pages, certificates and their keys.
 // Each is read, or refused in words, whatever it holds.
 
+import Gossip
 import Synchronization
 
 @testable import NodeAlerts
@@ -25,6 +26,8 @@ enum FileFuzz {
         _ = AlertURL("json://\(text.prefix(200))")?.redacting(String(text.suffix(200)))
         let saved = SavedAlerts([1] + input)
         try require(SavedAlerts(saved.bytes) == saved, "saved alerts change when they are written")
+        let record = SurvivorRecord([1] + input)
+        try require(SurvivorRecord(record.bytes) == record, "a survivor's record changes when it is written")
     }
 
     private static let configuration = Array(

@@ -130,7 +130,8 @@ import Testing
             Breakage.leaseBeyondElection, .voteBeforeSync, .countsUnsynced, .barrierIgnored, .answersForgotten,
             .releaseWithoutDrop, .doneBeforeCommit, .keepsConflicts, .localApply, .verdictOfOne, .gateOutlivesLease,
             .leaderNeedsDisk, .fileDecides, .ownTimingBinds, .foundsByMajority,
-            .switchesAtOnce, .forgetsSessionLeases, .forceEndsAtMajority, .forcedOwnerIgnored,
+            .switchesAtOnce, .forgetsSessionLeases, .forceEndsAtMajority, .forcedOwnerIgnored, .servesUntested,
+            .neverStandsDown, .loneOwnerStays,
         ])
     func breakagesAreFound(_ breakage: Breakage) {
         #expect(BreakageSearch(breakage).run(runsMax: 100) != nil)

@@ -177,6 +177,7 @@ struct TranscriptWorld {
             emit(node, "answers change \(request.number): \(text.describe(outcome))")
         case .log(let note): emit(node, "\(note.kind.rawValue): \(note.text)")
         case .probeNow(let server): emit(node, "probes \(server) at once")
+        case .link(let order): emit(node, "tells its fence: \(order)")
         case .runChecks: emit(node, "runs its checks at once")
         case .handoverWanted(let target):
             emit(node, "is to hand over\(target.map { " to \(text.name($0))" } ?? ""): drains, then goes on")

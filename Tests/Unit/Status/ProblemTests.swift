@@ -108,6 +108,22 @@ import Testing
         #expect(voter.problems.allSatisfy { !$0.text.contains("force-leader") })
     }
 
+    @Test func aSurvivorNamesTheKeyAndALoneOwnerNoCommand() {
+        var lost = vip { ($0.isVacant, $0.leader, $0.hasQuorum, $0.hasMajority) = (true, nil, false, false) }
+        lost.missing = silent
+        lost.canForce = true
+        lost.alone = .prevented(.keyIsMissing)
+        #expect(lost.problems.contains { $0.text.contains("withoutQuorum") })
+        lost.alone = .searching
+        #expect(!lost.problems.contains { $0.text.contains("force-leader") })
+        lost.alone = .serving
+        lost.isForced = true
+        lost.stateAgeMs = 42_000
+        #expect(lost.problems.map(\.what) == ["node n1 serves alone", "no quorum"])
+        #expect(lost.problems.contains { $0.text.contains("42s old") })
+        #expect(!lost.problems.contains { $0.text.contains("force-leader") })
+    }
+
     @Test func certificatesAreSuspectedOnlyWhereTheyCanBeTheDifference() {
         func what(_ differs: [String]) -> [String] {
             var peer = PeerFact(id: "n3", address: "10.0.0.3", hearing: .good)

@@ -13,6 +13,7 @@ enum Readers {
         "Gossip/State/Override": "overrides of peers and disks",
         "Gossip/State/SelectionTable": "selected servers of peers and disks",
         "Gossip/State/ViewTable": "what peers say of servers",
+        "Gossip/Survivor/SurvivorRecord": "the data directory",
         "Gossip/Wire/ByteCoding": "everything that peers say",
         "Gossip/Wire/Envelope": "datagrams",
         "Gossip/Wire/Message": "messages of peers",

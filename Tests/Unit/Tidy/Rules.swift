@@ -141,9 +141,9 @@ enum Rules {
     /// The types that have more, each with its limit. Prefer giving a part of such a type its own state to raising that.
     static let largeTypes: [String: Int] = [
         "BackendRules": 21, "BackendState": 24, "Balancer": 24, "Configuration": 32, "ConfigurationReader": 22,
-        "Connection": 28, "Exchange": 66, "FenceLink": 23, "FenceProcess": 32, "FenceState": 37, "FlowKeeper": 23,
+        "Connection": 28, "Exchange": 66, "FenceLink": 23, "FenceProcess": 33, "FenceState": 37, "FlowKeeper": 23,
         "FrontendState": 24, "GateState": 34, "HAProxyProxy": 44, "HAProxyScope": 25, "HAProxyServerOptions": 24,
-        "ImportDraft": 22, "LogRecord": 42, "Member": 53, "Outputs": 26, "RequestHead": 24, "ServerLink": 21,
+        "ImportDraft": 22, "LogRecord": 42, "Member": 54, "Outputs": 26, "RequestHead": 24, "ServerLink": 21,
         "StatusConnection": 27, "StatusReport": 49, "Worker": 90,
     ]
 

@@ -50,7 +50,8 @@ package enum CheckCommand {
                 configuration.warnings + configuration.advice + WritableFiles.problems(of: configuration)
                 + LocalFirewall.problems(of: configuration, at: localNode) + VIPAdvice.problems(of: configuration)
                 + PlatformCheck.problems(of: configuration, on: localNode?.node)
-            for warning in warnings { Console.error(warning.asWarning) }
+            let unrouted = localNode.map { VIPAdvice.missingRouter(in: configuration, node: $0.node) } ?? []
+            for warning in warnings + unrouted { Console.error(warning.asWarning) }
             let isNode = localNode != nil || Disk.absolute(file).hasPrefix(ServiceCheck.configurationFolder)
             // `systemctl reload` runs this inside the service, where a broken script must not block the reload.
             let service = isNode && !ServiceUnit.isOwn ? ServiceCheck() : nil

@@ -1,8 +1,9 @@
-// VIPAdvice+Machine: warns in `triad check` of VIPs that conflict with this machine's router or networks.
+// VIPAdvice+Machine: warns in `triad check` of VIPs that conflict with this machine's router or networks, or lack a router.
 
 package import NodeConfiguration
 import NodeFence
 import NodeNetlink
+import NodeSupport
 import Proxy
 
 extension VIPAdvice {
@@ -19,6 +20,27 @@ extension VIPAdvice {
             return ConfigurationError(
                 file: configuration.file, position: nil, path: "vip", text: "\(vip.host) is \(what); \(remedy)")
         }
+    }
+
+    /// A warning if `leadership.withoutQuorum` has no effect on this machine, which runs the node with this index.
+    package static func missingRouter(in configuration: Configuration, node: Int) -> [ConfigurationError] {
+        guard configuration.allowsServingAlone, !configuration.nodes[node].votesOnly, var links = try? LinkCheck()
+        else { return [] }
+        let hosts = configuration.vips.compactMap { SocketAddress(address: $0.host, port: 0) }
+        let sourceRoutes = (try? RoutingTables(sources: hosts, routers: []))?.sourceRoutes ?? []
+        for (vip, host) in zip(configuration.vips, hosts) {
+            guard let interface = Subprocess.interface(configuration.interface(of: vip, on: node))?.index else {
+                continue
+            }
+            let usual = links.defaultRoute(isIPv6: host.isIPv6, from: host.isIPv6 ? host : nil)
+            if usual?.router != nil, usual?.interface == UInt32(interface) { return [] }
+            let routers = vip.routes.compactMap(\.via) + sourceRoutes.compactMap(\.router)
+            for router in routers where links.isOnLink(router, interface: UInt32(interface)) { return [] }
+        }
+        let text = "has no effect: \(Configuration.missingRouterAdvice)"
+        return [
+            ConfigurationError(file: configuration.file, position: nil, path: "leadership.withoutQuorum", text: text)
+        ]
     }
 
     private static func ownAddresses() -> [AddressEntry] {

@@ -62,7 +62,8 @@ package enum EventKind: String, Sendable, CaseIterable {
         case .election: "This node stopped hearing from a leader and asked for votes."
         case .leaderElected: "A node became the leader."
         case .leaderLost: "The leader is no longer reachable."
-        case .leaderForced: "`triad force-leader` made this node own the VIP without a quorum, or that has ended."
+        case .leaderForced:
+            "This node has taken the VIP without a quorum (`leadership.withoutQuorum`, `triad force-leader`), or that has ended."
         case .handover: "A planned transfer of leadership began, or can't begin."
         case .drain:
             "This node is stopping or handing over, and finishes the requests in flight. Draining a server is an admin event."

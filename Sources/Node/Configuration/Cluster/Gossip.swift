@@ -53,9 +53,11 @@ extension Configuration {
         /// An address that a fit node can ping; nil disables the check.
         package var gateway: String?
         package var checks: [LeadershipCheck] = []
+        package var servesWithoutQuorum = false
 
         static let keyTable = KeyTable(
-            "leadership", "When the leader hands over to another node voluntarily.", LeadershipSection()
+            "leadership", "When the leader hands over to another node voluntarily, and whether the last node serves.",
+            LeadershipSection()
         ) {
             Key(
                 "fitnessHold", \.fitnessHold, .duration(.milliseconds(200)...(.seconds(600))),
@@ -75,6 +77,13 @@ extension Configuration {
                 "Up to 8 checks of the node's own machine. A node that fails one doesn't own the VIP while another passes.",
                 onChange: .trial
             )
+            Key(
+                "withoutQuorum", \.servesWithoutQuorum, .words("stop", "serve", "a choice"),
+                """
+                What a node does without a quorum. `stop`: it never owns the VIP. `serve`: it takes the VIP if no other
+                machine on the VIP's network answers for it. A network that is split, with a router on each side, then has
+                two owners.
+                """, onChange: .untested)
         }
     }
 }

@@ -182,6 +182,7 @@ package struct ConfigurationReader {
         checkLoopback(backends, nodes: nodes)
         checkKernelPaths(frontends, backends, of: configuration)
         checkVIPs(fields.optional("vip"), configuration.vips, backends)
+        checkWithoutQuorum(fields.optional("leadership"), configuration, hasFrontends: !frontends.isEmpty)
         checkACME(configuration, fields)
         checkGuards(frontends, backends)
         configuration.orderedSites = orderedSites

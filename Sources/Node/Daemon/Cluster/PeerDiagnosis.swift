@@ -91,6 +91,9 @@ final class PeerDiagnosis: Component {
         fact.disksAwaited = view.core.disksAwaited(now: now).map(view.name)
         fact.candidateAwaited = view.core.candidateAwaited(now: now).map(view.name)
         (fact.isForced, fact.canForce) = (view.core.isForced, view.core.forceProblem(now: now) == nil)
+        if !view.hasQuorum || view.core.isForced { fact.alone = view.standingAlone }
+        let agreedAtMs = view.core.survivorRecord.agreedAtMs
+        fact.stateAgeMs = agreedAtMs > 0 ? max(0, view.wallMs - agreedAtMs) : nil
         if let leader = view.leader, isVacant {
             let events = leader == view.me ? view.log.events : view.telemetry.peerEvents.events
             fact.failureReason =

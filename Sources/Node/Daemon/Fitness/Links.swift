@@ -14,6 +14,8 @@ struct LinkState {
     fileprivate var faults: UInt64 = 0
     /// The kernel's indices of the interfaces that carry VIPs.
     var interfaces: [UInt32] = []
+    /// The same by name.
+    var index: [String: UInt32] = [:]
     /// Nodes that aren't neighbours on every VIP's interface.
     var offLink: [MemberID] = []
     /// Set while this machine lacks the address that the file gives this node.
@@ -63,6 +65,7 @@ final class Links: Component {
         state.interfaces = found.compactMap { $0?.index }
         for index in links.indices {
             let (name, fault) = (links[index].name, found[index].map(\.fault) ?? .missing)
+            state.index[name] = found[index]?.index
             guard links[index].health.record(fault, now: now) else { continue }
             let text = fault.map { "\($0.text(name)): clients can't reach this node there" }
             record(

@@ -23,6 +23,7 @@ private func makeFeatures(_ start: NodeStart, _ drivers: Drivers, _ outputs: Out
         PacketLoss(start, drivers, outputs.paths),
         Gateway(machine, outputs.reachesGateway),
         Platforms(tasks, outputs.platforms),
+        LastNode(start, drivers),
 
         HandoverRequests(),
         Handover(drivers, outputs.move),

@@ -150,6 +150,9 @@ protocol FenceDriver: AnyObject {
     func split(_ order: SplitOrder, until: Instant)
     func use(_ vips: [FenceAddress], new: [Int])
     func probeConflicts(_ vips: [Int])
+    func watchLinks(routers: [FenceRouter]?)
+    func link(_ order: LinkOrder)
+    func use(ports: [FencePorts])
     func peers(boots: [UInt64])
     func reconfigure(members: [SocketAddress], naming: Naming?, keys: [[UInt8]])
     func nextAnswer() -> FenceAnswer?

@@ -89,7 +89,7 @@ final class MoveRecorder: Component {
         if let link = view.lostLink { return released(.linkLost, " on \(link)") }
         if let exit = view.move.exit { return released(exit == .stop ? .stopped : .restarted) }
         if view.configuration.vips.isEmpty { return released(.reconfigured) }
-        if holdsByForce, !view.core.isForced { return released(.quorumRestored) }
+        if holdsByForce, !view.core.isForced, view.leader != nil { return released(.quorumRestored) }
         if !view.roster.votes(view.me) { return reconfigured("was removed from the cluster") }
         if view.isWitness(view.me) { return reconfigured("became a node that only votes (`votesOnly`)") }
         switch motive {

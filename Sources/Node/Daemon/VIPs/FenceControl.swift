@@ -1,8 +1,10 @@
 // FenceControl: starts, configures and stops the fence (the process that adds and removes the VIPs), and passes its
 // reports on. The loop sends it the core's holds, and `Handover` the orders to let go.
 
+import NodeConfiguration
 import NodeFence
 import NodeStatus
+import Proxy
 
 final class FenceControl: Component {
     private let machine: any Machine
@@ -26,10 +28,12 @@ final class FenceControl: Component {
             machine.fence?.reconfigure(
                 members: view.configuration.gossipAddresses, naming: view.configuration.naming(view.roster),
                 keys: view.configuration.gossip.keys)
+            machine.fence?.use(ports: Self.ports(view))
         case .configurationChanged(.vips):
             if !view.vips.addresses.isEmpty {
                 if machine.fence == nil { start(view) }
                 machine.fence?.use(view.vips.addresses, new: probedVIPs(view))
+                machine.fence?.use(ports: Self.ports(view))
             }
             feed(.vips(hasAny: !view.configuration.vips.isEmpty))
         case .secondElapsed where machine.fence != nil && !view.core.needsFence:
@@ -48,6 +52,20 @@ final class FenceControl: Component {
         view.vips.neverOwned.isEmpty || view.isOwnedElsewhere ? [] : view.vips.neverOwned
     }
 
+    /// The ports of the proxied frontends. The refusals on a kernel frontend's port are those of its servers.
+    private static func ports(_ view: NodeView) -> [FencePorts] {
+        var byHost: [SocketAddress: Set<UInt16>] = [:]
+        for frontend in view.configuration.frontends where !frontend.isForwardedByKernel {
+            let hosts = frontend.hosts(among: view.vips.hosts)
+            for host in hosts {
+                let isOnEveryVIP = view.vips.hosts.allSatisfy { $0.isIPv6 != host.isIPv6 || hosts.contains($0) }
+                let everyVIP = SocketAddress(high: 0, low: 0, port: 0, isIPv6: host.isIPv6)
+                byHost[isOnEveryVIP ? everyVIP : host, default: []].insert(frontend.port)
+            }
+        }
+        return byHost.sorted { $0.key.host < $1.key.host }.map { FencePorts(host: $0.key, ports: $0.value.sorted()) }
+    }
+
     private func start(_ view: NodeView) {
         let configuration = view.configuration
         var settings = FenceSettings(
@@ -56,6 +74,7 @@ final class FenceControl: Component {
             gate: configuration.gateUse, gateTable: view.gateTableName,
             lineGrace: configuration.gossip.electionTimeoutMin / 5)
         (settings.naming, settings.lease) = (configuration.naming(view.roster), configuration.gossip.lease)
+        settings.ports = Self.ports(view)
         machine.replaceFence(settings)
         machine.fence?.probeConflicts(view.vips.neverOwned)
     }
@@ -70,6 +89,7 @@ final class FenceControl: Component {
                 isUsable ? .info : .warning,
                 isUsable ? "the nftables gate protects the VIP" : "no nftables gate for the VIP: \(reason)")
             feed(.fence(.gate(isUsable: isUsable)))
+        case .link(let report): feed(.fence(.link(report)))
         case .held: feed(.fence(.held))
         case .dropped(let order, _, _): feed(.fence(.dropped(order: order)))
         case .swept(let text): record(.vipSwept, "a VIP that this node doesn't own was removed: \(text)")

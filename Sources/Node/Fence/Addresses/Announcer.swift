@@ -32,9 +32,15 @@ struct Announcer: ~Copyable {
         }
     }
 
-    /// Sends one probe for the VIP, and one for an unused address to detect proxy ARP.
-    func probeConflicts(_ vip: FenceAddress) {
-        let unused = ConflictWatch.unused.filter { $0.isIPv6 == vip.address.isIPv6 }
+    /// Asks for the router's MAC address, as the kernel would.
+    func resolve(_ router: FenceRouter) {
+        _ = send(on: router.interface) { [Frames.resolving(router.address, from: router.source, hardware: $0)] }
+    }
+
+    /// Sends one probe for the VIP.
+    /// - Parameter detectsProxies: also sends one for an unused address, which only proxy ARP answers.
+    func probeConflicts(_ vip: FenceAddress, detectsProxies: Bool = true) {
+        let unused = ConflictWatch.unused.filter { detectsProxies && $0.isIPv6 == vip.address.isIPv6 }
         _ = send(on: vip.interface) { hardware in
             (unused + [vip.address]).map { Frames.probing($0, hardware: hardware) }
         }
@@ -60,11 +66,17 @@ struct Announcer: ~Copyable {
 
         /// A probe for the address that updates no neighbour's cache: RFC 5227, 2.1.1; RFC 4862, 5.4.2.
         static func probing(_ address: SocketAddress, hardware: [UInt8]) -> [UInt8] {
-            if address.isIPv6 { return duplicateDetection(address, hardware) }
-            let target = big(address.high, bytes: 8).prefix(4)
-            let nobody = [UInt8](repeating: 0, count: 4)
-            return [UInt8](repeating: 0xff, count: 6) + hardware + [0x08, 0x06]
-                + [0x00, 0x01, 0x08, 0x00, 6, 4, 0, 1] + hardware + nobody + [UInt8](repeating: 0, count: 6) + target
+            resolving(address, from: nil, hardware: hardware)
+        }
+
+        /// An ARP request or a neighbour solicitation.
+        /// - Parameter source: nil for the unspecified address.
+        static func resolving(_ address: SocketAddress, from source: SocketAddress?, hardware: [UInt8]) -> [UInt8] {
+            if address.isIPv6 { return solicitation(address, from: source, hardware) }
+            let sender = source?.hostBytes ?? [0, 0, 0, 0]
+            let header: [UInt8] = [0x08, 0x06, 0x00, 0x01, 0x08, 0x00, 6, 4, 0, 1]
+            return [UInt8](repeating: 0xff, count: 6) + hardware + header + hardware + sender
+                + [UInt8](repeating: 0, count: 6) + address.hostBytes
         }
 
         /// RFC 826, sender and target both the VIP. In a request the target's hardware address is unknown (RFC 5227,
@@ -77,14 +89,17 @@ struct Announcer: ~Copyable {
         }
 
         /// A solicitation from the unspecified address must have no link-layer address option (RFC 4861, 4.3).
-        private static func duplicateDetection(_ address: SocketAddress, _ hardware: [UInt8]) -> [UInt8] {
+        private static func solicitation(_ address: SocketAddress, from source: SocketAddress?, _ hardware: [UInt8])
+            -> [UInt8]
+        {
             let target = big(address.high, bytes: 8) + big(address.low, bytes: 8)
             let tail = target.suffix(3)
             // ff02::1:ffXX:XXXX, and its Ethernet address (RFC 4291, 2.7.1; RFC 2464, 7).
             let group: [UInt8] = [0xff, 0x02, 0, 0, 0, 0, 0, 0, 0, 0, 0, 1, 0xff] + tail
-            let nobody = [UInt8](repeating: 0, count: 16)
-            let message = checked([135, 0, 0, 0, 0, 0, 0, 0] + target, from: nobody, to: group)
-            return [0x33, 0x33, 0xff] + tail + hardware + packet(message, from: nobody, to: group)
+            let sender = source?.hostBytes ?? [UInt8](repeating: 0, count: 16)
+            let option: [UInt8] = source == nil ? [] : [1, 1] + hardware
+            let message = checked([135, 0, 0, 0, 0, 0, 0, 0] + target + option, from: sender, to: group)
+            return [0x33, 0x33, 0xff] + tail + hardware + packet(message, from: sender, to: group)
         }
 
         static func neighbourAdvertisement(_ address: SocketAddress, _ hardware: [UInt8]) -> [UInt8] {

@@ -161,6 +161,18 @@ package final class FenceLink {
         put(.probeConflicts(vips))
     }
 
+    /// Sets the routers of the VIPs' links for this fence and its successors. Unless they are nil, the fence reports
+    /// what it receives on those links. Only changes are sent.
+    package func watchLinks(routers: [FenceRouter]?) {
+        if assign(routers, to: &settings.routers) { put(.routers(routers)) }
+    }
+
+    /// The order isn't queued, because it would be out of date by the time it could be sent.
+    package func link(_ order: LinkOrder) { if waiting.isEmpty { send(.link(order)) } }
+
+    /// Sets the frontends' ports for this fence and its successors. Only changes are sent.
+    package func use(ports: [FencePorts]) { if assign(ports, to: &settings.ports) { put(.ports(ports)) } }
+
     /// Sets the members' boot IDs by index, as returned by `Envelope.knownBoots`. Only changes are sent.
     package func peers(boots: [UInt64]) {
         if boots == self.boots { return }

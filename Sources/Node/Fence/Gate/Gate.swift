@@ -54,6 +54,7 @@ struct Gate: ~Copyable {
         members = settings.members
         table = GateTable(name: settings.gateTable, guarded: settings.vips.map { .init(vip: $0, linkLocal: nil) })
         table.renewal = GateRenewal(lease: settings.lease)
+        table.ports = settings.ports
         lineBase = UInt32(truncatingIfNeeded: start ^ (start >> 32))
         links = try? LinkCheck()
         do throws(SystemError) {
@@ -223,6 +224,9 @@ struct Gate: ~Copyable {
         table.guarded = vips.map { .init(vip: $0, linkLocal: nil) }
         if !indices.isEmpty { indices = Self.indices(of: settings) }
     }
+
+    /// Sets the frontends' ports for the next `install` or `renew`.
+    mutating func use(ports: [FencePorts]) { table.ports = ports }
 
     private mutating func prepare(_ addresses: inout AddressWatch) {
         indices = Self.indices(of: settings)

@@ -109,6 +109,7 @@ package struct GateTable: Sendable {
     let name: String
     var guarded: [GuardedVIP]
     var renewal = GateRenewal(lease: .zero)
+    var ports: [FencePorts] = []
 
     // MARK: the name
 
@@ -360,7 +361,7 @@ package struct GateTable: Sendable {
     /// A reset without ACK means that this kernel has no such connection. The record is then outdated, and the ports may
     /// belong to a connection on another node. So the reset is dropped, and the client's retransmission is forwarded.
     private var overRules: [String] {
-        versions.flatMap { isIPv6 in
+        let rules = versions.flatMap { isIPv6 in
             let ip = isIPv6 ? "ip6" : "ip"
             let key = "\(ip) daddr . tcp dport . \(ip) saddr . tcp sport"
             let flows = "@\(Self.flowSet(isIPv6))"
@@ -370,7 +371,20 @@ package struct GateTable: Sendable {
                 "tcp flags & rst != 0 \(key) \(flows) update \(flows) { \(key) timeout \(Self.overMilliseconds)ms } accept",
                 "tcp flags & fin != 0 \(key) \(flows) update @\(endedSet(isIPv6)) { \(key) }",
             ]
-        }.map { "add rule netdev \(name) over \($0)" }
+        }
+        return (refusalRules + rules).map { "add rule netdev \(name) over \($0)" }
+    }
+
+    /// When a node's processes are killed, its kernel would refuse new connections until the gate closes. A client that
+    /// gets no reply repeats its SYN, and reaches the next owner. Only a reset that refuses a SYN has sequence number 0.
+    private var refusalRules: [String] {
+        ports.map { group in
+            let ip = group.host.isIPv6 ? "ip6" : "ip"
+            let isEveryVIP = group.host.high == 0 && group.host.low == 0
+            let source = isEveryVIP ? "meta protocol \(ip)" : "\(ip) saddr \(group.host.host)"
+            let numbers = group.ports.map { String($0) }.joined(separator: ", ")
+            return "\(source) tcp flags & (rst | ack) == rst | ack tcp sequence 0 tcp sport { \(numbers) } drop"
+        }
     }
 
     private func packets(_ entry: GuardedVIP) -> String {

@@ -71,6 +71,8 @@ package enum NodeField: Int, RowField, CaseIterable {
     case alertsWorking, alertsReporting, alertURLs, alertURLsKey
     /// 1 from a node whose `Abilities` include the routes that apply only to packets from a VIP.
     case followsVIPRoutes
+    /// The node's own `LinkTest`.
+    case linkTest
 
     package static let count = allCases.count
 

@@ -24,7 +24,7 @@ enum MetricTables {
         },
         .flag(nil, "quorum", "1 when this node can reach a majority of the nodes.") { $0.quorum },
         .flag(nil, "leader", "1 on the leader.") { $0.role == "leader" },
-        .flag(nil, "leader_forced", "1 while this node owns the VIP without a quorum (triad force-leader).") {
+        .flag(nil, "leader_forced", "1 while this node owns the VIP without a quorum.") {
             $0.forced
         },
         .gauge(nil, "term", "The election term.") { $0.term },

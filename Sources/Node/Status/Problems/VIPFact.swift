@@ -1,6 +1,19 @@
 // VIPFact: whether a node serves clients at the VIP, and if none does, why. These problems are listed first.
 
+package import Gossip
+import NodeSupport
+
 package struct VIPFact: Fact {
+    /// What this node does, or would do, without a quorum.
+    package enum Alone: Sendable, Equatable {
+        /// `leadership.withoutQuorum` can't work here.
+        case impossible
+        case prevented(LoneObstacle)
+        /// The node takes the VIP once its link shows that no other machine has it.
+        case searching
+        case serving
+    }
+
     /// The longest time that a normal move of the VIP takes.
     package static let moveMax = Duration.milliseconds(500)
 
@@ -28,8 +41,11 @@ package struct VIPFact: Fact {
     package var candidateAwaited: String?
     /// Why the leader can't add the VIP, taken from its events.
     package var failureReason: String?
-    /// This node owns the VIP because of `triad force-leader`.
+    /// This node owns the VIP without a quorum.
     package var isForced = false
+    package var alone = Alone.impossible
+    /// The time since this node last had all of a leader's state; nil if that was before its start, at an unknown time.
+    package var stateAgeMs: Int64?
     /// This node would accept `triad force-leader` now.
     package var canForce = false
     /// The VIP answers this node's probes, so another node owns it.
@@ -43,10 +59,7 @@ package struct VIPFact: Fact {
     }
 
     package var problems: [Problem] {
-        let forced = "FORCED: \(node) owns the VIP without a quorum because of `triad force-leader`; "
-        let end =
-            "if another node is running, the VIP may have two owners (split brain). This ends when a leader is elected"
-        let first = isForced ? [Problem(.warning, forced + end)] : []
+        let first = isForced ? [forcedProblem] : []
         let isServed = vips.isEmpty || !isVacant || isForced
         if hasQuorum {
             guard !isServed, let leader else { return first }
@@ -75,6 +88,31 @@ package struct VIPFact: Fact {
             Problem(
                 .outage, "clients aren't served\(scope): \(reason), so no node owns the VIP \(vips.listed)\(remedy)")
         ]
+    }
+
+    private var forcedProblem: Problem {
+        let age = stateAgeMs.map { "\(StatusText.age($0)) old" } ?? "from before its start"
+        let state = "its state (servers, drains, bans) is \(age), and can't change until a leader is elected"
+        if alone == .serving {
+            return Problem(.warning, "node \(node) serves alone: it owns the VIP without a quorum; \(state)")
+        }
+        return Problem(
+            .warning,
+            "FORCED: \(node) owns the VIP without a quorum because of `triad force-leader`; if another node is running, "
+                + "the VIP may have two owners (split brain); \(state)")
+    }
+
+    /// The last resort of a node that would accept `triad force-leader`.
+    private var lastResort: String {
+        let force = ". If they are permanently down: `triad force-leader --node \(node) --i-accept-two-owners`"
+        return switch alone {
+        case .impossible: force
+        case .prevented(.keyIsMissing):
+            "\(force). With `leadership: { withoutQuorum: \"serve\" }`, the last node takes the VIP by itself"
+        case .prevented(let obstacle): ". This node doesn't serve alone, because \(obstacle.text)\(force)"
+        case .searching: ". This node serves alone as soon as its router answers and no other machine has the VIP"
+        case .serving: ""
+        }
     }
 
     /// Why no majority backs a leader.
@@ -123,7 +161,6 @@ package struct VIPFact: Fact {
             "; this node hears no other node, so check its own network first (link, routes, firewall for UDP port \(port))"
         let isAlone = missing.count >= nodeCount - 1
         if isAnswering { return isAlone ? own : remedies }
-        let force = ". If they are permanently down: `triad force-leader --node \(node) --i-accept-two-owners`"
-        return (isAlone ? "\(own); if that works,\(remedies.dropFirst())" : remedies) + (canForce ? force : "")
+        return (isAlone ? "\(own); if that works,\(remedies.dropFirst())" : remedies) + (canForce ? lastResort : "")
     }
 }

@@ -47,7 +47,7 @@ package struct StatusReport: Sendable, Equatable {
 
     /// The fencing mode in effect: `gate`, `wait` or `trust`; nil without a VIP.
     package var fencing: String?
-    /// This node owns the VIP without a quorum, because of `triad force-leader`.
+    /// This node owns the VIP without a quorum.
     package var forced = false
     /// nil without kernel frontends.
     package var conntrack: Conntrack?

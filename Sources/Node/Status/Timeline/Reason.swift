@@ -41,7 +41,7 @@ package enum Reason: String, Sendable, CaseIterable {
         case .killed: "lost the main process (killed, or out of memory)"
         case .died: "went down without a shutdown (power loss, reset or kill)"
         case .unreachable: "became unreachable"
-        case .forced: "took the VIP without a quorum (`triad force-leader`)"
+        case .forced: "took the VIP without a quorum"
         case .started: "took the VIP, which had no known owner before"
         case .unknown: "gave up the VIP without recording why"
         }

@@ -2,7 +2,7 @@
 // by name.
 
 package enum StateFile: String, CaseIterable {
-    case events, keyring
+    case events, keyring, survivor
     case failedRequests = "failed-requests"
     case openAlerts = "open-alerts"
     case lastRun = "last-run"

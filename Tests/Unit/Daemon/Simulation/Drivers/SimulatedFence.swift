@@ -17,6 +17,7 @@ final class SimulatedFence: FenceDriver {
     private(set) var route: FlowRoute?
     private(set) var splitOrder = SplitOrder()
     private(set) var probed: [Int] = []
+    private(set) var linkOrders: [LinkOrder] = []
     private(set) var isFinished = false
     private var held: (until: Instant, term: UInt64, order: UInt64)? {
         didSet { if isOwner != (oldValue != nil) { world.hasChanged = true } }
@@ -74,6 +75,9 @@ final class SimulatedFence: FenceDriver {
     func forward(to route: FlowRoute?) { self.route = route }
     func use(_ vips: [FenceAddress], new: [Int]) { (settings.vips, probed) = (vips, new) }
     func probeConflicts(_ vips: [Int]) { probed = vips }
+    func watchLinks(routers: [FenceRouter]?) { settings.routers = routers }
+    func link(_ order: LinkOrder) { linkOrders.append(order) }
+    func use(ports: [FencePorts]) { settings.ports = ports }
     func peers(boots: [UInt64]) { self.boots = boots }
     func nextAnswer() -> FenceAnswer? { answers.isEmpty ? nil : answers.removeFirst() }
     func finish() { (isFinished, held, hasAddresses) = (true, nil, false) }

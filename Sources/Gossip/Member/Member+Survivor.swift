@@ -1,0 +1,227 @@
+// Member+Survivor: the last node serves by itself (`leadership.withoutQuorum: "serve"`). It enters the forced mode of
+// Member+Forced when the VIPs' links show no other owner. Survivor/DESIGN.md has the numbered rules.
+//
+//               no quorum, no obstacle                 no claim, and the routers answer
+//   standby ───────────────────────────▶ searching ──────────────────────────────────────▶ serving alone
+//    ⟲ tests ◀─────────────────────────   │  ⟲     ◀──────────────────────────────────────   │  ⟲ announces
+//      ▲          a quorum returns        │           a claim, a lapsed hold, a lost link    │
+//      │                                  ▼ meets an owner three times                       │
+//      ├──────── follows a leader ─── left behind                                            │
+//      └───────────────────────────── a leader is elected, as in Member+Forced ──────────────┘
+
+struct Survivor: Sendable {
+    static let testInterval = Duration.seconds(10)
+    static let searchPause = Duration.milliseconds(500)
+    static let waitPerPlace = Duration.milliseconds(100)
+    static let announceInterval = Duration.seconds(1)
+    /// A node is left behind when it meets another owner this often within this time.
+    static let meetingsMax = 3
+    static let meetingsMemory = Duration.seconds(60)
+
+    var isEnabled = false
+    var record = SurvivorRecord()
+    /// The round that is scheduled or under way.
+    var round: LinkRound?
+    var lastProbe: UInt64 = 0
+    var lastTest: (term: UInt64, at: Instant)?
+    /// When this node has met another owner since it last followed a leader.
+    var meetings: [Instant] = []
+    /// The forced mode began by these rules, not by an operator's command.
+    var beganForcedMode = false
+    /// The earliest time of the next announcement.
+    var announceAt = Instant(nanoseconds: 0)
+    /// As leader: neighbours may have learned another machine's address for the VIPs.
+    var owesAnnouncement = false
+}
+
+extension Member {
+    /// This member owns the VIP without a quorum, and no operator has asked for that.
+    public var servesAlone: Bool { isForced && survivor.beganForcedMode }
+
+    public var survivorRecord: SurvivorRecord { survivor.record }
+
+    /// Why this member wouldn't serve alone if it lost the quorum now; nil if it would try.
+    public var loneObstacle: LoneObstacle? {
+        guard survivor.isEnabled else { return .keyIsMissing }
+        if survivor.record.isLeftBehind { return .leftBehind }
+        if !survivor.record.isRecent(wallMs: wallClockMs) { return .outdated }
+        if let doubt = linkDoubt { return doubt }
+        return couldOwn && condition.serves && !condition.lacksRevision ? nil : .unfit
+    }
+
+    /// Why the members' tests don't prove that this one would hear another owner; nil if they do.
+    public var linkDoubt: LoneObstacle? {
+        breaks(.servesUntested) ? nil : survivor.record.doubt(of: configuration.name(me), among: possibleOwners)
+    }
+
+    private var possibleOwners: [String] {
+        configuration.roster.voters.filter { !configuration.isAside($0) }.map(configuration.name)
+    }
+
+    private var couldOwn: Bool {
+        configuration.hasVIP && !configuration.isAside(me) && fitness.hasLink && !condition.isOffLink
+    }
+
+    /// Another node has the VIP without this one's help, and may be a forced owner whose gossip hasn't arrived yet.
+    var hasMetOwner: Bool { !isForced && (survivor.record.isLeftBehind || !survivor.meetings.isEmpty) }
+
+    /// Announcements need no deadline, because an owner is stepped for every hold.
+    var survivorDeadline: Instant? { survivor.round?.deadline }
+
+    // MARK: Inputs
+
+    mutating func setWithoutQuorum(serves: Bool) {
+        if serves {
+            survivor.isEnabled = true
+            return
+        }
+        if servesAlone { stopServingAlone("leadership.withoutQuorum no longer allows it") }
+        let agreedAtMs = survivor.record.agreedAtMs
+        survivor = Survivor(lastProbe: survivor.lastProbe)
+        survivor.record.agreedAtMs = agreedAtMs
+    }
+
+    /// A member without a leader can't test, and one with an empty disk has lost its result.
+    mutating func learn(_ result: LinkTest, of member: MemberID, now: Instant) {
+        guard survivor.isEnabled, member != me, isMember(member), hasQuorum(now: now), !isRecovering(member) else {
+            return
+        }
+        record(result, of: member)
+    }
+
+    mutating func hear(_ report: LinkReport, now: Instant) {
+        survivor.round?.hear(report)
+        guard report == .claim else { return }
+        if servesAlone {
+            giveWay(to: "another machine has the VIP", now: now)
+        } else if role == .leader {
+            survivor.owesAnnouncement = true
+        }
+    }
+
+    /// Called with each summary.
+    mutating func recordStanding(now: Instant) {
+        if servesAlone { survivor.record.activeAtMs = wallClockMs }
+        guard hasQuorum(now: now), role == .leader || hasLeadersState(now: now) else { return }
+        survivor.record.agreedAtMs = wallClockMs
+        survivor.record.activeAtMs = wallClockMs
+        survivor.record.isLeftBehind = false
+        survivor.meetings = []
+        // A leader can't repeat its test, so a failure would stand for as long as it leads.
+        let own = survivor.record.test(of: configuration.name(me))
+        if survivor.isEnabled, role == .leader, holdsAddress, own != .passed, own != .exempt { record(.exempt, of: me) }
+    }
+
+    /// The peer's echo proves that its summary hasn't waited in a socket during a long stall.
+    private func hasLeadersState(now: Instant) -> Bool {
+        peers.contains { peer in
+            guard let summary = peer.summary, let leader = summary.leader, leader != me else { return false }
+            return summary.applied <= appliedIndex && isFresh(Instant(nanoseconds: summary.echo &* 1000), now: now)
+        }
+    }
+
+    private mutating func record(_ result: LinkTest, of member: MemberID) {
+        let nodes = possibleOwners
+        survivor.record.record(result, of: configuration.name(member), among: nodes)
+    }
+
+    // MARK: Timers
+
+    /// Called in every step, before the forced hold is renewed.
+    mutating func tendSurvivor(now: Instant) {
+        guard survivor.isEnabled else { return }
+        if servesAlone { checkLoneOwnership(now: now) }
+        announceIfDue(now: now)
+        let purpose = roundPurpose(now: now)
+        if purpose != survivor.round?.purpose { schedule(purpose, after: .zero, now: now) }
+        switch survivor.round?.next(now: now) {
+        case nil: break
+        case .send(let probe):
+            survivor.lastProbe = probe.number
+            emit(.link(.probe(probe)))
+        case .end(let result):
+            if purpose == .search { searchEnded(result, now: now) } else { testEnded(result, now: now) }
+            schedule(roundPurpose(now: now), after: Survivor.searchPause, now: now)
+        }
+    }
+
+    private func roundPurpose(now: Instant) -> LinkRound.Purpose? {
+        if role == .leader || isForced { return nil }
+        if leaderInContact(now: now) != nil { return termLeader?.ownsVIP == true && couldOwn ? .test(term: term) : nil }
+        // A node that has just started has yet to hear its peers.
+        guard startedAt.duration(to: now) >= timing.summary.times(3) else { return nil }
+        return loneObstacle == nil && takeoverProblem(now: now) == nil ? .search : nil
+    }
+
+    private mutating func schedule(_ purpose: LinkRound.Purpose?, after pause: Duration, now: Instant) {
+        var start = now
+        if purpose == .search {
+            let wasLastOwner = lastLedTerm == term && survivor.meetings.isEmpty
+            let place = wasLastOwner ? 0 : 1 + possibleOwners.count { $0 < configuration.name(me) }
+            start = now.advanced(by: pause + Survivor.waitPerPlace.times(place))
+        } else if let last = survivor.lastTest, last.term == term {
+            start = max(now, last.at.advanced(by: Survivor.testInterval))
+        }
+        survivor.round = purpose.map { LinkRound($0, at: start, after: survivor.lastProbe) }
+    }
+
+    private mutating func testEnded(_ result: LinkRound.Result, now: Instant) {
+        survivor.lastTest = (term, now)
+        if result != .inconclusive { record(result == .claimed ? .passed : .failed, of: me) }
+    }
+
+    private mutating func searchEnded(_ result: LinkRound.Result, now: Instant) {
+        if result == .claimed { return meetOwner(now: now) }
+        guard result == .vacant, forcedPeer(now: now) == nil else { return }
+        survivor.beganForcedMode = true
+        survivor.announceAt = now.advanced(by: Survivor.announceInterval)
+        beginForcedOwnership(
+            "\(configuration.name(me)) serves alone: it has no quorum, and no other machine answers for the VIP",
+            now: now)
+    }
+
+    private mutating func meetOwner(now: Instant) {
+        survivor.meetings = survivor.meetings.filter { $0.duration(to: now) < Survivor.meetingsMemory } + [now]
+        guard survivor.meetings.count >= Survivor.meetingsMax, !breaks(.neverStandsDown) else { return }
+        survivor.record.isLeftBehind = true
+    }
+
+    // MARK: The owner
+
+    /// After a lapse, another node may have found the VIP vacant.
+    private mutating func checkLoneOwnership(now: Instant) {
+        if let peer = forcedPeer(now: now) {
+            giveWay(to: "\(configuration.name(peer)) reports that it has the VIP", now: now)
+        } else if !fitness.hasLink {
+            stopServingAlone("the VIP's interface has no link")
+        } else if fence.heldUntil.map({ now >= $0 }) ?? true {
+            holdLapsed()
+        }
+    }
+
+    mutating func holdLapsed() {
+        if servesAlone { stopServingAlone("it didn't renew the VIP in time, and checks for another owner again") }
+    }
+
+    private mutating func giveWay(to reason: String, now: Instant) {
+        if breaks(.loneOwnerStays) { return }
+        meetOwner(now: now)
+        stopServingAlone(reason)
+    }
+
+    /// No node would forward packets here, so the connections aren't drained.
+    private mutating func stopServingAlone(_ reason: String) {
+        forcedHoldAt = nil
+        move.abandon()
+        relinquish()
+        logEvent(.forced, "\(configuration.name(me)) no longer serves alone: \(reason)", about: .thisNode)
+    }
+
+    private mutating func announceIfDue(now: Instant) {
+        if role != .leader || !holdsAddress { survivor.owesAnnouncement = false }
+        guard holdsAddress, servesAlone || survivor.owesAnnouncement, now >= survivor.announceAt else { return }
+        survivor.announceAt = now.advanced(by: Survivor.announceInterval)
+        survivor.owesAnnouncement = false
+        emit(.link(servesAlone ? .announceOnePerLink : .announceAll))
+    }
+}

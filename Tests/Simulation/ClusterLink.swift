@@ -1,0 +1,102 @@
+// ClusterLink: the model of the VIP's link, apart from gossip: who hears whose ARP frames, and the router with its cache.
+//
+// The router learns the VIP's owner only from announcements, and never asks for it. So a missing announcement isn't repaired.
+
+import Gossip
+
+struct LinkModel {
+    /// `isBlocked[from][to]`: the switch passes no probe, reply or announcement that way. Both still reach the router.
+    var isBlocked: [[Bool]]
+    /// The node reaches nothing, although its interface has a carrier.
+    var isUnplugged: [Bool]
+    /// The node to which the router sends the VIP's packets.
+    var routerEntry: Int?
+    /// The content of each node's file.
+    var records: [SurvivorRecord]
+    /// The node's last hold was forced.
+    var wasForced: [Bool]
+    /// Grows when a node begins to answer for the VIP, which ends the announcements of its earlier tenure.
+    fileprivate var tenures: [Int]
+
+    init(nodes: Int) {
+        isUnplugged = Array(repeating: false, count: nodes)
+        isBlocked = Array(repeating: isUnplugged, count: nodes)
+        records = Array(repeating: SurvivorRecord(), count: nodes)
+        wasForced = isUnplugged
+        tenures = Array(repeating: 0, count: nodes)
+    }
+
+    func passes(from: Int, to: Int) -> Bool {
+        from != to && !isBlocked[from][to] && !isUnplugged[from] && !isUnplugged[to]
+    }
+
+    func hearEachOther(_ one: Int, _ other: Int) -> Bool {
+        passes(from: one, to: other) && passes(from: other, to: one)
+    }
+}
+
+extension ClusterWorld {
+    /// The pauses between an owner's announcements, as in the fence. The last one repeats.
+    private static let announcementPausesMs = [50, 150, 800, 10_000]
+
+    /// What the runtime tells a new member.
+    func startSurvivor(_ node: Int) {
+        guard let record = link?.records[node] else { return }
+        step(node, .survivorRecord(SurvivorRecord(record.bytes)))
+        step(node, .withoutQuorum(serves: true))
+    }
+
+    /// What each runtime does once a second: it reads the clock, sends its test with its metrics, and stores its record.
+    func tendSurvivors() {
+        for node in nodes.indices where !nodes[node].isFrozen {
+            step(node, .wallClock(1_000_000 + Int64(now / 1_000_000)))
+            guard let record = nodes[node].member?.survivorRecord, let stored = link?.records[node] else { continue }
+            if record.needsWrite(over: stored) { link?.records[node] = record }
+            for peer in nodes.indices where peer != node && !isCut(from: node, to: peer) {
+                step(peer, .linkTest(record.test(of: "n\(node)") ?? .untested, of: MemberID(node)))
+            }
+        }
+    }
+
+    /// The node's fence carries out an order.
+    func performLink(_ node: Int, _ order: LinkOrder) {
+        guard case .probe(let probe) = order else { return announce(node) }
+        if isAnswered(node) { deliver(.allClaimed(probe: probe.number), to: node) }
+        if probe.resolvesRouters, link?.isUnplugged[node] == false {
+            deliver(.routersAnswered(probe: probe.number), to: node)
+        }
+    }
+
+    func beginAnnouncements(_ node: Int) {
+        link?.tenures[node] += 1
+        if let tenure = link?.tenures[node] { repeatAnnouncement(node, tenure: tenure, count: 0) }
+    }
+
+    private func repeatAnnouncement(_ node: Int, tenure: Int, count: Int) {
+        guard link?.tenures[node] == tenure, nodes[node].fence.isPresent else { return }
+        announce(node)
+        let pause = Self.announcementPausesMs[min(count, Self.announcementPausesMs.count - 1)]
+        after(.milliseconds(pause)) { $0.repeatAnnouncement(node, tenure: tenure, count: count + 1) }
+    }
+
+    private func announce(_ node: Int) {
+        let fence = nodes[node].fence
+        guard fence.isPresent, !fence.isFrozen, !fence.isDead, link?.isUnplugged[node] == false else { return }
+        link?.routerEntry = node
+        for other in nodes.indices where link?.passes(from: node, to: other) == true { deliver(.claim, to: other) }
+        _ = isAnswered(node)
+    }
+
+    /// Sends a probe. A kernel that has the VIP replies, whether or not its processes run.
+    private func isAnswered(_ node: Int) -> Bool {
+        guard owners.contains(where: { link?.hearEachOther(node, $0) == true }) else { return false }
+        deliver(.claim, to: node)
+        return true
+    }
+
+    private func deliver(_ report: LinkReport, to node: Int) {
+        guard !nodes[node].fence.isDead else { return }
+        let command = FenceCommand.heard(report)
+        plan(.fence(node: node, generation: nodes[node].fence.generation, command), at: now + 300_000)
+    }
+}

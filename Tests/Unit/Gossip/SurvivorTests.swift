@@ -1,0 +1,111 @@
+// SurvivorTests: the parts of serving alone that a simulated life doesn't reach: the hour, the stored record, a round's
+// timing, session leases and refused changes.
+
+import Testing
+
+@testable import Gossip
+@testable import Simulation
+
+@Suite struct SurvivorTests {
+    private static let names = ["a", "b", "c"]
+
+    private func record(_ results: [LinkTest?]) -> SurvivorRecord {
+        var record = SurvivorRecord()
+        for (name, result) in zip(Self.names, results) {
+            if let result { record.record(result, of: name, among: Self.names) }
+        }
+        return record
+    }
+
+    @Test func everyKnownTestMustHavePassed() {
+        func doubt(_ results: LinkTest?...) -> LoneObstacle? { record(results).doubt(of: "a", among: Self.names) }
+        #expect(doubt(.exempt, .passed, .passed) == nil)
+        #expect(doubt(.exempt, .passed, nil) == nil)
+        #expect(doubt(.passed, .exempt, .failed) == .hidden(from: ["c"]))
+        #expect(doubt(.passed, .exempt, .untested) == .untested(by: ["c"]))
+        #expect(doubt(nil, .exempt, .passed) == .untested(by: ["a"]))
+        #expect(doubt(.exempt, nil, nil) == .untested(by: ["b", "c"]))
+    }
+
+    @Test func aRecordCountsForAnHourByAClockThatMayBeWrongEitherWay() {
+        var record = SurvivorRecord()
+        #expect(!record.isRecent(wallMs: 1_000))
+        record.activeAtMs = 10_000_000
+        #expect(record.isRecent(wallMs: 13_599_999) && record.isRecent(wallMs: 9_990_000))
+        #expect(!record.isRecent(wallMs: 13_600_000) && !record.isRecent(wallMs: 0) && !record.isRecent(wallMs: .min))
+    }
+
+    @Test func aDamagedFileGivesTheEmptyRecord() {
+        var record = record([.passed, .exempt, .failed])
+        record.activeAtMs = 1_800_000_000_000
+        record.isLeftBehind = true
+        let bytes = record.bytes
+        #expect(SurvivorRecord(bytes) == record)
+        for length in bytes.indices { #expect(SurvivorRecord(Array(bytes[..<length])) == SurvivorRecord()) }
+        #expect(SurvivorRecord(bytes + [0]) == SurvivorRecord())
+    }
+
+    /// Runs a search, in which the router answers one probe.
+    private func search(answered: UInt64, endsAtMs: UInt64 = 500) -> LinkRound.Step? {
+        var round = LinkRound(.search, at: Instant(nanoseconds: 0), after: 0)
+        for milliseconds: UInt64 in [0, 150, 350] {
+            _ = round.next(now: Instant(nanoseconds: milliseconds * 1_000_000))
+        }
+        round.hear(.routersAnswered(probe: answered))
+        return round.next(now: Instant(nanoseconds: endsAtMs * 1_000_000))
+    }
+
+    @Test func silenceCountsOnlyWithAFreshAnswerOfTheRouter() {
+        #expect(search(answered: 3) == .end(.vacant))
+        #expect(search(answered: 2) == .end(.inconclusive))
+        #expect(search(answered: 3, endsAtMs: 2_000) == .end(.inconclusive))
+    }
+
+    /// A cluster whose nodes have tested the link.
+    private func testedWorld(hasSingleServer: Bool = false) throws -> ClusterWorld {
+        var settings = ClusterSettings()
+        settings.hasLink = true
+        settings.hasSingleServer = hasSingleServer
+        let world = ClusterWorld(seed: 1, settings)
+        try #require(world.run(atMost: .seconds(10)) { $0.hasConverged })
+        for node in world.nodes.indices {
+            for server in settings.servers { world.observe(server, .up, at: node) }
+        }
+        for _ in 0..<3 {
+            world.run(.seconds(1))
+            world.tendSurvivors()
+        }
+        return world
+    }
+
+    @Test func aLoneOwnerRefusesAChangeAtOnce() throws {
+        let world = try testedWorld()
+        for node in [1, 2] { world.crash(node) }
+        try #require(world.run(atMost: .seconds(3)) { $0.nodes[0].member?.servesAlone == true })
+        world.propose(.setWeight(world.settings.servers[0], weight: 7), at: 0)
+        guard case .unacknowledged(let reason) = world.answers.last?.outcome else {
+            Issue.record("the change waits")
+            return
+        }
+        #expect(reason.hasPrefix("nothing was changed"))
+    }
+
+    @Test(arguments: [false, true]) func aLoneOwnerExtendsASessionLeaseButBeginsNone(restarts: Bool) throws {
+        let world = try testedWorld(hasSingleServer: true)
+        for node in restarts ? [0, 1, 2] : [1, 2] { world.crash(node) }
+        world.start(0)
+        world.run(.seconds(8))
+        let member = try #require(world.nodes[0].member)
+        #expect(member.servesAlone)
+        #expect((member.sessionLeaseEnd.map { world.local(0) < $0 } ?? false) == !restarts)
+    }
+
+    @Test func aNodeThatWasOffForAnHourStaysQuiet() throws {
+        let world = try testedWorld()
+        for node in world.nodes.indices { world.crash(node) }
+        world.run(.seconds(3_601))
+        world.start(0)
+        world.run(.seconds(5))
+        #expect(world.owners.isEmpty && world.nodes[0].member?.loneObstacle == .outdated)
+    }
+}
