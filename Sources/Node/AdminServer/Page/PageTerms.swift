@@ -30,7 +30,7 @@ enum PageTerms {
         "owns the VIP": "This node has the virtual IP address and serves the clients.",
         "standby":
             "Waiting to take over. A standby node is a follower of the leader. A standby server is a replica, or isn't the selected one.",
-        "FORCED": "An operator ran triad force-leader, so this node owns the VIP without a quorum.",
+        "FORCED": "This node serves alone: it owns the VIP without a quorum, and accepts no changes.",
         // Servers.
         "health": "The result of the health checks that a majority of the nodes agrees on, and how long it has held.",
         "up": "The server passes its health checks.",

@@ -128,7 +128,7 @@ enum StatusPage {
         page.raw("</nav><p class=\"soft\">seen from <b>")
         page.text(report.node)
         page.raw("</b> (")
-        page.text(report.role == "follower" ? "standby" : report.role)
+        page.text(report.forced ? "serves alone" : report.role == "follower" ? "standby" : report.role)
         page.raw(")</p></header>")
         let worst = report.worst
         page.open("div", ["class": "lead \(worst.map { $0.level == .outage ? "bad" : "odd" } ?? "")"])

@@ -100,6 +100,8 @@ indirect enum NodeEvent {
     /// This node's own checks of these servers have a new result.
     case healthChanged([ProbeChange])
     case namesResolved
+    /// These servers have new addresses, which a forced owner can't get into the log.
+    case relocated([LocatedServer])
     /// How many of the datagrams that a member sent in about a second have arrived.
     case gossipCounted(from: MemberID, PathRound)
     /// - Parameter isRebuilt: servers may have been added or removed.

@@ -14,7 +14,7 @@ final class Names: Component {
     /// The names of configurations that aren't agreed yet.
     private var proposed: [ScoutRequester: Set<HostName>] = [:]
     private var hasNames = false
-    /// Selects the next address for a down server whose name has several. Only the leader uses it.
+    /// Selects the next address for a down server whose name has several. Only the VIP's owner uses it.
     private var turns = AddressTurns()
 
     init(_ scout: any ScoutDriver, _ output: Output<[HostName: NameAnswer]>) {
@@ -31,7 +31,9 @@ final class Names: Component {
         // Repeated until the log has the addresses.
         case .namesResolved, .secondElapsed:
             reportServersWithoutAddress(view)
-            if view.leads, hasNames || view.table.hasLocatedServers { proposeAddresses(view) }
+            if view.leads || view.servers.forced != nil, hasNames || view.table.hasLocatedServers {
+                proposeAddresses(view)
+            }
         default: break
         }
     }
@@ -77,11 +79,14 @@ final class Names: Component {
     }
 
     private func proposeAddresses(_ view: NodeView) {
-        let changed = view.configuration.relocations(by: answers, view.table)
+        let table = view.servers.forced?.table ?? view.table
+        let changed = view.configuration.relocations(by: answers, table)
         let rotated = turns.relocations(
-            of: view.configuration, by: answers, view.table, nowMs: view.now.nanoseconds / 1_000_000
+            of: view.configuration, by: answers, table, nowMs: view.now.nanoseconds / 1_000_000
         ) { scout.views[$0.description]?.verdict == .down }
-        if !changed.isEmpty || !rotated.isEmpty { feed(.locate(changed + rotated)) }
+        let news = (changed + rotated).filter(table.isChanged)
+        if news.isEmpty { return }
+        if view.servers.forced == nil { feed(.locate(news)) } else { announce(.relocated(news)) }
     }
 }
 

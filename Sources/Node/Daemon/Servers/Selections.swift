@@ -54,8 +54,11 @@ final class Selections: Component {
                 if !old.isEmpty { situation.facts.append(SelectionFact(backend: backend.name, .oldNodes(old))) }
                 continue
             }
-            let health = view.table[ServerID(backend: backend.name, server: selected.name)]?.health
-            guard view.core.lacksDisks || view.core.isForced, !selected.isOpen || health != .up else { continue }
+            let table = view.servers.forced?.table ?? view.table
+            let health = table[ServerID(backend: backend.name, server: selected.name)]?.health
+            let hasLease = view.core.sessionLeaseEnd.map { view.now < $0 } ?? false
+            let isServed = selected.isOpen && health == .up && (hasLease || !view.core.servesAlone)
+            guard view.core.lacksDisks || view.core.isForced, !isServed else { continue }
             situation.facts.append(SelectionFact(backend: backend.name, .cannotCommit))
         }
     }

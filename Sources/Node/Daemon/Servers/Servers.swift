@@ -90,6 +90,9 @@ final class Servers: Component {
                 if state.forced != nil, let result = ownCheck(of: id) { state.adopt(result) }
                 update(id, view)
             }
+        case .relocated(let servers):
+            for located in servers { state.forced?.addresses[located.server] = located }
+            rebuild(view)
         case .namesResolved:
             refresh([], view)
             reconfigureCore(view)
@@ -144,7 +147,9 @@ final class Servers: Component {
     private func rebuild(_ view: NodeView) {
         state.forced =
             view.core.isForced
-            ? ForcedTable(view.core, view.configuration.located(by: view.names), ownCheck: ownCheck) : nil
+            ? ForcedTable(
+                view.core, view.configuration.located(by: view.names), addresses: state.forced?.addresses ?? [:],
+                ownCheck: ownCheck) : nil
         replaceSite(with: SiteServers(view.configuration, inputs(view)))
     }
 

@@ -65,6 +65,15 @@ import Testing
         #expect(cluster["n1"].usable("api").isEmpty)
     }
 
+    @Test func aForcedOwnerNoticesThatItsSelectedServerFailsAndRecovers() throws {
+        let cluster = try SimulatedCluster.settled(SimulatedCluster.site(backend: "balance: 'single'"))
+        try forceFirstNode(of: cluster, restarts: false)
+        cluster.world.failingServers = ["10.0.0.21"]
+        try cluster.run { cluster["n1"].usable("api").isEmpty }
+        cluster.world.failingServers = []
+        try cluster.run { cluster["n1"].usable("api").map(\.host) == ["10.0.0.21"] }
+    }
+
     @Test func aForcedOwnerThatHasRestartedShowsTheServersAndBansThatItUses() throws {
         let cluster = try SimulatedCluster.settled()
         try cluster.request(.add(ServerID(backend: "api", server: "c"), #require(SocketAddress("10.0.0.23:8080"))))
