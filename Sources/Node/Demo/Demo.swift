@@ -37,9 +37,9 @@ package enum Demo {
         ],
         details: [
             "Starts three nodes, five of nine configured demo APIs and two clients in separate network namespaces. It then",
-            "kills the leader, crashes the next one, stops and starts APIs, and hands over leadership, printing the effect on",
-            "the clients at each step. Exits with 1 if a promise (failover guarantee) was broken. If the machine is too busy",
-            "to measure a promise, the demo says so; only `--scenario` then exits with 1.",
+            "kills the leader, crashes the next one, stops and starts APIs, hands over leadership, and finally crashes all nodes",
+            "but one, printing the effect on the clients at each step. Exits with 1 if a promise (failover guarantee) was broken.",
+            "If the machine is too busy to measure a promise, the demo says so; only `--scenario` then exits with 1.",
             "Requires iproute2, and either root or user namespaces.",
         ],
         run: { given throws(UsageError) in
@@ -142,7 +142,7 @@ package enum Demo {
         defer { lab.tearDown() }
         var steps: DemoSteps?
         do {
-            var settings = LabClusterOptions(fencing: options.fencing)
+            var settings = LabClusterOptions(fencing: options.fencing, servesWithoutQuorum: true)
             // In a user namespace, some kernels accept the probe's rules but forward nothing.
             settings.forwardsInKernel = !isOwnUser && settings.mayBeGated && DemoConnection.isPossible(in: lab)
             if settings.forwardsInKernel, access("/proc/sys/net/ipv4/ip_forward", W_OK) != 0 {
@@ -154,6 +154,7 @@ package enum Demo {
             steps = made
             try made.run()
             if options.stays {
+                try made.restartCrashedNodes()
                 LabSystem.say(guide(cluster, isOwnUser: isOwnUser))
                 while !isInterrupted() { LabSystem.pause(milliseconds: 100) }
                 LabSystem.say("\n")

@@ -16,7 +16,7 @@ final class DemoSteps {
     var wasBusy: Bool { HiccupMeter.shared.wasBusy(from: startedAt, to: System.bootNanoseconds()) }
     /// The minimum duration of the whole demo.
     private let seconds: Double
-    private var secondsPerStep: Double { seconds / Double(scenario.count + 2) }
+    private var secondsPerStep: Double { seconds / Double(scenario.count + lastSteps.count + 2) }
     private let isColoured = isatty(STDOUT_FILENO) == 1
     private var number = 0
     /// Requests that failed in each step, by its number.
@@ -30,6 +30,8 @@ final class DemoSteps {
     /// The results of the clients that have been stopped.
     private var finished: [LoadResult] = []
     private var connection: DemoConnection?
+    /// The nodes that `lastSteps` have crashed.
+    private var deadNodes: [String] = []
 
     private static let freshRate = 200
     private static let keptRate = 50
@@ -62,12 +64,27 @@ final class DemoSteps {
         [killLeader, crashLeader, crashedReturns, stopAPI, startAPI, handOver]
     }
 
+    /// These steps leave one node running.
+    private var lastSteps: [() throws -> Step] { [crashStandby, crashLastLeader] }
+
     func run() throws {
         try begin()
         try startClients()
         for step in scenario { try perform(step()) }
         try freezeAPI()
+        try cluster.waitForAgreement("API 2 up") { $0.health("api_2") == "up" }
+        try startClients()
+        for step in lastSteps { try perform(step()) }
+        _ = try stopClients(replacing: false)
         try end()
+    }
+
+    /// Makes the cluster whole again after `run`.
+    func restartCrashedNodes() throws {
+        for node in deadNodes { try cluster.bringBack(node) }
+        try cluster.waitForAgreement("a quorum") { $0.quorum }
+        LabSystem.say("\n\(deadNodes.listed) were restarted, and the cluster has a quorum again.\n")
+        deadNodes = []
     }
 
     // MARK: the clients
@@ -252,6 +269,41 @@ final class DemoSteps {
             missed: lost.isEmpty ? [] : ["\(DemoWindow.counted(lost.count, "request")) got lost"],
             isBusy: HiccupMeter.shared.wasBusy(from: clientsStartedAt, to: System.bootNanoseconds()))
         promises.append(("\(title): no request is lost", verdict))
+    }
+
+    private func crashStandby() throws -> Step {
+        let leader = try cluster.waitForOwner()
+        guard let standby = lab.nodes.first(where: { $0 != leader }) else { throw LabError("there is no standby") }
+        let rest = lab.nodes.filter { $0 != standby }
+        deadNodes.append(standby)
+        return Step(title: "crash of a standby (\(standby))") { [cluster] in
+            try cluster.crash(standby)
+        } recover: { [cluster] in
+            try cluster.waitForAgreement("without \(standby)", among: rest) { $0.quorum }
+            return "\(rest.listed) still have a quorum"
+        }
+    }
+
+    private func crashLastLeader() throws -> Step {
+        let leader = try cluster.waitForOwner()
+        deadNodes.append(leader)
+        guard let survivor = lab.nodes.first(where: { !deadNodes.contains($0) }) else {
+            throw LabError("no node would survive")
+        }
+        let trusts = cluster.options.fencing == "trust"
+        return Step(
+            title: "crash of the leader (\(leader)), which leaves one machine",
+            usually: "2s without a VIP owner, while the last node makes sure that no other machine has the VIP",
+            allowance: .init(outageMs: 2500, keptMayFail: true, overlapMs: trusts ? 1100 : 0)
+        ) { [cluster] in
+            try cluster.crash(leader)
+        } recover: { [cluster] in
+            try cluster.waitForOwner(besides: leader)
+            try cluster.lab.wait("\(survivor) reports that it serves alone") {
+                cluster.report(survivor)?.forced == true
+            }
+            return "\(survivor) serves alone, because the configuration has leadership.withoutQuorum: \"serve\""
+        }
     }
 
     private func end() throws {

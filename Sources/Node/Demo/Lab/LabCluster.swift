@@ -20,6 +20,8 @@ struct LabClusterOptions {
     var extra = ""
     /// The kernel forwards port `LabCluster.kernelPort` to the APIs.
     var forwardsInKernel = false
+    /// The last node serves without a quorum. Earlier releases reject this key, so only the default steps set it.
+    var servesWithoutQuorum = false
     /// Clients use HTTPS.
     var isSecure = false
     /// The nodes' initial binary. Clients and commands always use `LabSystem.triad`.
@@ -80,6 +82,8 @@ final class LabCluster {
         guard keygen.code == 0 else { throw LabError("triad keygen: \(keygen.errors)") }
         if options.isSecure { try makeCertificate() }
         for node in lab.nodes {
+            // A node serves alone only while its router responds.
+            if options.servesWithoutQuorum { try lab.network.addDefaultRoute(at: node) }
             try LabSystem.makeDirectory(directory(node))
             try LabSystem.write("\(directory(node))/gossip.key", keygen.output)
             try LabSystem.write("\(directory(node))/admin.token", Self.token + "\n")
@@ -123,6 +127,7 @@ final class LabCluster {
             defaultCertificate: "lab.example" }
             """ : "port: 80"
         let vip = "\(lab.network.vip)/\(lab.network.vipPrefix)"
+        let leadership = options.servesWithoutQuorum ? "leadership: { withoutQuorum: \"serve\" }," : ""
         let kernel =
             ", { name: \"kernel\", port: \(Self.kernelPort), mode: \"tcp\", forward: \"kernel\", backend: \"api\" }"
         return """
@@ -137,6 +142,7 @@ final class LabCluster {
               status: { tokenFile: "admin.token" },
               data: "data",
               adaptive: true,
+              \(leadership)
               \(options.extra)
               frontends: [ { name: "http", \(front), mode: "http", backend: "api" }\(options.forwardsInKernel ? kernel : "") ],
               backends: [ {

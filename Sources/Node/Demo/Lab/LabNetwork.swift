@@ -3,7 +3,7 @@
 //   n1 ─┐        ┌─ client    n1 .11  n2 .12  n3 .13 … of 10.77.0.0/24, all on eth0
 //   n2 ─┼─ switch ─ cold      client .200, cold .201 (clears its neighbour cache); apis .21 to .29
 //   n3 ─┘   │    └─ apis      observer: no address, only sends probes and listens
-//        observer             IPv6 uses the same numbers in fd77::/64
+//    observer, router         router .1 forwards nothing; IPv6 uses the same numbers in fd77::/64
 //
 // The namespaces are anonymous and exist only while this object or a process in them does, so nothing is left behind.
 // Links go down on the switch's side, as if a cable were pulled. Traffic between two hosts is dropped at the receiver,
@@ -38,6 +38,7 @@ final class LabNetwork {
     static let apisName = "apis"
     static let coldName = "cold"
     static let observerName = "observer"
+    static let routerName = "router"
 
     let isIPv6: Bool
     let hosts: [LabHost]
@@ -76,6 +77,7 @@ final class LabNetwork {
         let apis = (1...9).map { Self.address(20 + $0, isIPv6) }
         hosts.append(try LabHost(name: Self.apisName, addresses: apis))
         hosts.append(try LabHost(name: Self.observerName, addresses: []))
+        hosts.append(try LabHost(name: Self.routerName, addresses: [Self.address(1, isIPv6)]))
         self.hosts = hosts
         try wire()
     }
@@ -83,6 +85,12 @@ final class LabNetwork {
     func host(_ name: String) throws(LabError) -> LabHost {
         guard let host = hosts.first(where: { $0.name == name }) else { throw LabError("no host \(name)") }
         return host
+    }
+
+    /// Gives a host a default route through the router.
+    func addDefaultRoute(at name: String) throws(LabError) {
+        let router = try host(Self.routerName)
+        try ip(["route add default via \(router.addresses[0]) dev eth0"], in: try host(name))
     }
 
     private func wire() throws(LabError) {
