@@ -64,12 +64,12 @@ package enum ImportCommand {
         draft.completeNodes()
         draft.moveStatusPort()
         let sources = [haproxy?.file, keepalived?.file].compactMap { $0 }
-        var text = ImportText.render(draft, sources: sources)
+        var text = ImportText.render(draft, sources: sources, replacesKeepalived: keepalived != nil)
         var problems = Self.problems(of: text)
         // Replace invalid rules with deny rules, so that the rest of the configuration can run.
         for _ in 0..<8 {
             guard refuse(problems, in: &draft, &own) else { break }
-            text = ImportText.render(draft, sources: sources)
+            text = ImportText.render(draft, sources: sources, replacesKeepalived: keepalived != nil)
             problems = Self.problems(of: text)
         }
         return Result(text: text, notes: own.sorted + others, problems: problems, files: draft.files)

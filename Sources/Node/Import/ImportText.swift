@@ -8,15 +8,19 @@ struct ImportText {
     private var lines: [String] = []
     private var placeholders = 0
     private let draft: ImportDraft
+    private let replacesKeepalived: Bool
 
     /// - Parameter sources: the imported files, which the first line names.
-    static func render(_ draft: ImportDraft, sources: [String]) -> String {
-        var text = ImportText(draft: draft)
+    static func render(_ draft: ImportDraft, sources: [String], replacesKeepalived: Bool) -> String {
+        var text = ImportText(draft: draft, replacesKeepalived: replacesKeepalived)
         text.write(sources)
         return text.lines.joined(separator: "\n")
     }
 
-    private init(draft: ImportDraft) { self.draft = draft }
+    private init(draft: ImportDraft, replacesKeepalived: Bool) {
+        self.draft = draft
+        self.replacesKeepalived = replacesKeepalived
+    }
 
     private mutating func write(_ sources: [String]) {
         lines = [
@@ -81,10 +85,29 @@ struct ImportText {
     }
 
     private mutating func leadership() {
-        let hold: ImportObject.Members = ["preemptHold": draft.preemptHold.map { "\($0)s" }]
-        if draft.checks.isEmpty { return line(1, ["leadership": ImportObject(hold).unlessEmpty]) }
+        let reason = replacesKeepalived ? Self.reasonToServeAlone : []
+        if draft.checks.isEmpty, draft.preemptHold == nil {
+            if reason.isEmpty { return }
+            lines += reason.map { "  // \($0)" }
+            return lines.append("  // leadership: { withoutQuorum: \"serve\" },")
+        }
         lines.append("  leadership: {")
-        line(2, hold)
+        if !reason.isEmpty {
+            lines += reason.map { "    // \($0)" }
+            lines.append("    // withoutQuorum: \"serve\",")
+        }
+        line(2, ["preemptHold": draft.preemptHold.map { "\($0)s" }])
+        checks()
+        lines.append("  },")
+    }
+
+    private static let reasonToServeAlone = [
+        "keepalived serves while one machine is left. Triad needs a majority, unless you enable the next line.",
+        "A split network can then have two owners, so don't use it for a database: see `triad manual failover`.",
+    ]
+
+    private mutating func checks() {
+        if draft.checks.isEmpty { return }
         if draft.checks.contains(where: { !["/usr/bin/pgrep", "/bin/grep"].contains($0.command.first) }) {
             lines.append(
                 "    // DECIDE: try these commands. They run without root or /home, and can't restart a service.")
@@ -97,7 +120,7 @@ struct ImportText {
             ])
             lines.append("      \(object.json5)," + Self.comment(check.question.map { "DECIDE: \($0)" }))
         }
-        lines += ["    ],", "  },"]
+        lines.append("    ],")
     }
 
     private mutating func notifications() {

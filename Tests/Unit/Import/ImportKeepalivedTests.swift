@@ -46,6 +46,21 @@ import Testing
         #expect(try fate(try convert(backend("server a 10.0.1.1:80"), text), directive) == "lost")
     }
 
+    @Test(
+        "the key for the last node is a comment with its reason, and valid without the slashes",
+        arguments: ["", "preempt_delay 30", "track_interface { eth1 }"])
+    func lastNode(line: String) throws {
+        let instance = "vrrp_instance a {\n interface eth0\n \(line)\n virtual_ipaddress { 10.0.0.100 }\n}"
+        var result = try convert(backend("server a 10.0.1.1:80"), instance)
+        let lines = try #require(result.text).split(separator: "\n").map(String.init)
+        let offers = lines.filter { $0.contains("withoutQuorum: \"serve\"") }
+        #expect(offers.map { $0.drop(while: \.isWhitespace).hasPrefix("// ") } == [true])
+        #expect(lines.contains { $0.contains("// keepalived serves while one machine is left") })
+        result.text = lines.map { offers.contains($0) ? $0.replacing("// ", with: "") : $0 }.joined(separator: "\n")
+        _ = try load(result)
+        #expect(try convert(backend("server a 10.0.1.1:80")).text?.contains("withoutQuorum") == false)
+    }
+
     // MARK: words
 
     private static let whole = """

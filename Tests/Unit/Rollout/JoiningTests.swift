@@ -125,6 +125,18 @@ import Testing
         }
     }
 
+    @Test(arguments: [["192.0.2.21:8080"], nil] as [[String]?])
+    func theFirstFileOffersToServeWithoutAQuorum(servers: [String]?) throws {
+        let file = FirstFile(
+            nodes: (1...3).map { Newcomer(id: "n\($0)", address: "192.0.2.1\($0)") }, vip: "192.0.2.100/32",
+            interface: "eth0", servers: servers)
+        let lines = file.text.split(separator: "\n").map(String.init)
+        let offers = lines.filter { $0.contains("withoutQuorum: \"serve\"") }
+        #expect(offers.map { $0.trimmed.hasPrefix("// ") } == [true])
+        let enabled = lines.map { offers.contains($0) ? $0.replacing("// ", with: "") : $0 }
+        _ = try Example(text: enabled.joined(separator: "\n"), environment: Examples.secrets).load()
+    }
+
     @Test(
         arguments: [
             ("{ nodes: [{ A }] }", "{ nodes: [{ A }, { B }, { C }] }"),

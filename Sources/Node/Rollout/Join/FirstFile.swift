@@ -103,6 +103,8 @@ package struct FirstFile {
           adaptive: true,
           // Failed requests stay on disk for this long, for `triad requests`. They include clients' addresses.
           log: { keep: "7d" },
+          // With a VIP: the last node keeps serving when the majority is gone. See `triad manual failover`.
+          // leadership: { withoutQuorum: "serve" },
 
         """
 
@@ -129,6 +131,8 @@ package struct FirstFile {
 
     private static let checks = """
           leadership: {
+            // The last node keeps the VIP when the majority is gone. Not for a database: see `triad manual failover`.
+            // withoutQuorum: "serve",
             // A node that fails a check doesn't own the VIP while another node passes.
             checks: [
               // { name: "nginx", type: "http", address: "127.0.0.1:80", path: "/" },
