@@ -19,6 +19,7 @@ import clients
 import faults
 import floating
 import gray
+import last_node
 import picture
 import systems
 from network import Failure, Network
@@ -44,6 +45,10 @@ def arguments():
         "--clients", action="store_true",
         help="curl, a keep-alive pool and a WebSocket wait for data: print how many hang, and when the others are served again; "
         "the faults are " + ", ".join(fault.name for fault in clients.FAULTS))
+    modes.add_argument(
+        "--last-node", action="store_true",
+        help="most machines fail, or their messages are blocked; the system triad-serve has leadership.withoutQuorum: "
+        '"serve"; the faults are ' + ", ".join(fault.name for fault in last_node.FAULTS))
     parser.add_argument("--rounds", type=int, default=3, help="how often each fault (default 3)")
     parser.add_argument("--only", metavar="NAMES", help=f"of the faults {names} (default: all; comma-separated)")
     parser.add_argument(
@@ -51,11 +56,11 @@ def arguments():
     parser.add_argument("--svg", metavar="FILE", help="draw the first round there")
     parser.add_argument("--json", metavar="FILE", help="write all figures there")
     given = parser.parse_args()
-    mode = gray if given.gray else floating if given.floating else clients if given.clients else None
+    mode = floating if given.floating else own_mode(given)
     given.faults = chosen(parser, mode.FAULTS if mode else faults.ALL, given.only)
     given.systems = chosen(parser, mode.SYSTEMS if mode else systems.ALL, given.systems)
-    if (given.gray or given.clients) and given.svg:
-        parser.error("--svg can't draw the faults of --gray or --clients")
+    if own_mode(given) and given.svg:
+        parser.error("--svg can't draw the faults of --gray, --clients or --last-node")
     if given.rounds < 1:
         parser.error("rounds must be at least 1")
     if not given.binary or not os.access(given.binary, os.X_OK):
@@ -64,6 +69,11 @@ def arguments():
     if os.geteuid() != 0:
         parser.error("needs root: it makes network namespaces")
     return given
+
+
+def own_mode(given):
+    """The chosen module, if it has its own `measure` and `table`."""
+    return gray if given.gray else clients if given.clients else last_node if given.last_node else None
 
 
 def chosen(parser, known, names):
@@ -128,7 +138,7 @@ def versions(binary):
 def main():
     given = arguments()
     signal.signal(signal.SIGTERM, lambda *_: sys.exit(143))
-    mode = gray if given.gray else clients if given.clients else None
+    mode = own_mode(given)
     results = mode.measure(given) if mode else measure(given)
     print(f"{versions(given.binary)}; Linux {os.uname().release}, {os.cpu_count()} cores; {given.rounds} rounds\n")
     print(mode.table(given, results) if mode else table(given, results))
