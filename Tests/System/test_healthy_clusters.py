@@ -1,5 +1,5 @@
 """Ordinary life of a healthy cluster moves no VIP for fitness, blames no node, and reports no outage while clients are served.
-It sends no alert, except about the backend after its servers were killed.
+It sends no alert, except about the backend after its servers were killed. With `withoutQuorum: "serve"`, no node serves alone.
 
 --seed chooses the network, the routes, the checks and the events. The configuration is the one that `triad init` writes.
 """
@@ -25,14 +25,19 @@ LAYOUTS = ["default route", "local clients", "vip.routes", "rule for the VIP", "
 BLAME = re.compile(r"node n\d (loses (?!CPU time)|reaches|doesn't reach|can't answer)|unlike|firewall")
 #: The status judges clients' outcomes over the last 20s.
 OUTAGE_SECONDS = 30
+#: What a node logs when it takes the VIP without a quorum.
+ALONE = "serves alone"
 
 
 class Life:
     """A random healthy site, its clients, and what may happen to it."""
 
-    def __init__(self, cluster, chance, layout):
+    def __init__(self, cluster, chance, layout, serves_without_quorum=False):
         self.cluster, self.chance = cluster, chance
         self.layout = layout
+        self.serves_without_quorum = serves_without_quorum
+        # The key has no effect if only a routing rule leads to the VIP's router. The nodes then warn.
+        self.can_serve_alone = serves_without_quorum and not layout.startswith("rule")
         self.vip = VIP if layout in LAYOUTS[:2] else PUBLIC_VIP
         self.story = [layout]
         self.alerts = cluster.folder / "alerts.log"
@@ -70,7 +75,7 @@ class Life:
         if self.vip == PUBLIC_VIP or chance.random() < 0.5:
             self.cluster.plug(node, "eth1", f"{node.address.replace('.0.', '.2.')}/24", bridge="br1")
         commands = []
-        if self.layout == "default route" or chance.random() < 0.6:
+        if self.layout == "default route" or (self.can_serve_alone and self.vip == VIP) or chance.random() < 0.6:
             commands.append(f"route add default via {ROUTER}")
         if chance.random() < 0.3:
             commands.append("route add blackhole 198.51.100.0/24")
@@ -116,6 +121,9 @@ class Life:
             r"servers: \[": f"check: {check}, servers: [",
         }.items():
             text, count = re.subn(pattern, replacement, text)
+            assert count == 1, text
+        if self.serves_without_quorum:
+            text, count = re.subn(r'// (leadership: \{ withoutQuorum: "serve" \},)', r"\1", text)
             assert count == 1, text
         return text
 
@@ -194,6 +202,39 @@ class Life:
         self.watch(seconds / 4)
         loop.kill()
 
+    def choose_node(self):
+        """The owner half of the time."""
+        node = self.chance.choice([self.cluster.owner(), self.chance.choice(self.cluster.standbys())])
+        self.story.append(str(node))
+        return node
+
+    def wait_for_all_nodes(self):
+        """Only one node is disturbed at a time, so the other two are always a majority."""
+        nodes = self.cluster.nodes
+        wait("all nodes", lambda: all(node.sees(nodes) for node in nodes))
+        wait("fit nodes", lambda: not any(peer["unfit"] for node in nodes for peer in node.status()["nodes"]))
+        # A node's first summary after a stall says that it hears nobody.
+        wait("current summaries", lambda: not any(node.reports("gets no gossip") for node in nodes))
+
+    def stall_a_node(self, seconds):
+        node = self.choose_node()
+        node.freeze()
+        time.sleep(seconds / 3)
+        node.thaw()
+        self.wait_for_all_nodes()
+
+    def hand_over(self, _):
+        self.cluster.handover(self.chance.choice(self.cluster.standbys()))
+
+    def restart_a_node(self, _):
+        node = self.choose_node()
+        assert node.process.stop() == 0
+        node.start()
+        self.wait_for_all_nodes()
+
+    def lone_owners(self):
+        return [node for node in self.cluster.nodes if ALONE in node.process.output]
+
     def watch(self, seconds):
         end = time.monotonic() + seconds
         while (left := end - time.monotonic()) > 0:
@@ -202,10 +243,12 @@ class Life:
 
     def inspect(self, status):
         story = "\n".join(self.story)
+        assert not status.get("forced"), story
         assert not [problem for problem in status.get("problems", []) if BLAME.search(problem)], story
         assert not {node["id"]: node["unfit"] for node in status.get("nodes", []) if node["unfit"]}, story
         for line in re.findall(r"^(?:warning|outage): .*\n", self.alerts.read_text(), re.MULTILINE):
-            assert self.has_killed_servers and "backend web" in line, f"{line}{story}"
+            lacks_router = "won't serve alone" in line and not self.can_serve_alone
+            assert lacks_router or (self.has_killed_servers and "backend web" in line), f"{line}{story}"
         if outages := status.get("outages"):
             # A request that is under way may still fail.
             time.sleep(6)
@@ -230,6 +273,7 @@ class Life:
                 thread.join()
         moves = [line for node in self.cluster.nodes for line in node.process.output.splitlines() if "less fit" in line]
         assert not moves, "\n".join(self.story)
+        assert not self.lone_owners(), "\n".join(self.story)
 
 
 def test_a_short_life(cluster, chance):
@@ -241,5 +285,12 @@ def test_a_short_life(cluster, chance):
 @pytest.mark.slow
 @pytest.mark.parametrize("part", range(12))
 def test_an_hour_of_life(cluster, chance, part):
-    life = Life(cluster, chance, LAYOUTS[part % len(LAYOUTS)])
-    life.live(300, [life.restart_servers, life.restart_servers, life.lose_packets, life.lose_packets, life.occupy_a_core])
+    life = Life(cluster, chance, LAYOUTS[part % len(LAYOUTS)], serves_without_quorum=True)
+    around = [life.restart_servers, life.restart_servers, life.lose_packets, life.lose_packets, life.occupy_a_core]
+    life.live(300, [*around, life.stall_a_node, life.stall_a_node, life.hand_over, life.restart_a_node])
+    if life.can_serve_alone:
+        # This proves that the key was in effect, and that a lone owner would have been noticed.
+        survivor, *others = chance.sample(cluster.nodes, 3)
+        for node in others:
+            node.kill()
+        wait("the last node to serve", lambda: life.lone_owners() == [survivor] and life.serves())
