@@ -2,7 +2,7 @@
 #
 #   docker compose up --build          (or docker-compose 1.29 or later)
 #   TRIAD_COMMITS=$(git rev-list --count HEAD) docker compose up --build      sets the version to 0.2.N
-#   cluster/kill-leader                the VIP moves to another node
+#   cluster/kill-leader                the VIP moves to another node; run it twice, and the last node serves alone
 #   cluster/instance start 8           API #8 joins; stop 3: API #3 leaves
 #   cluster/triad status               runs any triad command on one of the nodes
 #

@@ -55,8 +55,12 @@ def containers(request, image, tmp_path):
         compose("down", "--volumes", "--timeout", "5")
 
 
+def status_of(container):
+    return json.loads(run("docker", "exec", container, "triad", "status", "--json").out or "null")
+
+
 def is_healthy(containers):
-    statuses = [json.loads(run("docker", "exec", containers[node], "triad", "status", "--json").out or "null") for node in NODES]
+    statuses = [status_of(containers[node]) for node in NODES]
     return (
         all(statuses)
         and all(node["alive"] for status in statuses for node in status["nodes"])
@@ -89,6 +93,35 @@ def test_all_main_processes_crash_at_once(cluster, containers, scale):
         # The time says nothing if the client itself had to wait for a CPU.
         assert float(outage) <= 1000 or float(late or 0) > 100
         assert [main_process(containers[node]) for node in NODES] == before
+
+
+def kill_leader():
+    return run(ROOT / "cluster/kill-leader", COMPOSE_PROJECT_NAME="triad-test")
+
+
+def test_the_last_node_serves_and_the_others_return_unnoticed(cluster, containers):
+    pid = run("docker", "inspect", "--format", "{{.State.Pid}}", containers["client"]).out.strip()
+    client = cluster.add(Host("client", cluster.folder, pid), "")
+    wait("a healthy cluster", lambda: is_healthy(containers))
+    killed = []
+    for serves_alone in (False, True):
+        output = kill_leader().expect("owns the VIP")
+        print(output)
+        assert ("serves alone" in output) == serves_alone and "refused" not in output, output
+        killed += re.findall(r"^killed (n\d)$", output, re.MULTILINE)
+        assert "API #" in client.get(f"http://{VIP}/")
+    kill_leader().expect("is the last node", code=1)
+
+    command = [cluster.binary, "load", f"http://{VIP}/", "--rate", "50", "--timeout", "10s"]
+    loads = [client.spawn("kept", *command), client.spawn("new", *command, "--new-connections")]
+    for load in loads:
+        load.wait_for("API #")
+    compose("start", *killed)
+    wait("a healthy cluster", lambda: is_healthy(containers))
+    for node in NODES:
+        wait("the end of the forced mode", lambda: not status_of(containers[node])["forced"])
+    for load in loads:
+        assert load.stop(signal.SIGINT) == 0, load.output
 
 
 def test_no_process_runs_as_root(containers):
