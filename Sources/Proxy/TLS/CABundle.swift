@@ -44,6 +44,23 @@ public struct CABundle: Sendable, Equatable {
 
     public var revocationFingerprints: [String] { revocationLists.map(\.fingerprint) }
 
+    /// Each list, with the CAs whose certificates it can't revoke.
+    var revocations: [Revocations] {
+        revocationLists.map { Revocations(list: $0, successors: successors(of: $0)) }
+    }
+
+    /// The CAs that have the name of the list's signer and a newer key. Their serial numbers may have begun anew.
+    private func successors(of list: RevocationList) -> [X509Certificate] {
+        let namesakes = certificates.filter { $0.subject == list.issuerName }
+        guard namesakes.count > 1, let since = namesakes.filter(list.isSigned).map(\.validFrom).min() else { return [] }
+        return namesakes.filter { other in
+            if list.isSigned(by: other) { return false }
+            // If neither key is the newer one, each CA's own list decides.
+            if other.validFrom == since { return revocationLists.contains { $0.isSigned(by: other) } }
+            return other.validFrom > since
+        }
+    }
+
     /// Why clients that were revoked may be admitted, each reason with the file and the remedy.
     /// - Parameter now: seconds since 1970.
     public func revocationProblems(now: Int) -> [String] {

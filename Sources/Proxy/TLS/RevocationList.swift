@@ -58,3 +58,16 @@ final class RevocationList: @unchecked Sendable {
     /// Whether the list has the issuer and serial number of one of OpenSSL's certificates.
     func revokes(_ certificate: OpaquePointer) -> Bool { X509_CRL_get0_by_cert(pointer, nil, certificate) == 1 }
 }
+
+/// The certificates that one list of a `CABundle` revokes.
+struct Revocations: Sendable {
+    let list: RevocationList
+    /// The CAs with the list's issuer name whose certificates it doesn't cover.
+    let successors: [X509Certificate]
+
+    func contains(_ certificate: OpaquePointer) -> Bool {
+        guard list.revokes(certificate) else { return false }
+        defer { ERR_clear_error() }
+        return !successors.contains { X509_get0_pubkey($0.pointer).map { X509_verify(certificate, $0) == 1 } ?? false }
+    }
+}

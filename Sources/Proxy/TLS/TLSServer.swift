@@ -15,7 +15,7 @@ public final class TLSServer: @unchecked Sendable {
     private let tickets: TLSTicketRing?
     private let challenges: TLSChallenges?
     private let askedNames: TLSAskedNames?
-    private let revocationLists: [RevocationList]
+    private let revocations: [Revocations]
     /// The frontend has one certificate, and connections inherit it from `template`. Setting a certificate on a
     /// connection would compare it with its key in every handshake.
     private let inheritsCertificate: Bool
@@ -29,7 +29,7 @@ public final class TLSServer: @unchecked Sendable {
         tickets = settings.tickets
         challenges = settings.challenges
         askedNames = settings.askedNames
-        revocationLists = settings.clientCertificates.caBundle?.revocationLists ?? []
+        revocations = settings.clientCertificates.caBundle?.revocations ?? []
         template = try TLSPolicy.template(
             TLS_server_method(), versionMin: settings.versionMin, ciphers: settings.ciphers)
         let isOnlyOne = identities.allSatisfy { [identities] in $0.isSame(as: identities[0]) }
@@ -197,7 +197,7 @@ public final class TLSServer: @unchecked Sendable {
                 guard isValid == 1, let server = TLSServer.own(ssl)?.server,
                     let certificate = X509_STORE_CTX_get_current_cert(chain)
                 else { return 0 }
-                guard server.revocationLists.contains(where: { $0.revokes(certificate) }) else { return 1 }
+                guard server.revocations.contains(where: { $0.contains(certificate) }) else { return 1 }
                 X509_STORE_CTX_set_error(chain, Int32(X509_V_ERR_CERT_REVOKED))
                 return 0
             }

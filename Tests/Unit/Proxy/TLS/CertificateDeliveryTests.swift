@@ -73,6 +73,21 @@ private struct Hierarchy: Sendable {
         openssl ca $signer -gencrl -crldays 9 -out second.crl
         openssl crl -in second.crl -outform der -out crl.der
         openssl ca -config own.cnf -cert rekeyed.pem -keyfile rekeyed.key -gencrl -crldays 9 -out rekeyed.crl
+        # Two keys of one CA, whose clients have the same serial number. Both lists have that number.
+        printf '[ca]\\ndefault_ca=c\\n[c]\\ndatabase=staff\\nserial=serial\\nnew_certs_dir=.\\ndefault_md=sha256\\nunique_subject=no\\n' >staff.cnf
+        printf 'policy=p\\nx509_extensions=x\\n[p]\\ncommonName=supplied\\n[x]\\nbasicConstraints=CA:TRUE\\n' >>staff.cnf
+        for own in old:2020 twin:2020 new:2021; do
+            year=${own#*:} own=${own%:*}
+            : >staff; echo 01 >serial
+            openssl ecparam -name prime256v1 -genkey -noout -out $own.key
+            openssl req -new -key $own.key -subj /CN=staff -out $own.csr
+            staff="openssl ca -batch -notext -config staff.cnf -keyfile $own.key"
+            $staff -selfsign -in $own.csr -startdate ${year}0101000000Z -days 90 -out $own.pem
+            issue by-$own shop shop $own $names -set_serial 1000
+            $staff -cert $own.pem -gencrl -crldays 9 -out $own-empty.crl
+            $staff -cert $own.pem -revoke by-$own.pem
+            $staff -cert $own.pem -gencrl -crldays 9 -out $own.crl
+        done
         """
 
     private init() throws {
@@ -319,6 +334,20 @@ private struct Hierarchy: Sendable {
             var fresh = try CABundle("ca", pem: files.bytes(names))
             #expect(fresh.keepRevocationLists(of: former) == kept, "\(names)")
         }
+    }
+
+    @Test(arguments: [
+        ("old new old.crl", ["old"]), ("old new old.crl new-empty.crl", ["old"]),
+        ("old new old-empty.crl new.crl", ["old", "new"]), ("old twin old.crl twin-empty.crl", ["old"]),
+        ("old twin old.crl", ["old", "twin"]), ("new old.crl", ["new"]),
+    ])
+    func aListRevokesNothingOfItsCAsNextKey(names: String, revoked: [String]) throws {
+        let revocations = try CABundle("ca", pem: files.bytes(names)).revocations
+        let found = try names.split(separator: " ").filter { !$0.hasSuffix(".crl") }.filter { issuer in
+            let certificate = try files.certificate("by-\(issuer)")
+            return withExtendedLifetime(certificate) { revocations.contains { $0.contains(certificate.own.pointer) } }
+        }
+        #expect(found.map { String($0) } == revoked)
     }
 
     @Test func aDamagedListIsNeverIgnored() throws {
