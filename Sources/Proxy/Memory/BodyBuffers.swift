@@ -16,6 +16,8 @@ struct BodyBuffers: ~Copyable {
         var next: Int32 = -1
         /// The slot of the backend whose request has the buffer.
         var backend: Int32 = -1
+        /// The part of its size that is from the reserve.
+        var reserveBytes: Int32 = 0
         var order: UInt8 = 0
         /// The buffer has been idle since the last `trim`.
         var isStale = false
@@ -71,6 +73,7 @@ struct BodyBuffers: ~Copyable {
         let order = Self.order(max(bodyBytes, expectedBytes))
         var size = size(for: bodyBytes)
         guard shared.take(size, for: claim, backend: backend) else { return nil }
+        let reserveBytes = Self.reserveBytes(of: size, claim)
         var found = popIdle(order)
         if let idle = found, Int(sizes[Int(idle)]) > size {
             if shared.take(Int(sizes[Int(idle)]) - size, for: .replay, backend: backend) {
@@ -81,11 +84,12 @@ struct BodyBuffers: ~Copyable {
             }
         }
         guard let buffer = found ?? map(order) else {
-            shared.give(size, backend: backend)
+            give(size, reserveBytes: reserveBytes, backend: backend)
             return nil
         }
         sizes[Int(buffer)] = Int32(size)
         entries[Int(buffer)].backend = Int32(backend)
+        entries[Int(buffer)].reserveBytes = Int32(reserveBytes)
         lists.pointee.takenCount += 1
         return buffer
     }
@@ -102,13 +106,15 @@ struct BodyBuffers: ~Copyable {
         let added = max(size(for: bodyBytes) - Int(sizes[Int(buffer)]), 0)
         guard shared?.take(added, for: claim, backend: Int(entries[Int(buffer)].backend)) == true else { return false }
         sizes[Int(buffer)] += Int32(added)
+        entries[Int(buffer)].reserveBytes += Int32(Self.reserveBytes(of: added, claim))
         return true
     }
 
     func release(_ buffer: Int32) {
         let size = Int(sizes[Int(buffer)])
         lists.pointee.takenCount -= 1
-        shared?.give(size, backend: Int(entries[Int(buffer)].backend))
+        let entry = entries[Int(buffer)]
+        give(size, reserveBytes: Int(entry.reserveBytes), backend: Int(entry.backend))
         if shared?.cache(size) == true { pushIdle(buffer, isStale: false) } else { unmap(buffer) }
     }
 
@@ -133,6 +139,15 @@ struct BodyBuffers: ~Copyable {
     /// Frees all buffers, before the pool frees its tables. `shared` may be gone by then.
     func unmapAll() {
         for buffer in numbers.lowerBound..<lists.pointee.unused where memory[Int(buffer)] != nil { unmap(buffer) }
+    }
+
+    private static func reserveBytes(of bytes: Int, _ claim: BodyMemory.Claim) -> Int {
+        if case .reserve = claim { bytes } else { 0 }
+    }
+
+    private func give(_ size: Int, reserveBytes: Int, backend: Int) {
+        shared?.give(size - reserveBytes, backend: backend)
+        if reserveBytes > 0 { shared?.giveToReserve(reserveBytes) }
     }
 
     private static func order(_ bodyBytes: Int) -> Int {

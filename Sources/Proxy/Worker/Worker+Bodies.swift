@@ -7,7 +7,7 @@
 //
 //   body                  takes memory          when that is refused
 //   collected, length     as its bytes arrive   streams
-//   collected, no length  as its bytes arrive   needs memory for all that it may have, and waits for that
+//   collected, no length  as its bytes arrive   waits for memory for all that it may have, unless it is still small
 //   kept for retries      at once               streams, or is freed once it is sent
 //
 // So unfinished bodies never wait for each other in a circle. While one waits, a client that hardly sends loses its
@@ -115,6 +115,7 @@ extension Worker {
         }
         return growRequest(slot, to: bodyBytes, upTo: bodyBytes, .growth)
             || growRequest(slot, to: largest, upTo: largest, .completion)
+            || growRequest(slot, to: bodyBytes, upTo: bodyBytes, .reserve(bodyBytes: bodyBytes))
     }
 
     /// The size that the collected body may reach.

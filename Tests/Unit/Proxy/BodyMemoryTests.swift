@@ -65,6 +65,30 @@ import Testing
         #expect(try visitor.readMessage().text == "1 1" && server.requests.count == 1)
     }
 
+    @Test func aSmallBodyWaitsForNoLargeOne() throws {
+        let (server, plane) = try site(workers: 1) {
+            $0.limits.bodyMemoryBytes = 64 << 20
+            $0.limits.slowBodyMs = 3_600_000
+            $0.backends[0].bufferedBytesMax = 16 << 20
+        }
+        let large = try (0..<10).map { _ in try plane.connect() }
+        for client in large {
+            try client.send("POST / HTTP/1.1\r\nHost: a\r\nTransfer-Encoding: chunked\r\n\r\nffffff\r\n")
+        }
+        // Three of them get the memory for their whole size.
+        for client in large.prefix(3) { try client.send([UInt8](repeating: 0, count: 15 << 20)) }
+        #expect(plane.metrics { $0[.bytesIn] > 45 << 20 }[.bytesIn] > 45 << 20)
+        for client in large.dropFirst(3) { try client.send(Self.half) }
+        for _ in 0..<100 {
+            let client = try plane.connect()
+            try client.send("POST / HTTP/1.1\r\nHost: a\r\nTransfer-Encoding: chunked\r\n\r\n9c40\r\n")
+            try client.send(Array(Self.half.prefix(40_000)) + Array("\r\n0\r\n\r\n".utf8))
+            #expect(try client.readMessage().text == "1 0")
+        }
+        #expect(server.requests.count == 100)
+        withExtendedLifetime(large) {}
+    }
+
     @Test(arguments: UInt64(1)...20) func someBodyCanAlwaysBeCompletedAndOneBackendLocksNoOtherOut(seed: UInt64) {
         let table = BodyMemoryTable(bytesMax: ProxyLimits().bodyMemoryBytes)
         let largest = BackendRules.bufferedBytesLimit + ProxyLimits().bufferBytes
