@@ -24,6 +24,7 @@
 #include <stdlib.h>
 #include <string.h>
 #include <sys/ioctl.h>
+#include <sys/mman.h>
 #include <sys/prctl.h>
 #include <sys/resource.h>
 #include <sys/socket.h>
@@ -93,8 +94,21 @@ int clinux_raise_process(pid_t process) {
 
 int clinux_die_with_parent(int signal) { return prctl(PR_SET_PDEATHSIG, signal); }
 
-pid_t clinux_spawn(const char *path, char *const arguments[], char *const environment[], int input, int output,
-                   int error, int keep, int death_signal, int new_session) {
+/// Huge pages were on when this program started, and it has turned them off.
+static int has_disabled_huge_pages;
+
+void clinux_disable_huge_pages(void) {
+    if (prctl(PR_GET_THP_DISABLE, 0L, 0L, 0L, 0L) == 0) has_disabled_huge_pages = 1;
+    prctl(PR_SET_THP_DISABLE, 1L, 0L, 0L, 0L);
+}
+
+void clinux_restore_huge_pages(void) {
+    if (has_disabled_huge_pages) prctl(PR_SET_THP_DISABLE, 0L, 0L, 0L, 0L);
+}
+
+__attribute__((noinline))
+static pid_t spawn(const char *path, char *const arguments[], char *const environment[], int input, int output,
+                   int error, int keep, int death_signal, int new_session, int restores_huge_pages) {
     pid_t parent = getpid();
     // The child shares this process's memory until exec, so it must not modify any variable.
     pid_t child = vfork();
@@ -116,11 +130,24 @@ pid_t clinux_spawn(const char *path, char *const arguments[], char *const enviro
         // The parent may have exited before the call above took effect.
         if (getppid() != parent) _exit(127);
     }
+    if (restores_huge_pages) clinux_restore_huge_pages();
     execve(path, arguments, environment);
     _exit(127);
 }
 
-void clinux_disable_huge_pages(void) { prctl(PR_SET_THP_DISABLE, 1L, 0L, 0L, 0L); }
+pid_t clinux_spawn(const char *path, char *const arguments[], char *const environment[], int input, int output,
+                   int error, int keep, int death_signal, int new_session, int restores_huge_pages) {
+    // The switch belongs to the memory that the child shares until exec, so the last spawn in progress sets it again.
+    // Until then, the existing mappings need a mark of their own. madvise skips the gaps between them.
+    static int spawning;
+    if (restores_huge_pages && has_disabled_huge_pages) madvise(NULL, (size_t)1 << 56, MADV_NOHUGEPAGE);
+    __atomic_add_fetch(&spawning, 1, __ATOMIC_SEQ_CST);
+    pid_t child = spawn(path, arguments, environment, input, output, error, keep, death_signal, new_session,
+                        restores_huge_pages);
+    if (__atomic_sub_fetch(&spawning, 1, __ATOMIC_SEQ_CST) == 0 && has_disabled_huge_pages)
+        prctl(PR_SET_THP_DISABLE, 1L, 0L, 0L, 0L);
+    return child;
+}
 
 int clinux_allowed_processors(void) {
     // Room for the 8,192 CPUs that a kernel can have.

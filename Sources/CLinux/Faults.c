@@ -245,13 +245,14 @@ static void leave_copy(const struct sigaction *writer, int number, siginfo_t *in
     end_by(number);
 }
 
-/// Resets the scheduling priority and executes the program. Returns only on failure.
+/// Resets the scheduling priority and the switch for huge pages, and executes the program. Returns only on failure.
 static void become(const char *program) {
     // Without CAP_SYS_NICE, SCHED_RESET_ON_FORK can't be cleared.
     struct sched_param ordinary = {0};
     if (sched_setscheduler(0, SCHED_OTHER, &ordinary) != 0)
         sched_setscheduler(0, SCHED_OTHER | SCHED_RESET_ON_FORK, &ordinary);
     setpriority(PRIO_PROCESS, 0, usual_nice);
+    clinux_restore_huge_pages();
     execve(program, arguments, environment);
 }
 

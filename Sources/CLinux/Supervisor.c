@@ -158,6 +158,7 @@ pid_t clinux_supervise(char *const arguments[], char *const environment[], char 
     pid_t supervisor = fork();
     if (supervisor != 0) return supervisor;
     clinux_name_thread("triad-check");
+    clinux_restore_huge_pages();
     // A signal to the node's process group must not end this process before it has cleaned up.
     setsid();
     // Keep only the report's socket, so that the scout's peers notice when the scout closes a connection or ends.

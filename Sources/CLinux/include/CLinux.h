@@ -44,6 +44,9 @@ void clinux_return_large_blocks(void);
 /// Turns transparent huge pages off for this process and its children (PR_SET_THP_DISABLE).
 void clinux_disable_huge_pages(void);
 
+/// Undoes `clinux_disable_huge_pages`, for a process that is about to run another program.
+void clinux_restore_huge_pages(void);
+
 /// The number of CPUs on which this thread may run; 0 if that is unknown.
 int clinux_allowed_processors(void);
 
@@ -58,9 +61,10 @@ int clinux_stay_on_processor(int processor);
 
 /// Starts a program with vfork. Its descriptors 0, 1 and 2 are the given ones, 3 is `keep` unless that is -1, and all
 /// others are closed. No signal is blocked. `death_signal`, unless 0, is sent to the child when the calling thread
-/// ends. `new_session` detaches it from the terminal. Returns the process id, or -1 with errno.
+/// ends. `new_session` detaches it from the terminal. With `restores_huge_pages`, it doesn't inherit
+/// `clinux_disable_huge_pages`. Returns the process id, or -1 with errno.
 pid_t clinux_spawn(const char *path, char *const arguments[], char *const environment[], int input, int output,
-                   int error, int keep, int death_signal, int new_session);
+                   int error, int keep, int death_signal, int new_session, int restores_huge_pages);
 
 /// Opens the root of the cgroup hierarchy with these controllers, such as `cpu,cpuacct`, or of cgroup v2 for an empty
 /// string. Works without a visible mount, and needs CAP_SYS_ADMIN. Returns a descriptor, or -1 with errno.

@@ -47,6 +47,7 @@ package struct ScoutProcess: ~Copyable {
             return 2
         }
         clinux_name_thread("triad-scout")
+        clinux_disable_huge_pages()
         clinux_faults_leave(faultFile)
         // A priority between the workers' and the control thread's: a check that waits for a CPU looks like a slow
         // server.

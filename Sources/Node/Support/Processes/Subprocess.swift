@@ -72,8 +72,7 @@ package enum Subprocess {
         let (ours, theirs) = try pair(packets: false)
         return try spawn(
             program, ["triad", "scout"] + options, environment, ours: ours, input: theirs, error: STDERR_FILENO,
-            keep: keep,
-            isTool: true)
+            keep: keep, isTool: true, restoresHugePages: true)
     }
 
     /// Starts a tool that reads commands: standard input and error are one stream pair. It is killed by the kernel when
@@ -102,7 +101,7 @@ package enum Subprocess {
             let (ours, theirs) = try pair(packets: false)
             var child = try spawn(
                 path, arguments, environment, ours: ours, input: theirs, output: output, error: theirs, keep: -1,
-                isTool: false)
+                isTool: false, restoresHugePages: true)
             child.output = captured
             return child
         } catch {
@@ -189,7 +188,7 @@ package enum Subprocess {
 
     private static func spawn(
         _ path: String, _ arguments: [String], _ environment: [String], ours: Int32, input: Int32, output: Int32 = -1,
-        error: Int32, keep: Int32, isTool: Bool
+        error: Int32, keep: Int32, isTool: Bool, restoresHugePages: Bool = false
     ) throws(SystemError) -> ChildProcess {
         let null = open("/dev/null", O_RDWR | O_CLOEXEC)
         defer {
@@ -200,7 +199,7 @@ package enum Subprocess {
             withCStrings(environment) { environment in
                 clinux_spawn(
                     path, arguments, environment, input, output < 0 ? null : output, error, keep,
-                    isTool || output >= 0 ? SIGKILL : 0, isTool ? 0 : 1)
+                    isTool || output >= 0 ? SIGKILL : 0, isTool ? 0 : 1, restoresHugePages ? 1 : 0)
             }
         }
         if process < 0 {
