@@ -14,6 +14,9 @@ public final class DataPlane: Sendable {
     /// The number of worker threads. Fixed at startup.
     public var workers: Int { mailboxes.count }
 
+    /// The totals of all workers at startup: the most clients, and the default length of a backend's queue.
+    public let capacity: (clients: Int, queue: Int)
+
     /// The largest error page. Fixed at startup, like the buffer size.
     private let pageBytesMax: Int
     private let mailboxes: [Mailbox]
@@ -21,6 +24,7 @@ public final class DataPlane: Sendable {
     private let suspicions: SuspicionBox
     private let notices: NoticeBox
     private let reports: ConnectionReports
+    private let defaults: DefaultLimits
     private let budget: DescriptorBudget
     private let log: AccessLog
     private let concurrency: ConcurrencyTable
@@ -54,14 +58,18 @@ public final class DataPlane: Sendable {
     }
 
     /// Binds every frontend's address; nothing is accepted before `start`.
+    /// - Parameter cores: as in `DefaultLimits`.
     /// - Throws: the problem (port in use, no permission, unsupported address family) and its remedy.
-    public init(_ settings: ProxySettings) throws(ProxyError) {
-        let workers = min(max(settings.workers, 1), ProxyLimits.workersMax)
+    public init(_ configured: ProxySettings, cores: Int? = nil) throws(ProxyError) {
+        let workers = min(max(configured.workers, 1), ProxyLimits.workersMax)
         histories = (0..<workers).map { _ in HistoryStore() }
-        connectionSlots = settings.limits.connectionSlots
-        pageBytesMax = settings.limits.bufferBytes - ProxyLimits.errorPageRoom
+        pageBytesMax = configured.limits.bufferBytes - ProxyLimits.errorPageRoom
         budget = DescriptorBudget(descriptors: System.raiseDescriptorLimit(), workers: workers)
-        let settings = budget.applied(to: settings)
+        defaults = DefaultLimits(workers: workers, cores: cores)
+        let scaled = defaults.applied(to: configured)
+        connectionSlots = scaled.limits.connectionSlots
+        let settings = budget.applied(to: scaled)
+        capacity = (workers * settings.limits.connectionsMax, workers * defaults.queueMax)
         do throws(SystemError) {
             suspicions = try SuspicionBox()
             notices = NoticeBox(wake: suspicions.descriptor)
@@ -95,7 +103,7 @@ public final class DataPlane: Sendable {
         } catch {
             throw ProxyError("data plane: \(error)")
         }
-        try apply(settings)
+        try apply(configured)
     }
 
     /// The port of each frontend, in the order of the settings. For port 0, this is the port that the kernel assigned.
@@ -119,7 +127,7 @@ public final class DataPlane: Sendable {
         let ruled = settings.backends.indices.flatMap { settings.backends[$0].requestRules.flatMap(\.backends) }
         precondition(ruled.allSatisfy(settings.backends.indices.contains))
         try checkPages(settings)
-        let settings = budget.applied(to: settings)
+        let settings = budget.applied(to: defaults.applied(to: settings))
         let usage = usage
         try shared.withLock { shared throws(ProxyError) in
             if settings.accessLog != nil {

@@ -372,6 +372,8 @@ public struct ProxyLimits: Sendable, Equatable {
     var workerPipesMax = ProxyLimits.pipesMax
     /// The interval at which non-empty queues are polled in case a wake-up was lost, in milliseconds.
     var queueTickMs = 20
+    /// The number of workers without a CPU affinity or quota: see `DefaultLimits`.
+    var nominalWorkers = 1
     /// The memory for the collected and replayable bodies of up to four workers. Each further worker adds a quarter.
     /// Fixed at startup.
     var bodyMemoryBytes = 256 << 20

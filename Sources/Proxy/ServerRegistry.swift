@@ -51,8 +51,11 @@ struct ServerRegistry: Sendable {
         }
         peak = max(peak, named.values.reduce(0) { $0 + $1.count })
         var former: FormerSlots?
+        let incomplete = Set(table.backends.lazy.filter(\.lacksAddresses).map(\.name))
         return backends.map { backend in
-            guard let entries = named[backend.name] else { return BackendSlots(slot: backend.slot, servers: []) }
+            guard let entries = named[backend.name] else {
+                return BackendSlots(slot: backend.slot, servers: [], lacksAddresses: true)
+            }
             let servers =
                 kept[backend.name]?.slots
                 ?? entries.compactMap { server in
@@ -60,7 +63,7 @@ struct ServerRegistry: Sendable {
                 }
             for number in servers.indices { backendSlots[servers[number].slot] = backend.slot }
             translated[backend.name] = (entries, servers)
-            return BackendSlots(slot: backend.slot, servers: servers)
+            return BackendSlots(slot: backend.slot, servers: servers, lacksAddresses: incomplete.contains(backend.name))
         }
     }
 
@@ -70,7 +73,8 @@ struct ServerRegistry: Sendable {
         guard last.backends.count == table.backends.count else { return nil }
         var changes: [ServerChange] = []
         for (old, new) in zip(last.backends, table.backends) where old != new {
-            guard old.name == new.name, old.servers.count == new.servers.count else { return nil }
+            guard old.name == new.name, old.servers.count == new.servers.count, old.lacksAddresses == new.lacksAddresses
+            else { return nil }
             for number in new.servers.indices where new.servers[number] != old.servers[number] {
                 let entry = new.servers[number]
                 guard entry.id == old.servers[number].id, changes.count < Self.changesMax else { return nil }

@@ -19,6 +19,8 @@ public struct ServerTable: Sendable, Equatable {
 public struct BackendServers: Sendable, Equatable {
     public var name: String
     public var servers: [ServerEntry]
+    /// The backend may have servers that the node doesn't know yet. Counts only while the node starts.
+    public var lacksAddresses = false
 
     public init(name: String, servers: [ServerEntry]) {
         self.name = name

@@ -2,6 +2,7 @@
 
 import http.client
 import os
+import re
 import ssl
 import threading
 from contextlib import closing
@@ -68,13 +69,28 @@ def test_single_requests_rotate_over_one_connection_to_each_server(cluster, requ
     assert len(set(answers)) == 3
 
 
-def test_the_default_follows_the_cpu_affinity_and_huge_pages_are_off(cluster):
+def test_the_default_follows_the_cpu_affinity_and_keeps_the_queue(cluster):
     node = cluster.add_nodes(1)[0]
     cluster.config |= {"vip": None}
     node.configure()
     node.start("taskset", "--cpu-list", str(min(os.sched_getaffinity(0))), TRIAD_WORKERS="")
-    process = Path(f"/proc/{node.process.popen.pid}")
 
     wait("the status", node.status)
     assert wait("a worker", node.workers) == ["worker 0"]
-    assert "THP_enabled:\t0" in (process / "status").read_text()
+    node.process.wait_for(f"a queue of {1_024 * min(os.cpu_count(), 256)} requests")
+
+
+def test_huge_pages_are_off_for_the_node_but_not_for_its_commands(cluster):
+    def setting(process):
+        return re.search(r"THP_enabled:\t\d", Path(f"/proc/{process}/status").read_text())[0]
+
+    node = cluster.add_nodes(1)[0]
+    seen = cluster.folder / "seen"
+    notify = {"command": ["/bin/sh", "-c", f"grep THP_enabled /proc/self/status >>{seen}"]}
+    check = {"name": "pages", "command": ["/bin/grep", "-q", setting("self"), "/proc/self/status"], "timeout": "30s"}
+    cluster.start_api()
+    cluster.start(notify=notify, leadership={"checks": [check]})
+
+    wait("the check to pass", lambda: [one["state"] for one in node.status()["nodes"][0]["checks"]] == ["passing"])
+    assert set(wait("a notification", lambda: seen.exists() and seen.read_text()).splitlines()) == {setting("self")}
+    wait("the node's own setting", lambda: setting(node.process.popen.pid) == "THP_enabled:\t0")

@@ -12,7 +12,7 @@ public struct DeployChange: Equatable, Sendable {
     /// The refusal of a change that may succeed if it is prepared again.
     public static let conflict = "the backend or the leader changed at the same time; try again"
 
-    let backend: String
+    public let backend: String
     /// The revision that the proposer saw; 0 if the backend had no deploy.
     let revision: UInt64
     let action: Action

@@ -135,7 +135,7 @@ extension Configuration {
             "When the leader hands over to a healthier or preferred node.", onChange: .trial)
         Key(
             "workers", optional: \.workers, .number(1...ConfigurationReader.Bound.workers, "a number of threads"),
-            "The number of threads that forward traffic. By default one per core that the node's CPU affinity and quota allow. `TRIAD_WORKERS` overrides it.",
+            "The number of threads that forward traffic. By default one per core that the node's CPU affinity and quota allow. The defaults of `queue` and `limits.connections` then total as much as with one worker for each core of the machine. `TRIAD_WORKERS` overrides it.",
             onChange: .harmless
         ).ownToNode.afterRestart
         Key("timeouts", object: \.timeouts, Timeouts.keyTable, "Timeouts for clients and servers.", onChange: .canary)

@@ -214,7 +214,8 @@ package final class ScoutLink {
             if hasPassed { failedRuns.remove(view.id) } else { failedRuns.insert(view.id) }
             return
         }
-        if view.verdict == before?.verdict || view.verdict == .unknown { return }
+        let isSame = view.verdict == before?.verdict && view.isUnavailable == before?.isUnavailable
+        if isSame || view.verdict == .unknown { return }
         results.changes.append(ProbeChange(id: view.id, verdict: view.verdict, reason: view.reason))
     }
 

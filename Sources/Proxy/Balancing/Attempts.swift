@@ -65,7 +65,7 @@ struct Attempts: BitwiseCopyable {
 
     private(set) var tried = TriedServers()
     /// The end of the latest wait in the queue; 0 if the request hasn't been queued.
-    private var queueEndMs: UInt64 = 0
+    private(set) var queueEndMs: UInt64 = 0
     /// When a waiting request may try the same servers again; 0 if it has servers left to try.
     private var nextRoundMs: UInt64 = 0
     var lastFailure = FailedAttempt()

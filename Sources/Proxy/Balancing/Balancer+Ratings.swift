@@ -41,10 +41,9 @@ extension Balancer {
         isFull = false
         var closed = Closed(tried: tried, avoids: true, concurrency: concurrency, cohort: shunned, filter: filter)
         closed.filter?.demand.pinnedForMs = pinnedForMs
-        if preferred >= 0, let index = index(of: Int(preferred)), isInUse(index), isOpen(index, closed) {
-            return Int(preferred)
-        }
-        if !pins(key: key) { closed.filter?.demand.pinnedForMs = nil }
+        if preferred >= 0, keeps(preferred, closed, nowMs: filter.nowMs) { return Int(preferred) }
+        closed.isPinned = pins(key: key)
+        if !closed.isPinned { closed.filter?.demand.pinnedForMs = nil }
         if let found = choose(key, closed) { return Int(candidates[found].slot) }
         // The queue is better than a failing server.
         isFull = concurrency != nil && hasFull(closed)

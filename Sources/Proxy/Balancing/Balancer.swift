@@ -12,7 +12,8 @@
 // server is usable, but a request that failed on all others may try them.
 //
 // A server whose connection just failed is avoided for a while, as long as another one is left. So a dead server costs
-// only a few retries a second, whatever the load, until the health checks agree that it is down.
+// only a few retries a second, whatever the load, until the health checks agree that it is down. Pinned requests ignore
+// some of these backoffs: see `Worker.blame`.
 //
 // Slow start: a server that came up begins at a tenth of its weight, and reaches full weight at the end of the period.
 
@@ -202,9 +203,8 @@ struct Balancer {
         isFull = false
         let avoids = shared.mayAvoid(backend: backend, nowMs: nowMs) && !areAllAvoided()
         var closed = Closed(tried: tried, avoids: avoids, concurrency: concurrency, cohort: shunned)
-        if preferred >= 0, let index = index(of: Int(preferred)), isInUse(index), isOpen(index, closed) {
-            return Int(preferred)
-        }
+        if preferred >= 0, keeps(preferred, closed, nowMs: nowMs) { return Int(preferred) }
+        closed.isPinned = pins(key: key)
         if let found = choose(key, closed) { return Int(slots[found]) }
         // Waiting for a full server is better than trying a failing server or a backup.
         if concurrency != nil, hasFull(closed) {
@@ -234,8 +234,17 @@ struct Balancer {
         }
     }
 
+    /// Whether the server in this slot takes the requests that are pinned to it.
+    @inline(__always) mutating func keeps(_ slot: Int32, _ closed: Closed, nowMs: UInt64) -> Bool {
+        advance(to: nowMs)
+        guard let index = index(of: Int(slot)), isInUse(index) else { return false }
+        var closed = closed
+        closed.isPinned = true
+        return isOpen(index, closed)
+    }
+
     private func areAllAvoided() -> Bool {
-        for slot in slots where !shared.isAvoided(Int(slot), nowMs: nowMs) { return false }
+        for slot in slots where !shared.isAvoided(Int(slot), isPinned: true, nowMs: nowMs) { return false }
         return true
     }
 
@@ -250,6 +259,8 @@ struct Balancer {
         var cohort: Cohort?
         /// Exclude the servers that adaptive balancing avoids.
         var filter: RatingFilter?
+        /// See `SharedBalancing.isAvoided`.
+        var isPinned = false
     }
 
     /// Whether the server in this slot currently gets requests.
@@ -258,12 +269,12 @@ struct Balancer {
     @inline(__always) func isInUse(_ index: Int) -> Bool { candidates[index].isBackup == usesBackups }
 
     @inline(__always) func isOpen(_ index: Int, _ closed: Closed) -> Bool {
-        if closed.avoids, shared.isAvoided(Int(slots[index]), nowMs: nowMs) { return false }
+        if closed.avoids, shared.isAvoided(Int(slots[index]), isPinned: closed.isPinned, nowMs: nowMs) { return false }
         if let cohort = closed.cohort, candidates[index].cohort == cohort { return false }
         if !closed.tried.isEmpty, closed.tried.contains(candidates[index].slot) { return false }
         if let filter = closed.filter, !filter.admits(candidates[index]) { return false }
         guard let concurrency = closed.concurrency else { return true }
-        return !concurrency.isFull(.server(Int(candidates[index].slot)))
+        return concurrency.hasRoom(server: Int(candidates[index].slot))
     }
 
     /// Whether some server is excluded only because it is full. Valid only if no server is eligible.
@@ -271,6 +282,16 @@ struct Balancer {
         var others = closed
         others.concurrency = nil
         return candidates.indices.contains { isInUse($0) && isOpen($0, others) }
+    }
+
+    /// The slot of the first server that is excluded only because it is full.
+    func firstFull(_ closed: Closed) -> Int? {
+        var others = closed
+        others.concurrency = nil
+        for index in candidates.indices where isInUse(index) && isOpen(index, others) && !isOpen(index, closed) {
+            return Int(slots[index])
+        }
+        return nil
     }
 
     /// Whether `left` has fewer requests in flight per share than `right`. Cross-multiplies to avoid a division.

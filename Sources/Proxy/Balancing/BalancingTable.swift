@@ -25,13 +25,17 @@ struct SharedBalancing {
     static var backoffMsMax: UInt64 { 4_000 }
 
     // Layout. Per backend: its turn counters, on cache lines of their own. Then per backend: the end of its servers'
-    // last backoff. Then per server: its backoff. Then per server: the start of its oldest unanswered request.
+    // last backoff. Then per server: its backoff, likewise that for unpinned requests, its run of closed connections,
+    // and the start of its oldest unanswered request.
     private static var turnWords: Int { 16 }
     private static var backendsAt: Int { turnWords * ProxyLimits.backendsMax }
     private static var backoffsAt: Int { backendsAt + ProxyLimits.backendsMax }
-    private static var oldestAt: Int { backoffsAt + ProxyLimits.serversMax }
+    private static var unpinnedBackoffsAt: Int { backoffsAt + ProxyLimits.serversMax }
+    private static var closesAt: Int { unpinnedBackoffsAt + ProxyLimits.serversMax }
+    private static var oldestAt: Int { closesAt + ProxyLimits.serversMax }
     fileprivate static var wordCount: Int { oldestAt + ProxyLimits.serversMax }
-    /// A backoff's word has its end in milliseconds, above this many bits for the failures in a row.
+    /// A backoff's word has its end in milliseconds, above this many bits for the failures in a row. A run's word has
+    /// the time of its last failure in microseconds there.
     private static var failureBits: UInt64 { 4 }
     private static var failuresMax: UInt64 { 1 << failureBits - 1 }
 
@@ -71,8 +75,10 @@ struct SharedBalancing {
         nowMs < words[Self.backendsAt + checked(backend: backend)].load(ordering: .relaxed)
     }
 
-    @inline(__always) func isAvoided(_ server: Int, nowMs: UInt64) -> Bool {
+    /// - Parameter isPinned: the request belongs to one server, by a cookie, a hash or the servers' order.
+    @inline(__always) func isAvoided(_ server: Int, isPinned: Bool = false, nowMs: UInt64) -> Bool {
         nowMs < words[Self.backoffsAt + checked(server: server)].load(ordering: .relaxed) >> Self.failureBits
+            || !isPinned && nowMs < words[Self.unpinnedBackoffsAt + server].load(ordering: .relaxed)
     }
 
     /// Begins a backoff of twice the last one's length. Further failures during a backoff don't count.
@@ -89,6 +95,30 @@ struct SharedBalancing {
 
     @inline(__always) func endBackoff(_ server: Int) {
         let at = Self.backoffsAt + checked(server: server)
+        if words[at].load(ordering: .relaxed) != 0 { words[at].store(0, ordering: .relaxed) }
+    }
+
+    // MARK: closed connections
+
+    /// Begins a backoff that pinned requests ignore.
+    func backOffUnpinned(_ server: Int, backend: Int, nowMs: UInt64) {
+        words[Self.unpinnedBackoffsAt + checked(server: server)].max(nowMs + Self.backoffMs, ordering: .relaxed)
+        words[Self.backendsAt + checked(backend: backend)].max(nowMs + Self.backoffMs, ordering: .relaxed)
+    }
+
+    /// Counts a connection that the server has closed without a response, and returns how many it has closed since its
+    /// last response. Requests that were in flight together count as one, because one crash ends them all.
+    func countClose(by server: Int, sentUs: UInt64, nowUs: UInt64) -> Int {
+        let at = Self.closesAt + checked(server: server)
+        let seen = words[at].load(ordering: .relaxed)
+        guard sentUs >= seen >> Self.failureBits else { return Int(seen & Self.failuresMax) }
+        let closes = min((seen & Self.failuresMax) + 1, Self.failuresMax)
+        _ = words[at].compareExchange(expected: seen, desired: nowUs << Self.failureBits | closes, ordering: .relaxed)
+        return Int(closes)
+    }
+
+    @inline(__always) func forgetCloses(by server: Int) {
+        let at = Self.closesAt + checked(server: server)
         if words[at].load(ordering: .relaxed) != 0 { words[at].store(0, ordering: .relaxed) }
     }
 

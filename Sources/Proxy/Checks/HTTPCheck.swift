@@ -83,7 +83,7 @@ public struct HTTPCheck: Sendable, Equatable {
     func fault(_ response: ResponseReader, status: Int) -> String? {
         guard expect.contains(status) else {
             return isStandby(response, status: status)
-                ? "\(ProbeView.standbyMark)HTTP \(status)" : "HTTP \(status), expected \(expect)"
+                ? "\(ProbeView.standbyMark)HTTP \(status)" : "\(ProbeView.statusMark(status)), expected \(expect)"
         }
         guard let expectBody, !response.body.holds(Array(expectBody.utf8)) else { return nil }
         let within = response.isCut ? " in its first \(ResponseReader.checkBodyBytesMax >> 10) KiB" : ""

@@ -95,7 +95,7 @@ public struct ProbeTarget: Sendable, Equatable {
     }
 }
 
-/// A server's health changed.
+/// A server's health changed, or its `ProbeView.isUnavailable`.
 public struct ProbeChange: Sendable, Equatable {
     public let id: String
     /// Never `unknown`.
@@ -133,10 +133,14 @@ public struct ProbeView: Sendable, Equatable {
     static let standbyMark = "standby: "
     static let noResponseMark = "no response"
 
+    static func statusMark(_ status: Int) -> String { "HTTP \(status)" }
     static func redisMark(role: String) -> String { "Redis is a \(role)" }
 
     /// Whether a failed check's reason says that the server accepted the connection, and then didn't respond in time.
     public static func isUnanswered(_ reason: String) -> Bool { reason.hasPrefix(noResponseMark) }
+
+    /// The server has answered the last check with 503, by which it says that it can't serve.
+    public var isUnavailable: Bool { verdict == .down && reason.hasPrefix(Self.statusMark(503)) }
 
     /// Whether a failed check's reason says that the server works, but has another role than the check asks for.
     public static func isStandby(_ reason: String) -> Bool {

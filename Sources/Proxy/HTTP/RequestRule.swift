@@ -30,20 +30,10 @@ public struct RequestRule: Sendable, Equatable {
 
     public init() {}
 
-    /// Whether the rule restricts access. Some servers treat `/admin/` like `/admin`, so its exact paths also match with a
-    /// trailing slash.
-    var keepsOut: Bool { isGate || answer == .status(403) }
-    /// Whether a request must pass a check of this rule before later rules count.
-    public var isGate: Bool { rateLimit != nil || users != nil || forwardAuth != nil }
-    /// Whether the rule keeps requests from servers: it is a gate, or responds with an error.
-    public var isGuard: Bool {
-        if case .status(400...) = answer { return true }
-        return isGate
-    }
-    /// Whether the rule is a guard that protects something. Weakening it needs consent, and its paths match in any case.
-    public var protects: Bool {
-        guard case .status(let status) = answer else { return isGate }
-        return isGate || Self.protects(status: status)
+    public var effect: RuleEffect {
+        if rateLimit != nil || users != nil || forwardAuth != nil { return .checks }
+        guard case .status(let status) = answer else { return .nothing }
+        return RuleEffect(status: status)
     }
     /// The conditions, followed by those of the exceptions.
     public var allConditions: [RuleCondition] { conditions + exceptions.joined() }
@@ -78,9 +68,6 @@ public struct RequestRule: Sendable, Equatable {
     /// The maximum size of one text other than a header value, and of all texts in one list of rules.
     public static let textBytesMax = 2_048
     public static let textsBytesMax = 1 << 20
-
-    /// Whether a response with this status denies access. 410 retires a page, and 5xx announces maintenance.
-    public static func protects(status: Int) -> Bool { (400..<500).contains(status) && status != 410 }
 
     /// A header's name as rules compare it: `X_Key` is `x-key`.
     public static func folded(_ name: String) -> String {

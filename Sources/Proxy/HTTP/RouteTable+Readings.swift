@@ -39,11 +39,11 @@ extension RouteTable {
     /// - Parameters:
     ///   - ruled: returns the backend that the frontend's rules choose for a reading; -1: none.
     ///   - routed: returns the backend for the result of a route lookup, which may be the default one; nil: none.
-    ///   - protection: returns the strictest guard of a backend that a reading may meet.
+    ///   - protection: returns the strictest guard of a backend that a reading may meet; with false, for any path.
     func destination(
         of request: RuleRequest, _ choice: BackendChoice, _ pool: borrowing BufferPool, ruled: (RuleRequest) -> Int32,
         routed: (Int32?) -> Int32?, traits: (Int32) -> BackendTraits,
-        protection: (Int32, RuleRequest) -> RuleTable.Protection
+        protection: (Int32, RuleRequest, _ knowsPath: Bool) -> RuleTable.Protection
     ) -> Destination? {
         var destination = Destination(backend: choice.backend)
         // A rule that doesn't examine the path chooses its backend for all readings.
@@ -51,8 +51,7 @@ extension RouteTable {
         let isOdd = request.hasOddPath(pool)
         guard var ambiguities = isOdd ? RuleTable.ambiguities(of: request, under: choice.attention, pool) : PathHabits()
         else {
-            let caseMatters = traits(choice.backend).sharedServers != nil
-            let stays = staysOnOneRoute(request, of: choice.routes, inAnyCase: caseMatters, pool)
+            let stays = staysOnOneRoute(request, choice, pool, routed: routed, traits: traits, protection: protection)
             return stays && choice.attention == .none ? destination : nil
         }
         let buffer = pool.acquire()
@@ -99,12 +98,15 @@ extension RouteTable {
                 found != destination.backend,
                 let other = traits(found).sharedServers, own.evades(other)
             else { continue }
-            let evaded = Self.strictest(request, ambiguities, buffer, pool) { protection(found, $0) }
-            let met = Self.strictest(request, ambiguities, buffer, pool) { protection(destination.backend, $0) }
+            let evaded = Self.strictest(request, ambiguities, buffer, pool) { protection(found, $0, true) }
+            let met = Self.strictest(request, ambiguities, buffer, pool) { protection(destination.backend, $0, true) }
             guard evaded > .none, evaded >= met else { continue }
             // A request can't pass the guards of two backends, and another reading may not belong to the other one.
-            guard met < .access, ambiguities.isSubset(of: .parameters) else { return nil }
-            destination.backend = found
+            if met < .access, ambiguities.isSubset(of: .parameters) {
+                destination.backend = found
+            } else if evaded == .access {
+                return nil
+            }
         }
         return destination
     }
@@ -145,14 +147,22 @@ extension RouteTable {
     }
 
     /// For a path such as `/bucket/a/..%2Fb`, whose readings can't be listed: whether one route has all that it can mean.
-    /// - Parameter inAnyCase: only the root directory is the same in every case.
+    /// In another case, it must not reach an access guard of the same servers.
     private func staysOnOneRoute(
-        _ request: RuleRequest, of routes: Range<Int>, inAnyCase: Bool, _ pool: borrowing BufferPool
+        _ request: RuleRequest, _ choice: BackendChoice, _ pool: borrowing BufferPool, routed: (Int32?) -> Int32?,
+        traits: (Int32) -> BackendTraits, protection: (Int32, RuleRequest, Bool) -> RuleTable.Protection
     ) -> Bool {
         let target = request.head.part(request.target)
-        let directory = target.part(0..<(inAnyCase ? 1 : pool.bytes(target, RequestPath.stableEnd)))
+        let directory = target.part(0..<pool.bytes(target, RequestPath.stableEnd))
         return pool.bytes(request.head) { head in
-            pool.bytes(directory) { !splits(directory: $0, head, host: request.host, of: routes) }
+            pool.bytes(directory) { directory in
+                if splits(directory: directory, head, host: request.host, of: choice.routes) { return false }
+                guard let own = traits(choice.backend).sharedServers else { return true }
+                return !leads(inAnyCase: directory, head, host: request.host, of: choice.routes) { route in
+                    guard let found = routed(route), let other = traits(found).sharedServers else { return false }
+                    return own.evades(other) && protection(found, request, false) == .access
+                }
+            }
         }
     }
 }

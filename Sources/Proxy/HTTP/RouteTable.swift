@@ -131,16 +131,33 @@ struct RouteTable {
         return !takesAll(of: directory, entries[Int(truncatingIfNeeded: index)])
     }
 
-    private func takesAll(of directory: Span<UInt8>, _ entry: Entry) -> Bool {
-        if entry.pathCount == 0 { return true }
-        return entry.fit != .exact && !entry.isLiteral
-            && fitsPath(directory, 0..<directory.count, entry, isNormal: true)
+    /// Whether a route of this host leads some path in a directory to a wanted backend, if case is ignored.
+    func leads(
+        inAnyCase directory: Span<UInt8>, _ bytes: Span<UInt8>, host: Range<Int>, of rules: Range<Int>,
+        to isWanted: (Int32) -> Bool
+    ) -> Bool {
+        let found = backend(bytes, host: host, of: rules) {
+            takesAll(of: directory, $0, ignoresCase: true)
+                || lies($0, in: directory, ignoresCase: true) && isWanted($0.backend)
+        }
+        guard let found else { return false }
+        return isWanted(found)
     }
 
-    private func lies(_ entry: Entry, in directory: Span<UInt8>) -> Bool {
+    private func takesAll(of directory: Span<UInt8>, _ entry: Entry, ignoresCase: Bool = false) -> Bool {
+        if entry.pathCount == 0 { return true }
+        return entry.fit != .exact && !entry.isLiteral
+            && fitsPath(directory, 0..<directory.count, entry, isNormal: true, ignoresCase: ignoresCase)
+    }
+
+    private func lies(_ entry: Entry, in directory: Span<UInt8>, ignoresCase: Bool = false) -> Bool {
         guard entry.normalPathCount >= directory.count else { return false }
         let from = Int(truncatingIfNeeded: entry.start &+ entry.hostCount &+ entry.pathCount)
-        for offset in 0..<directory.count where directory[offset] != text[from &+ offset] { return false }
+        for offset in 0..<directory.count where directory[offset] != text[from &+ offset] {
+            guard ignoresCase, Bytes.lowercased(directory[offset]) == Bytes.lowercased(text[from &+ offset]) else {
+                return false
+            }
+        }
         return true
     }
 

@@ -14,11 +14,10 @@ extension RuleTable {
         for rule in added {
             var entry = Rule(backend: Int32(clamping: rule.backend.map(slots) ?? -1))
             entry.conditions = append(rule.conditions, &texts, pool)
+            entry.effect = rule.effect
             entry.guarded =
-                rule.protects
-                ? append(rule.conditions, &texts, pool, pathsInAnyCase: true, addsSlash: rule.keepsOut)
-                : entry.conditions
-            for (index, condition) in zip(entry.guarded, rule.conditions) where rule.isGuard {
+                rule.effect.controlsAccess ? append(rule.conditions, &texts, pool, widensPaths: true) : entry.conditions
+            for (index, condition) in zip(entry.guarded, rule.conditions) where rule.effect.isGuard {
                 conditions[index].guardsEnd = Self.examinesEnd(condition)
             }
             let first = exceptions.count
@@ -27,30 +26,31 @@ extension RuleTable {
             if rule.backend != nil { addExpressionsInAnyCase(of: rule, entry) }
             if let path = rule.path { entry.path = edit(path, of: rule, entry, &texts, pool) }
             entry.answer = answer(of: rule, entry, &texts, pool)
-            (entry.isGate, entry.isGuard) = (rule.isGate, rule.isGuard)
             addGates(of: rule, to: &entry, firstLimit: firstLimit, slots, &texts, pool)
             entry.requestChanges = append(rule.requestFields, of: rule, entry, &texts, pool)
             entry.responseChanges = append(rule.responseFields, of: rule, entry, &texts, pool)
             entry.repairsLocation = rule.repairsLocation
             entry.replacements = replacements.append(rule.replacements, rule: rules.count - firstRule)
-            entry.steers = rule.isGate || rule.answer != nil || rule.backend != nil || rule.path != nil
+            entry.steers = rule.effect == .checks || rule.answer != nil || rule.backend != nil || rule.path != nil
             entry.replacesHeaders = rule.requestFields.contains { $0.kind != .add }
             entry.removesHeaders = rule.requestFields.contains { $0.kind == .remove }
             // Removing a request header protects the server, as a guard does.
             let onlyRemoves =
                 !entry.steers && !rule.changesResponses && rule.requestFields.allSatisfy { $0.kind == .remove }
-            if rule.isGuard || onlyRemoves { entry.readers = .any }
+            if rule.effect.isGuard || onlyRemoves { entry.readers = .any }
             entry.attention = Self.attention(of: rule)
             rules.append(entry)
 
             list.attention = max(list.attention, entry.attention)
-            if rule.isGuard || rule.answer != nil || entry.replacesHeaders { list.protectsServers = true }
-            if rule.isGuard { list.lastGuard = Int32(clamping: rules.count - 1) }
+            if rule.effect.isGuard || rule.answer != nil || entry.replacesHeaders { list.protectsServers = true }
+            if rule.effect.isGuard { list.lastGuard = Int32(clamping: rules.count - 1) }
             list.changesRequests = list.changesRequests || !rule.requestFields.isEmpty
+            list.changesHost =
+                list.changesHost || rule.requestFields.contains { $0.covers("host") || $0.covers("x-forwarded-host") }
             list.changesResponses = list.changesResponses || rule.changesResponses
             list.readsResponses = list.readsResponses || rule.readsResponses
             let headers = rule.examinedHeaders
-            list.dropsTrailers = list.dropsTrailers || list.changesRequests || rule.isGuard && !headers.isEmpty
+            list.dropsTrailers = list.dropsTrailers || list.changesRequests || rule.effect.isGuard && !headers.isEmpty
             list.readsCertificate = list.readsCertificate || headers.contains(where: RequestRule.isCertificateHeader)
         }
         list.rules = TablePart(firstRule..<rules.count)
@@ -167,9 +167,9 @@ extension RuleTable {
         }
     }
 
+    /// - Parameter widensPaths: paths also match in another case, and exact ones with a trailing slash.
     private mutating func append(
-        _ added: [RuleCondition], _ texts: inout TextStore, _ pool: borrowing BufferPool, pathsInAnyCase: Bool = false,
-        addsSlash: Bool = false
+        _ added: [RuleCondition], _ texts: inout TextStore, _ pool: borrowing BufferPool, widensPaths: Bool = false
     ) -> Range<Int> {
         let first = conditions.count
         for condition in added {
@@ -187,13 +187,13 @@ extension RuleTable {
                 entry.seesParameters = part == .path
             case .text(let part, let choices):
                 entry = Self.condition(on: part, &texts, pool)
-                if part == .path { entry.ignoresCase = pathsInAnyCase }
+                if part == .path { entry.ignoresCase = widensPaths }
                 entry.seesParameters = part == .path && choices.contains { $0.fit == .end }
                 entry.hasGet = choices.contains(TextPattern("GET"))
                 let first = patterns.count
                 for pattern in choices {
                     patterns.append(Pattern(text: texts.store(compared: pattern.text.utf8, pool), fit: pattern.fit))
-                    if part == .path, addsSlash, pattern.fit == .exact {
+                    if part == .path, widensPaths, pattern.fit == .exact {
                         patterns.append(Pattern(text: texts.store("\(pattern.text)/", pool), fit: .exact))
                     } else if entry.part == .parameter, pattern.text.contains(where: "%+".contains) {
                         // The value may be written as it stands in a URL.

@@ -72,23 +72,25 @@ extension RuleTable {
     }
 
     /// The strictest guard of a backend that a request may meet.
-    /// - Parameter isRewritten: the backend would see another path than the reading's.
+    /// - Parameter knowsPath: the backend would see the reading's path.
+    /// - Parameter knowsHost: likewise its host.
     func protection(
-        by list: RuleList, for reading: RuleRequest, isRewritten: Bool, _ fields: FieldTable,
+        by list: RuleList, for reading: RuleRequest, knowsPath: Bool, knowsHost: Bool, _ fields: FieldTable,
         _ pool: borrowing BufferPool
     ) -> Protection {
-        // The frontend may still change the host and the headers.
+        // The frontend may still change the headers.
         func isFinal(_ part: Condition.Part) -> Bool {
-            part == .source || part == .listed || part == .method || part == .path && !isRewritten
+            part == .source || part == .listed || part == .method || part == .path && knowsPath
         }
         expressions.renewBudget()
         var found = Protection.none
         for index in list.rules.range where rules[index].protection > found {
-            var mayApply = true
-            for index in rules[index].guarded where mayApply && isFinal(conditions[index].part) {
-                mayApply = holds(conditions[index], by: .any, reading, fields, pool)
+            var mayMeet = true
+            if knowsHost { mayMeet = mayApply(rules[index], toHostOf: reading, fields, pool) }
+            for index in rules[index].guarded where mayMeet && isFinal(conditions[index].part) {
+                mayMeet = holds(conditions[index], by: .any, reading, fields, pool)
             }
-            if mayApply || expressions.isExhausted { found = rules[index].protection }
+            if mayMeet || expressions.isExhausted { found = rules[index].protection }
         }
         return found
     }

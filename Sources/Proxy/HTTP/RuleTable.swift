@@ -11,6 +11,8 @@ struct RuleList: BitwiseCopyable {
     var lastGuard: Int32 = -1
     var attention = RuleTable.Attention.none
     var changesRequests = false
+    /// A rule changes a request header from which servers take the host.
+    var changesHost = false
     var changesResponses = false
     /// A rule acts on the values of a server's response headers.
     var readsResponses = false
@@ -62,7 +64,7 @@ struct RuleTable {
     struct Rule {
         /// A range in `conditions`.
         var conditions = 0..<0
-        /// The same conditions for `Readers.any`, with the wider paths of `RequestRule.protects` and `keepsOut`.
+        /// The same conditions for `Readers.any`, with the wider paths of `RuleEffect.controlsAccess`.
         var guarded = 0..<0
         /// A range in `exceptions`.
         var exceptions = 0..<0
@@ -76,10 +78,7 @@ struct RuleTable {
         /// Indexes into `limits` and `logins`; -1: none.
         var limit: Int32 = -1
         var login: Int32 = -1
-        /// The rule has a rate limit, users or a login service.
-        var isGate = false
-        /// The rule is a gate, or responds with an error.
-        var isGuard = false
+        var effect = RuleEffect.nothing
         /// The rule does more than change headers.
         var steers = false
         /// Ranges in `changes`.
@@ -98,7 +97,7 @@ struct RuleTable {
         var readers = Readers.usual
 
         var protection: Protection {
-            let denies = answer.map { RequestRule.protects(status: $0.answer.status) } ?? false
+            let denies = answer.map { RuleEffect(status: $0.answer.status) == .denies } ?? false
             return denies || users >= 0 || login >= 0 ? .access : limit >= 0 ? .rate : .none
         }
     }
@@ -218,16 +217,16 @@ struct RuleTable {
             let isWanted = !isExempt || rule.path != nil && verdict.path == nil
             guard isWanted else { continue }
             if fits(rule, by: rule.readers, request, fields, pool) {
-                if rule.isGate, index > admitted, !isExempt {
+                if rule.effect == .checks, index > admitted, !isExempt {
                     verdict.asking = index
                     return verdict
                 }
-                let acts = !rule.isGate || rule.answer != nil || isRouted(by: rule, request, fields, pool)
+                let acts = rule.effect != .checks || rule.answer != nil || isRouted(by: rule, request, fields, pool)
                 if acts, verdict.path == nil, let edit = rule.path, isConcerned(edit, request, pool) {
                     verdict.path = edit
                 }
                 if acts, !isExempt, rule.answer != nil || rule.backend >= 0 {
-                    if verdict.backend < 0 || rule.isGuard && rule.answer != nil {
+                    if verdict.backend < 0 || rule.effect.isGuard && rule.answer != nil {
                         (verdict.backend, verdict.answer) = (rule.backend, rule.answer)
                         verdict.decider = Int32(truncatingIfNeeded: index)
                     }

@@ -7,11 +7,28 @@ public struct SharedServers: Sendable, Equatable, BitwiseCopyable {
     private let group: Int32
     /// Equal within a group for backends with the same guards; -1 for one without any.
     private let guards: Int32
+    /// The backend's servers aren't all known yet, so any other backend may have one of them.
+    private var lacksAddresses = false
 
     private var isGuarded: Bool { guards >= 0 }
 
     /// Whether a request through this backend could reach a server of the other one without passing its guards.
-    func evades(_ other: SharedServers) -> Bool { group == other.group && other.isGuarded && guards != other.guards }
+    func evades(_ other: SharedServers) -> Bool {
+        other.isGuarded && (group == other.group ? guards != other.guards : lacksAddresses || other.lacksAddresses)
+    }
+
+    private init(group: Int32, guards: Int32) {
+        self.group = group
+        self.guards = guards
+    }
+
+    /// The mark of a backend while some backends lack addresses.
+    /// - Parameter known: its mark by the addresses that are known.
+    init(_ known: SharedServers?, backend: Int, rules: [RequestRule], lacksAddresses: Bool) {
+        let guards: Int32 = rules.contains(where: \.effect.controlsAccess) ? 0 : -1
+        self = known ?? SharedServers(group: -1 - Int32(clamping: backend), guards: guards)
+        self.lacksAddresses = lacksAddresses
+    }
 
     /// Sets `BackendRules.sharedServers` of all backends.
     /// - Parameter servers: identifies the configured servers of each backend.
@@ -20,11 +37,6 @@ public struct SharedServers: Sendable, Equatable, BitwiseCopyable {
             let marks = marks(group: number, rules: members.map { backends[$0].requestRules })
             for (index, mark) in zip(members, marks) { backends[index].rules.sharedServers = mark }
         }
-    }
-
-    /// For a backend whose servers aren't known yet, so that any other may have them too.
-    static func assumed(backend: Int, rules: [RequestRule]) -> SharedServers {
-        SharedServers(group: -1, guards: rules.contains(where: \.protects) ? Int32(clamping: backend) : -1)
     }
 
     /// Joins the groups that only the addresses in use connect, as after a deploy or a DNS lookup. All arguments are by backend.
@@ -67,7 +79,7 @@ public struct SharedServers: Sendable, Equatable, BitwiseCopyable {
 
     /// One mark for each member of a group; empty if all have the same guards.
     private static func marks(group: Int, rules: [[RequestRule]]) -> [SharedServers] {
-        let guards = rules.map { $0.filter(\.protects) }
+        let guards = rules.map { $0.filter(\.effect.controlsAccess) }
         if guards.allSatisfy({ $0 == guards.first }) { return [] }
         return guards.map { own in
             let number = own.isEmpty ? -1 : guards.firstIndex(of: own) ?? -1

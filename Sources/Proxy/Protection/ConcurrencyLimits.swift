@@ -5,8 +5,9 @@
 // room. Updates use compare-and-swap and never block. Frontends without a limit aren't counted, nor are the requests
 // of servers whose limit and balancing method don't need the count.
 //
-// Waiters are in a *line* (a queue): one per backend, for requests that found all servers full, and one per frontend,
-// for listeners that stopped accepting. Each worker publishes since when its oldest waiter has waited, so that a worker
+// Waiters are in a *line* (a queue): one per backend, for requests that found all servers full, one per server, for
+// those that want that one, and one per frontend, for listeners that stopped accepting.
+// Each worker publishes since when its oldest waiter has waited, so that a worker
 // that frees a slot can wake the one whose turn it is. A waiter publishes and then looks for a slot; a releaser frees
 // the slot and then looks for waiters. These steps are sequentially consistent, so at least one side sees the other. A
 // wakeup can still be lost if the waiter has just given up, which costs one tick (`queueTickMs`).
@@ -49,8 +50,9 @@ struct ConcurrencyLimits {
 
     /// A queue of requests or listeners that wait for capacity.
     enum Line {
-        /// The values are slot numbers, below `ProxyLimits.backendsMax` and `frontendsMax`.
+        /// The values are slot numbers, below `ProxyLimits.backendsMax`, `serversMax` and `frontendsMax`.
         case backend(Int)
+        case server(Int)
         case frontend(Int)
     }
 
@@ -59,13 +61,15 @@ struct ConcurrencyLimits {
     private static let connectionsAt = runsAt + ProxyLimits.serversMax
     private static let mistakesAt = connectionsAt + ProxyLimits.serversMax
     fileprivate static let linesAt = mistakesAt + ProxyLimits.backendsMax
-    fileprivate static let lines = ProxyLimits.backendsMax + ProxyLimits.frontendsMax
+    fileprivate static let lines = ProxyLimits.backendsMax + ProxyLimits.frontendsMax + ProxyLimits.serversMax
 
     // Layout. Per owner: the current count and the limit. Then per server: its consecutive errors, and likewise its
     // connections. Then per backend: its scheme mistakes. Then per line: the number of waiting workers, since when each
     // one's oldest waiter has waited, and the same for the newest.
     fileprivate let words: UnsafeMutablePointer<Atomic<Int>>
     fileprivate let workers: Int
+    /// See `forRequest`.
+    fileprivate var requestSinceUs = UInt64.max
 
     @inline(__always) private func at(_ owner: Owner) -> Int {
         switch owner {
@@ -87,6 +91,9 @@ struct ConcurrencyLimits {
         case .frontend(let slot):
             precondition(slot < ProxyLimits.frontendsMax)
             number = ProxyLimits.backendsMax + slot
+        case .server(let slot):
+            precondition(slot < ProxyLimits.serversMax)
+            number = ProxyLimits.backendsMax + ProxyLimits.frontendsMax + slot
         }
         return Self.linesAt + number * (1 + 2 * workers)
     }
@@ -100,6 +107,19 @@ struct ConcurrencyLimits {
         let offset = at(owner)
         let most = words[offset + 1].load(ordering: .relaxed)
         return most > 0 && words[offset].load(ordering: .sequentiallyConsistent) >= most
+    }
+
+    /// Whether the server has a free slot for which no older request waits in the server's own line.
+    @inline(__always) func hasRoom(server slot: Int) -> Bool {
+        if isFull(.server(slot)) { return false }
+        return !isAwaited(.server(slot)) || first(.server(slot))?.sinceUs ?? .max >= requestSinceUs
+    }
+
+    /// A handle whose `hasRoom` is that for a request of this age. Other handles take it for the newest.
+    @inline(__always) func forRequest(waitingSinceUs: UInt64) -> ConcurrencyLimits {
+        var limits = self
+        limits.requestSinceUs = waitingSinceUs
+        return limits
     }
 
     /// The acquired slots.
@@ -141,7 +161,7 @@ struct ConcurrencyLimits {
 
     /// The server's limit minus its connections.
     func spareConnections(server slot: Int) -> Int {
-        let most = words[at(.server(slot)) + 1].load(ordering: .relaxed)
+        let most = words[at(Owner.server(slot)) + 1].load(ordering: .relaxed)
         return most == 0 ? .max : most - connectionCount(server: slot)
     }
 

@@ -310,7 +310,9 @@ public final class DryRun {
             },
             traits: { BackendTraits(settings.backends[Int($0)].rules, backendRules[Int($0)]) },
             protection: {
-                rules.protection(by: backendRules[Int($0)], for: $1, isRewritten: verdict.path != nil, fields, pool)
+                rules.protection(
+                    by: backendRules[Int($0)], for: $1, knowsPath: $2 && verdict.path == nil,
+                    knowsHost: !tables.rules.changesHost, fields, pool)
             })
         guard let found else { throw .pathReadings }
         if found.backend != chosen {

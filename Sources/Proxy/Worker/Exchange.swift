@@ -119,13 +119,10 @@ struct Exchange: BitwiseCopyable {
     var attempts = Attempts()
     /// The key for `Balance.hash`; 0 for none.
     var key: UInt64 = 0
-    /// The slot of the server that the sticky cookie selects; -1 if that server is unusable. Valid only if the backend
-    /// has a sticky cookie.
-    var stuck: Int32 = -1
-    /// Tells this client's sticky cookie from those of other clients.
-    var stickNonce: UInt64 = 0
-    /// The sticky cookie need not be replaced if the `stuck` server responds.
-    var isStickFresh = false
+    /// Valid only if the backend has a sticky cookie.
+    var stick = RequestStick()
+    /// The server in whose queue the exchange waits; -1: it waits for any server, or not at all.
+    var awaitedServer: Int32 = -1
     /// When the server was chosen, in microseconds: the turn's time.
     var chosenUs: UInt64 = 0
     var watch = AttemptWatch()

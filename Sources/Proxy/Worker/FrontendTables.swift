@@ -52,14 +52,16 @@ struct FrontendTables {
     }
 
     /// One result for each backend of the table; empty if none has a guard.
-    /// - Parameter isComplete: false while a starting node may still lack deployed servers and the addresses of names.
-    func sharedServers(in table: [BackendSlots], isComplete: Bool) -> [SharedServers?] {
+    func sharedServers(in table: [BackendSlots], isStarting: Bool) -> [SharedServers?] {
         let rules = table.map { backendSources[$0.slot]?.entry.settings.requestRules ?? [] }
-        guard rules.joined().contains(where: \.protects) else { return [] }
-        guard isComplete else { return zip(table, rules).map { SharedServers.assumed(backend: $0.slot, rules: $1) } }
+        guard rules.joined().contains(where: \.effect.controlsAccess) else { return [] }
         let configured = table.map { backendSources[$0.slot]?.entry.settings.rules.sharedServers }
         let addresses = table.map { $0.servers.map(\.address).filter { !$0.isAny } }
-        return SharedServers.extend(configured, by: addresses, rules: rules)
+        let known = SharedServers.extend(configured, by: addresses, rules: rules)
+        guard isStarting, table.contains(where: \.lacksAddresses) else { return known }
+        return table.indices.map {
+            SharedServers(known[$0], backend: $0, rules: rules[$0], lacksAddresses: table[$0].lacksAddresses)
+        }
     }
 
     /// See `ReplacementTable.adopt`.

@@ -29,6 +29,8 @@ struct ServerSlot: Sendable, Equatable {
 struct BackendSlots: Sendable, Equatable {
     let slot: Int
     var servers: [ServerSlot]
+    /// As in `BackendServers`.
+    var lacksAddresses = false
 }
 
 /// An update to one server.

@@ -1,6 +1,24 @@
 // WaitingRequests: the exchanges that wait for a server, in one queue per backend, and which queues are to be served.
 // The queues are doubly linked lists in one table, so any exchange can leave in constant time. Pure; owned by one worker.
 
+/// All queues of a worker.
+struct RequestQueues {
+    /// The requests that wait for any server of their backend.
+    var forAny = WaitingRequests()
+    /// Those that wait for one server. This table has a queue per server, so its `backend` is a server's slot.
+    var forOne = WaitingRequests()
+    /// By backend slot: its requests in both tables.
+    var totals: ContiguousArray<Int> = []
+
+    @inline(__always) var hasRequests: Bool { forAny.count > 0 || forOne.count > 0 }
+    @inline(__always) var isDue: Bool { forAny.dueCount > 0 || forOne.dueCount > 0 }
+
+    mutating func addBackend() {
+        forAny.addQueue()
+        totals.append(0)
+    }
+}
+
 struct WaitingRequests {
     private struct Entry: BitwiseCopyable {
         var next = ExchangeSlot.missing

@@ -7,7 +7,7 @@ extension Worker {
     mutating func shunnedCohort(_ slot: ExchangeSlot) -> Cohort {
         // A bad version fails on all its servers, and would use up the retries.
         guard exchanges[slot].attempts.tried.isEmpty else { return .new }
-        let (backend, stuck) = (Int(exchanges[slot].backend), Int(exchanges[slot].stuck))
+        let (backend, stuck) = (Int(exchanges[slot].backend), Int(exchanges[slot].stick.server))
         if backends[backend].stickName.hasBuffer, stuck >= 0, servers[stuck].cohort == .new { return .old }
         return StableHash.of(exchanges[slot].client) % 100 < UInt64(backends[backend].newPercent) ? .old : .new
     }

@@ -134,12 +134,12 @@ extension Worker {
 
     /// How long the reactor may wait.
     mutating func waitMs() -> Int32 {
-        if gatherUntilUs > 0 || !pending.isEmpty || !handshakes.isEmpty || waiting.dueCount > 0 || mustResume {
+        if gatherUntilUs > 0 || !pending.isEmpty || !handshakes.isEmpty || waiting.isDue || mustResume {
             return 0
         }
         var wait = timers.waitMs(nowMs: nowMs) ?? 60_000
         if listenersPaused { wait = min(wait, Int(ProxyLimits.acceptPauseMs)) }
-        if waiting.count > 0 || pausedFrontends > 0 { wait = min(wait, limits.queueTickMs) }
+        if waiting.hasRequests || pausedFrontends > 0 { wait = min(wait, limits.queueTickMs) }
         if !idleLinks.isEmpty || idleParents > 0 { wait = min(wait, 1_000) }
         if !unwatched.isEmpty { wait = min(wait, Int(ProxyLimits.unwatchedMs)) }
         if young.dueMs != .max { wait = min(wait, Int(young.dueMs -| nowMs)) }
@@ -156,7 +156,7 @@ extension Worker {
         if !unwatched.isEmpty { watchLongLived() }
         if nowMs >= young.dueMs { reportLastingConnections() }
         if listenersPaused, nowMs >= resumeAcceptMs, !isFull { resumeAccepting() }
-        if waiting.count > 0 || pausedFrontends > 0 { tickQueues() }
+        if waiting.hasRequests || pausedFrontends > 0 { tickQueues() }
         if nowMs >= reviewBlockersMs { leaveDownServers(isReview: true) }
         forgetLostLinks()
         if !idleLinks.isEmpty || idleParents > 0, nowMs >= purgeMs { purgeIdle() }

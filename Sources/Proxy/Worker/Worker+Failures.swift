@@ -32,7 +32,7 @@ extension Worker {
             recordError(server, client: 0)
             suspect(server)
         case .closed:
-            backOff(server)
+            backOff(afterCloseBy: server, slot)
             recordError(server, client: exchanges[slot].watch.client)
             suspect(server)
         case .interrupted:
@@ -48,6 +48,17 @@ extension Worker {
         let backend = Int(servers[server].backend)
         if backend >= 0 { backends[backend].balancer.failed(server, nowMs: nowMs) }
     }
+
+    /// The request may be the cause, so clients with a session leave only a server that closes on them again and again.
+    private mutating func backOff(afterCloseBy server: Int, _ slot: ExchangeSlot) {
+        let backend = Int(servers[server].backend)
+        if backend >= 0 { balancing.backOffUnpinned(server, backend: backend, nowMs: nowMs) }
+        guard isPinned(slot, to: server) else { return }
+        let closes = balancing.countClose(by: server, sentUs: exchanges[slot].chosenUs, nowUs: nowUs)
+        if closes >= Self.closesMax { backOff(server) }
+    }
+
+    private static var closesMax: Int { 3 }
 
     /// Requests an immediate health check of this server, at most ten times a second.
     mutating func suspect(_ server: Int) {

@@ -4,7 +4,7 @@
 // If these servers refuse connections or stop responding (`LastResort`), clients get 503 as if there were none.
 //
 // With `waitForServer`, the servers are first given that long to restart, because one that is starting may accept
-// requests and fail them.
+// requests and fail them. A server that answers its check with 503 is then no last resort at all (`ServerList`).
 
 extension BackendSlots {
     /// A server that failed this much earlier than the last one has a fault of its own.

@@ -120,7 +120,8 @@ extension Worker {
             routed: { $0 ?? fallback }, traits: { BackendTraits(backends[Int($0)].rules, backends[Int($0)].ruleList) },
             protection: {
                 tables.rules.protection(
-                    by: backends[Int($0)].ruleList, for: $1, isRewritten: isRewritten, fields, buffers)
+                    by: backends[Int($0)].ruleList, for: $1, knowsPath: $2 && !isRewritten,
+                    knowsHost: !list.changesHost, fields, buffers)
             })
         guard let destination else { throw .pathReadings }
         if destination.needsPlainSpelling { try request.spellPlainly(asked, scratch: scratch, buffers) }

@@ -7,6 +7,7 @@
 // (`ConcurrencyLimits`). Queues are served at the end of the loop's turn, never while another request is being handled.
 // Methods that balance by load count permits too. Otherwise the cost without limits is one flag test.
 //
+// A request that can't use every server would hold up that queue, so it first waits in a server's own (Worker+ServerQueues).
 // An adaptive backend may serve the newest request first: see `QueueOrder`.
 
 extension Worker {
@@ -29,8 +30,15 @@ extension Worker {
         let server = Int(exchanges[slot].permitServer)
         exchanges[slot].permitServer = -1
         concurrency.release(.server(server))
+        offerRoom(of: server)
+    }
+
+    /// Schedules the queues that can use a free permit of this server.
+    mutating func offerRoom(of server: Int) {
+        guard !concurrency.isFull(.server(server)) else { return }
         let backend = Int(servers[server].backend)
-        if backend >= 0, concurrency.isAwaited(.backend(backend)) { waiting.markDue(backend) }
+        if backend >= 0, concurrency.isAwaited(.backend(backend)) { waiting.forAny.markDue(backend) }
+        if servers[server].isLimited, concurrency.isAwaited(.server(server)) { waiting.forOne.markDue(server) }
     }
 
     /// Counts existing requests and clients for servers and frontends that have just begun to need permits.
@@ -52,40 +60,63 @@ extension Worker {
 
     // MARK: the queue
 
-    /// Appends the exchange to its backend's queue, or refuses it if the queue is full.
-    mutating func enqueue(_ slot: ExchangeSlot) {
+    /// Appends the exchange to the queue of its backend or of one server, or refuses it if too many wait.
+    mutating func enqueue(_ slot: ExchangeSlot, for server: Int? = nil) {
         let connection = exchanges[slot].connection
         if connections[connection].channel.peerClosed, !exchanges[slot].isTCP { return abort(slot, .clientClosed) }
         let backend = Int(exchanges[slot].backend)
-        guard waiting.count(of: backend) < backends[backend].rules.queueMax else {
+        guard waiting.totals[backend] < backends[backend].rules.queueMax else {
             counters.add(.queueFull, backend: backend)
             return refuseWithoutServer(slot, .queueFull)
         }
-        // If other requests are waiting, the next release of a permit already triggers a wake-up.
-        let isFirst = !concurrency.isAwaited(.backend(backend))
         exchanges[slot].state = .queued
         exchanges[slot].wasQueued = backends[backend].isAdaptive && !exchanges[slot].isTCP
-        waiting.append(slot, to: backend, nowUs: nowUs)
+        waiting.totals[backend] += 1
         counters.add(.queued, backend: backend)
         counters.add(.everQueued, backend: backend)
-        if waiting.count(of: backend) == 1 { announceFirst(backend) }
-        announceNewest(backend)
         let policy = retryPolicy(backend)
-        timers.set(slot.timer, deadlineMs: exchanges[slot].attempts.queueDeadline(policy, nowMs: nowMs))
-        // A permit may have been released before other workers could see that this request is waiting.
-        if isFirst { waiting.markDue(backend) }
+        var deadlineMs = exchanges[slot].attempts.queueDeadline(policy, nowMs: nowMs)
+        if let server {
+            joinQueue(slot, ofServer: server)
+            // The other half of the time is for any server.
+            deadlineMs = min(deadlineMs, nowMs + policy.queueMs / 2)
+        } else {
+            joinBackendQueue(slot)
+        }
+        timers.set(slot.timer, deadlineMs: deadlineMs)
         awaitClient(connection)
+    }
+
+    mutating func joinBackendQueue(_ slot: ExchangeSlot) {
+        let backend = Int(exchanges[slot].backend)
+        // If other requests are waiting, the next release of a permit already triggers a wake-up.
+        let isFirst = !concurrency.isAwaited(.backend(backend))
+        waiting.forAny.append(slot, to: backend, nowUs: nowUs)
+        if waiting.forAny.count(of: backend) == 1 { announceFirst(backend) }
+        announceNewest(backend)
+        // A permit may have been released before other workers could see that this request is waiting.
+        if isFirst { waiting.forAny.markDue(backend) }
     }
 
     /// - Precondition: state queued.
     mutating func leaveQueue(_ slot: ExchangeSlot) {
         let backend = Int(exchanges[slot].backend)
-        let wasFirst = waiting.oldest(of: backend) == slot
-        waiting.remove(slot, from: backend)
         exchanges[slot].state = .connecting
+        waiting.totals[backend] -= 1
         counters.add(.queued, backend: backend, -1)
+        if exchanges[slot].awaitedServer >= 0 { return leaveServerQueue(slot) }
+        let wasFirst = waiting.forAny.oldest(of: backend) == slot
+        waiting.forAny.remove(slot, from: backend)
         if wasFirst { announceFirst(backend) }
         announceNewest(backend)
+    }
+
+    /// The age by which the exchange competes with the requests of another queue; `.max` if it is in none.
+    mutating func waitingSinceUs(_ slot: ExchangeSlot) -> UInt64 {
+        guard exchanges[slot].state == .queued else { return .max }
+        if exchanges[slot].awaitedServer >= 0 { return waiting.forOne.sinceUs(slot) }
+        // The backend's queue may serve its newest request first.
+        return concurrency.first(.backend(Int(exchanges[slot].backend)))?.sinceUs ?? .max
     }
 
     /// Removes an unserved exchange from its queue. A permit that was freed for it goes to the next request.
@@ -95,7 +126,7 @@ extension Worker {
             adaptive.ratings.updateQueueOrder(of: backend) { [nowMs] in $0.noteUnserved(nowMs: nowMs) }
         }
         leaveQueue(slot)
-        waiting.markDue(backend)
+        waiting.forAny.markDue(backend)
     }
 
     /// Records whether a server has worked in vain on a request that had waited in the queue.
@@ -108,15 +139,17 @@ extension Worker {
 
     private mutating func announceNewest(_ backend: Int) {
         concurrency.announceNewest(
-            .backend(backend), worker: index, sinceUs: waiting.sinceUs(waiting.newest(of: backend)))
+            .backend(backend), worker: index, sinceUs: waiting.forAny.sinceUs(waiting.forAny.newest(of: backend)))
     }
 
     private mutating func announceFirst(_ backend: Int) {
-        concurrency.announce(.backend(backend), worker: index, sinceUs: waiting.sinceUs(waiting.oldest(of: backend)))
+        concurrency.announce(
+            .backend(backend), worker: index, sinceUs: waiting.forAny.sinceUs(waiting.forAny.oldest(of: backend)))
     }
 
     /// Refuses an exchange whose queue timeout has expired.
     mutating func queueTimedOut(_ slot: ExchangeSlot) {
+        if exchanges[slot].awaitedServer >= 0 { return awaitAnyServer(slot) }
         let policy = retryPolicy(Int(exchanges[slot].backend))
         if let deadlineMs = exchanges[slot].attempts.extendedDeadline(policy, nowMs: nowMs) {
             return timers.set(slot.timer, deadlineMs: deadlineMs)
@@ -137,16 +170,24 @@ extension Worker {
 
     /// Schedules all of this worker's queues and paused frontends to be checked at the end of the turn.
     mutating func serveAllSoon() {
-        if waiting.count > 0 {
-            for backend in backends.indices where waiting.count(of: backend) > 0 { waiting.markDue(backend) }
+        if waiting.forAny.count > 0 {
+            for backend in backends.indices where waiting.forAny.count(of: backend) > 0 {
+                waiting.forAny.markDue(backend)
+            }
+        }
+        if waiting.forOne.count > 0 {
+            for server in servers.indices where waiting.forOne.count(of: server) > 0 { waiting.forOne.markDue(server) }
         }
         if pausedFrontends > 0 { mustResume = true }
     }
 
     /// Serves the scheduled queues. Called at the end of a turn.
     mutating func serveQueues() {
-        for _ in 0..<waiting.dueCount {
-            if let backend = waiting.takeDue() { serve(backend, inOrder: true) }
+        for _ in 0..<waiting.forAny.dueCount {
+            if let backend = waiting.forAny.takeDue() { serve(backend, inOrder: true) }
+        }
+        for _ in 0..<waiting.forOne.dueCount {
+            if let server = waiting.forOne.takeDue() { serveInOrder(server: server) }
         }
         if mustResume { resumeFrontends() }
     }
@@ -154,14 +195,15 @@ extension Worker {
     /// Periodically serves all queues, because a wake-up can be lost. A queue is served out of turn only if the node's
     /// oldest request leaves a free server unused: its worker may hang, or the request may have tried that server.
     mutating func tickQueues() {
-        guard waiting.takeTick(nowMs: nowMs, intervalMs: limits.queueTickMs) else { return }
-        for backend in backends.indices where waiting.count(of: backend) > 0 {
+        guard waiting.forAny.takeTick(nowMs: nowMs, intervalMs: limits.queueTickMs) else { return }
+        for backend in backends.indices where waiting.forAny.count(of: backend) > 0 {
             guard let oldest = concurrency.first(.backend(backend)) else { continue }
             let full = Balancer.Closed(tried: TriedServers(), avoids: false, concurrency: concurrency)
             let hasRoom = backends[backend].balancer.hasServers(1, outside: full, nowMs: nowMs)
-            let isHeldUp = waiting.isHeldUp(backend, byRequestSince: hasRoom ? oldest.sinceUs : nil)
+            let isHeldUp = waiting.forAny.isHeldUp(backend, byRequestSince: hasRoom ? oldest.sinceUs : nil)
             if hasRoom || oldest.worker == index { serve(backend, inOrder: !isHeldUp) }
         }
+        if waiting.forOne.count > 0 { tickServerQueues() }
         if pausedFrontends > 0 { resumeFrontends() }
     }
 
@@ -177,7 +219,7 @@ extension Worker {
     /// Dispatches the first queued request that can proceed. Requests that have already tried all servers with free
     /// capacity are skipped.
     private mutating func serveNext(_ backend: Int, newestFirst: Bool) -> Bool {
-        var slot = newestFirst ? waiting.newest(of: backend) : waiting.oldest(of: backend)
+        var slot = newestFirst ? waiting.forAny.newest(of: backend) : waiting.forAny.oldest(of: backend)
         while slot.isThere {
             switch choose(slot) {
             case .none:
@@ -187,10 +229,11 @@ extension Worker {
             case .server(let server):
                 leaveQueue(slot)
                 send(slot, to: server)
+                if concurrency.isAwaited(.server(server)) { offerRoom(of: server) }
                 return true
-            case .full:
+            case .full, .awaits:
                 if exchanges[slot].attempts.tried.isEmpty { return false }
-                slot = newestFirst ? waiting.previous(before: slot) : waiting.next(after: slot)
+                slot = newestFirst ? waiting.forAny.previous(before: slot) : waiting.forAny.next(after: slot)
             }
         }
         return false

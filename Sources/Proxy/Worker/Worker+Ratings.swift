@@ -14,7 +14,7 @@ extension Worker {
         let backend = Int(exchanges[slot].backend)
         return Adaptive.Request(
             backend: backend, tried: exchanges[slot].attempts.tried, key: exchanges[slot].key,
-            preferred: backends[backend].stickName.hasBuffer ? exchanges[slot].stuck : -1, concurrency: limits,
+            preferred: backends[backend].stickName.hasBuffer ? exchanges[slot].stick.server : -1, concurrency: limits,
             shunned: backends[backend].newPercent == 0 ? nil : shunnedCohort(slot), path: exchanges[slot].watch.path,
             mayRetry: retryPolicy(backend).retriesMax > 0, serverTimeoutMs: UInt64(backends[backend].timeouts.serverMs),
             failsOpen: backends[backend].failsOpen)
@@ -50,7 +50,7 @@ extension Worker {
 
     @inline(__always) mutating func beginWatch(_ slot: ExchangeSlot, _ server: Int) {
         // Only a pinned request has a cookie for this server, or a hash key.
-        let client = Int(exchanges[slot].stuck) == server ? exchanges[slot].stickNonce : exchanges[slot].key
+        let client = Int(exchanges[slot].stick.server) == server ? exchanges[slot].stick.nonce : exchanges[slot].key
         exchanges[slot].watch.begin(
             server: server, backend: servers[server].backend, isRated: servers[server].isRated,
             client: UInt32(truncatingIfNeeded: client), nowMs: nowMs)

@@ -121,11 +121,8 @@ extension Worker {
 
     /// Whether the client may have a session on its server that no other server knows.
     private mutating func isPinned(_ slot: ExchangeSlot) -> Bool {
-        let backend = Int(exchanges[slot].backend)
         let link = exchanges[slot].link
-        let byCookie = backends[backend].stickName.hasBuffer && exchanges[slot].stuck == links[link].server
-        let byConnection = links[link].isBound && links[link].isReused
-        return byCookie || byConnection || backends[backend].balancer.pins(key: exchanges[slot].key)
+        return links[link].isBound && links[link].isReused || isPinned(slot, to: Int(links[link].server))
     }
 
     /// Whether a retry is allowed, and would find a working server.

@@ -26,7 +26,7 @@ extension Worker {
     }
 
     mutating func findSharedServers() {
-        let marks = tables.sharedServers(in: serverTable, isComplete: !isStarting)
+        let marks = tables.sharedServers(in: serverTable, isStarting: isStarting)
         for (backend, mark) in zip(serverTable, marks) where backend.slot < backends.count {
             backends[backend.slot].setSharedServers(mark)
         }
@@ -109,6 +109,7 @@ extension Worker {
         while servers.count <= entry.slot {
             servers.append(ServerState())
             serverNames.append(ServerNames())
+            waiting.forOne.addQueue()
         }
         let hasMoved = servers[entry.slot].address != entry.address
         if entry.selection == .excluded || entry.selection == .selected && hasMoved { exclude(entry.slot) }

@@ -15,11 +15,12 @@ extension Worker {
             concurrency.isAwaited(.backend(backend)),
             ownServer(slot) == nil
         {
-            return enqueue(slot)
+            return enqueue(slot, for: limitedStickyServer(slot))
         }
         switch choose(slot) {
         case .server(let server): send(slot, to: server)
         case .full: enqueue(slot)
+        case .awaits(let server): enqueue(slot, for: server)
         case .none: giveUp(slot)
         }
     }
@@ -29,6 +30,8 @@ extension Worker {
         case server(Int)
         /// Every server is full, or the backend waits for a server.
         case full
+        /// The request can't use every server, and waits for this full one.
+        case awaits(Int)
         case none
     }
 
@@ -40,7 +43,7 @@ extension Worker {
         }
         // A request to an HTTP/2 server needs no descriptor of its own.
         if lacksDescriptor, !canEvict, !backends[backend].rules.speaksHTTP2, !closeIdleClient() { return .full }
-        let limits = backends[backend].isLimited ? concurrency : nil
+        let limits = backends[backend].isLimited ? concurrency.forRequest(waitingSinceUs: waitingSinceUs(slot)) : nil
         if limits != nil, nowMs < backends[backend].reconnectAtMs { return .full }
         if backends[backend].failsOpen, !triesLastResort(slot) {
             guard backends[backend].rules.serverWaitMs > 0 else { return isStarting ? .full : .none }
@@ -48,12 +51,23 @@ extension Worker {
             let triesAgain = exchanges[slot].attempts.nextRound(policy, nowMs: nowMs) == .again
             guard triesAgain, triesLastResort(slot) else { return .full }
         }
+        if let limits, let own = limitedStickyServer(slot) {
+            if limits.hasRoom(server: own), acquirePermit(slot, own) {
+                exchanges[slot].stick.keepsCookie = false
+                return .server(own)
+            }
+            if mayAwaitOneServer(slot) { return .awaits(own) }
+            exchanges[slot].stick.keepsCookie = true
+        }
         while true {
             if let chosen = askBalancer(slot, backend, limits: limits) {
                 // Another worker may have filled the server in the meantime.
                 if acquirePermit(slot, chosen) { return .server(chosen) }
             } else if backends[backend].balancer.isFull {
-                return .full
+                let tried = exchanges[slot].attempts.tried
+                guard !tried.isEmpty, mayAwaitOneServer(slot) else { return .full }
+                let closed = Balancer.Closed(tried: tried, avoids: true, concurrency: limits)
+                return backends[backend].balancer.firstFull(closed).map { .awaits($0) } ?? .full
             } else if backends[backend].isSingle, backends[backend].balancer.candidates.isEmpty {
                 return .full
             } else {
@@ -73,7 +87,7 @@ extension Worker {
         if mayIntervene || backends[backend].failsOpen { return chooseAdaptively(slot, limits: limits) }
         return backends[backend].balancer.choose(
             nowMs: nowMs, tried: exchanges[slot].attempts.tried, key: exchanges[slot].key,
-            preferred: backends[backend].stickName.hasBuffer ? exchanges[slot].stuck : -1, concurrency: limits,
+            preferred: backends[backend].stickName.hasBuffer ? exchanges[slot].stick.server : -1, concurrency: limits,
             shunned: backends[backend].newPercent == 0 ? nil : shunnedCohort(slot))
     }
 

@@ -35,7 +35,7 @@ extension Worker {
         while backends.count <= entry.slot { addBackend(entry.settings) }
         retireLinks(of: entry.slot, unlessFitFor: entry.settings.rules)
         backends[entry.slot].assign(to: entry.settings, nowMs: nowMs)
-        backends[entry.slot].adopt(entry.settings, timeouts, workers: wakes.count)
+        backends[entry.slot].adopt(entry.settings, timeouts, workers: limits.nominalWorkers)
         backends[entry.slot].bodyBytesMax = limits.bodyBytesMax(of: entry.settings.rules)
         tables.adopt(entry)
         secure(backend: entry.slot, entry.settings.tls)
@@ -54,7 +54,7 @@ extension Worker {
         let buffer = start == 0 ? buffers.acquire() : backends[backends.count - 1].host.buffer
         state.host = BufferRange(buffer: buffer, start: start, end: start)
         backends.append(state)
-        waiting.addQueue()
+        waiting.addBackend()
     }
 
     private static var nameBytesMax: Int { 256 }

@@ -2,8 +2,21 @@
 // another server responds.
 //
 // A cookie is honoured only while its server receives requests. If the server is down, drained, in maintenance,
-// removed, full, currently failing or an inactive backup, the request is balanced as if it had no cookie. The client
-// then gets the cookie of the server that responded. For a backend without a cookie, the cost is one comparison.
+// removed, currently failing or an inactive backup, the request is balanced as if it had no cookie. The client then gets
+// the cookie of the server that responded. A request waits for a server that is only full, and keeps its cookie if it
+// gives up (Worker+Queues). For a backend without a cookie, the cost is one comparison.
+
+/// What a request's sticky cookie says.
+struct RequestStick: BitwiseCopyable {
+    /// Tells this client's cookie from those of other clients.
+    var nonce: UInt64 = 0
+    /// The slot of the server that the cookie selects; -1 if that server is unusable.
+    var server: Int32 = -1
+    /// The cookie need not be replaced if that server responds.
+    var isFresh = false
+    /// The request has left that server only because it was full.
+    var keepsCookie = false
+}
 
 extension Worker {
     private struct ReceivedCookie {
@@ -26,9 +39,30 @@ extension Worker {
         let backend = Int(exchanges[slot].backend)
         guard backends[backend].stickName.hasBuffer else { return }
         let cookie = stickCookie(backend, from)
-        exchanges[slot].stuck = cookie?.meaning.slot ?? -1
-        exchanges[slot].isStickFresh = cookie?.meaning.isFresh ?? false
-        exchanges[slot].stickNonce = cookie?.nonce ?? 0
+        exchanges[slot].stick = RequestStick(
+            nonce: cookie?.nonce ?? 0, server: cookie?.meaning.slot ?? -1, isFresh: cookie?.meaning.isFresh ?? false)
+    }
+
+    /// Whether the request belongs to this server, by a cookie, a hash or the servers' order.
+    mutating func isPinned(_ slot: ExchangeSlot, to server: Int) -> Bool {
+        let backend = Int(exchanges[slot].backend)
+        let byCookie = backends[backend].stickName.hasBuffer && Int(exchanges[slot].stick.server) == server
+        return byCookie || backends[backend].balancer.pins(key: exchanges[slot].key)
+    }
+
+    /// The server of the request's cookie, if it has a limit and nothing else keeps the request from it.
+    mutating func limitedStickyServer(_ slot: ExchangeSlot) -> Int? {
+        let backend = Int(exchanges[slot].backend)
+        let stuck = exchanges[slot].stick.server
+        guard backends[backend].stickName.hasBuffer, stuck >= 0, servers[Int(stuck)].isLimited,
+            !backends[backend].isSingle, !backends[backend].failsOpen
+        else { return nil }
+        var filter = Balancer.RatingFilter(ratings: adaptive.ratings, nowMs: nowMs)
+        filter.demand.pinnedForMs = UInt64(backends[backend].timeouts.serverMs)
+        let closed = Balancer.Closed(
+            tried: exchanges[slot].attempts.tried, avoids: true,
+            cohort: backends[backend].newPercent == 0 ? nil : shunnedCohort(slot), filter: filter)
+        return backends[backend].balancer.keeps(stuck, closed, nowMs: nowMs) ? Int(stuck) : nil
     }
 
     /// Decodes the first sticky cookie whose server receives requests. A browser sends two if one was set for a
@@ -58,11 +92,12 @@ extension Worker {
         let backend = Int(exchanges[slot].backend)
         // Interim responses such as 100 and 103 get no cookie.
         guard backends[backend].stickName.hasBuffer, !head.isInterim || head.status == 101 else { return CookieOrder() }
-        let server = Int(links[exchanges[slot].link].server)
+        let server = Int(
+            exchanges[slot].stick.keepsCookie ? exchanges[slot].stick.server : links[exchanges[slot].link].server)
         var order = CookieOrder(
             name: backends[backend].stickName, isSecure: backends[backend].isStickSecure,
             sameSite: backends[backend].stickSite)
-        if Int(exchanges[slot].stuck) != server || !exchanges[slot].isStickFresh {
+        if Int(exchanges[slot].stick.server) != server || !exchanges[slot].stick.isFresh {
             order.value = backends[backend].stick.value(for: servers[server].key, nonce: cookieNonce())
         }
         return order

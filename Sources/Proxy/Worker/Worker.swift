@@ -108,7 +108,7 @@ struct Worker: ~Copyable {
     /// This worker's index, and the eventfd that wakes each worker.
     let index: Int
     let wakes: [Int32]
-    var waiting = WaitingRequests()
+    var waiting = RequestQueues()
     /// When to look again at the requests that may block a server; `.max`: never.
     var reviewBlockersMs = UInt64.max
     /// The number of frontends paused at their connection limit, and whether to check if they can resume.
@@ -308,7 +308,7 @@ struct Worker: ~Copyable {
             count, askedMs: askedMs, isAll: count < most ?? reactor.eventsMax,
             most: connections.count + links.count + frontends.count + 1)
         expireTimers()
-        if waiting.dueCount > 0 || mustResume { serveQueues() }
+        if waiting.isDue || mustResume { serveQueues() }
         if http2.hasUnsent || gatherUntilUs > 0, !gathers(count) { flushSessions() }
         if log.hasNewRecords, log.mustWake() { System.signal(logWake) }
     }

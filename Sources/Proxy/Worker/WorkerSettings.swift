@@ -200,8 +200,8 @@ struct BackendState {
             balancer = Self.balancer(settings, balancer.backend, balancer.shared)
         }
         balancer.boundPercent = settings.hashBoundPercent
-        // Any other key may name a client, and a client keeps its server while it has few requests on each worker.
-        balancer.boundFloor = Balancer.boundFloorPerWorker * (settings.hashOn == .uri ? 1 : workers)
+        // A key may name a session or a room, and keeps its server while it has few requests on each worker.
+        balancer.boundFloor = Balancer.boundFloorPerWorker * workers
         balancer.usesOneBackup = settings.usesOneBackup
         timeouts = settings.timeouts ?? common
         balancer.setSlowStart(ms: UInt64(max(settings.slowStartMs, 0)))

@@ -278,7 +278,8 @@ final class WorkerStage {
         (found.connections, found.exchanges) = (thread.worker.connections.count, thread.worker.exchanges.count)
         (found.links, found.tunnels) = (thread.worker.links.count, thread.worker.tunnels.count)
         (found.pipes, found.buffers) = (thread.worker.pipes.inUse, thread.worker.buffers.inUse)
-        (found.waits, found.pending) = (thread.worker.waiting.count, thread.worker.pending.count)
+        found.waits = thread.worker.waiting.forAny.count + thread.worker.waiting.forOne.count
+        found.pending = thread.worker.pending.count
         return found
     }
 }

@@ -68,6 +68,18 @@ import Testing
         #expect(entry.mayBeRestarting == expected)
     }
 
+    @Test(arguments: [("", true), (#"waitForServer: "20s""#, false)])
+    func aBackendThatWaitsBelievesA503(keys: String, failsOpen: Bool) throws {
+        var table = BackendTable()
+        _ = table.apply(
+            Entry(index: 1, term: 1, request: nil, command: .verdict(Self.server, .down, reason: "", atMs: 1)))
+        let list = ServerList(configuration: try load(backend: keys), table: table)
+        for isUnavailable in [true, false] {
+            let servers = list.table(version: 1, ownHealth: { _ in .down }, isUnavailable: { _ in isUnavailable })
+            #expect((servers.backends[0].servers[0].lastResortSinceMs != nil) == (failsOpen || !isUnavailable))
+        }
+    }
+
     @Test func drainsHold() throws {
         let configuration = try load()
         #expect(failsOpen(configuration, health: .up))

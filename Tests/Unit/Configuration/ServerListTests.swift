@@ -36,7 +36,7 @@ import Testing
             #expect(list == ServerList(configuration: configuration, table: table), "\(command)")
             #expect(list.backends[place.backend][place.number].id == id)
             let route = list.table(version: 1) { _ in .up }.backends[place.backend].servers[place.number]
-            #expect(list.entry(at: place) { _ in .up } == route)
+            #expect(list.entry(at: place, ownHealth: { _ in .up }, isUnavailable: { _ in false }) == route)
         }
         for stranger in [ServerID(backend: "api", server: "nobody"), ServerID(backend: "nothing", server: "late")] {
             #expect(list.position(of: stranger) == nil)

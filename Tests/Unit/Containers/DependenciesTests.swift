@@ -100,7 +100,7 @@ import Testing
         }
         var (bench, uses) = (try InventoryBench(), "routers.web.middlewares=m")
         func guards() -> [Configuration.RequestRule] {
-            bench.served.discovery.sites.backends.flatMap(\.requestRules).filter(\.settings.isGuard)
+            bench.served.discovery.sites.backends.flatMap(\.requestRules).filter(\.settings.effect.isGuard)
         }
         try bench.report([Container("a", "shop", "\(uses);\(login("old"))")])
         let old = guards()

@@ -53,7 +53,7 @@ private struct GuardSimulation {
                 guard let backend = route.map({ served.backends[$0.backend] }), !backend.servers.isEmpty,
                     backend.requestRules.first?.answer != 503
                 else { continue }
-                found["\(frontend.name) \(path)"] = backend.requestRules.filter(\.settings.isGuard)
+                found["\(frontend.name) \(path)"] = backend.requestRules.filter(\.settings.effect.isGuard)
             }
         }
         return found

@@ -137,11 +137,45 @@ import Testing
         }
     }
 
-    @Test(arguments: [(400, "400"), (404, "404"), (429, "429"), (410, "web"), (503, "web")])
-    func aDeniedPathIsDeniedInAnyCase(status: Int, withCapital: String) {
+    @Test(arguments: [(400, true), (403, true), (404, true), (429, true), (410, false), (503, false)])
+    func aDeniedPathIsDeniedInEverySpelling(status: Int, controlsAccess: Bool) {
         let rules = [rule(path("/admin", .exact)) { $0.answer = .status(status) }]
-        let outcomes = ["/admin", "/Admin", "/admin/"].map { outcome($0, rules: rules) }
-        #expect(outcomes == ["\(status)", withCapital, "web"])
+        let outcomes = ["/admin", "/%61dmin", "/ADMIN", "/admin/"].map { outcome($0, rules: rules) }
+        let wider = controlsAccess ? "\(status)" : "web"
+        #expect(outcomes == ["\(status)", "\(status)", wider, wider])
+    }
+
+    @Test func onlyAnAccessGuardWithinReachRefusesASpelling() {
+        func outcome(_ target: String, route: RouteRule, _ guarding: RequestRule, rules: [RequestRule] = []) -> String {
+            self.outcome(target, routes: [route], rules: rules, apiRules: [guarding], servers: [[1], [1]])
+        }
+        let api = RouteRule(path: "/api/v2", backend: 1)
+        let closed = rule { $0.answer = .status(403) }
+        for target in ["/bucket/notes/..%2Fa.md", "/files/.%2FREADME.md", "/API/v1/a/..%2Fb"] {
+            #expect(outcome(target, route: api, closed) == "web", "\(target)")
+        }
+        for target in ["/API/a/..%2Fv2", "/API/V2/a/..%2Fb", "/API%2Fv2"] {
+            #expect(outcome(target, route: api, closed) == "400", "\(target)")
+            #expect(outcome(target, route: RouteRule(host: "admin", backend: 1), closed) == "web", "\(target)")
+            let limit = rule { $0.rateLimit = RateLimit(SourceRate(events: 10, seconds: 1, burst: 10)) }
+            #expect(outcome(target, route: api, limit) == "web", "\(target)")
+            let ofOtherHost = rule(.text(.host, [TextPattern("admin")])) { $0.answer = .status(403) }
+            #expect(outcome(target, route: api, ofOtherHost) == "web", "\(target)")
+            let setsHost = rule { $0.requestFields = [FieldChange(.set, "Host", text("admin"))] }
+            #expect(outcome(target, route: api, ofOtherHost, rules: [setsHost]) == "400", "\(target)")
+        }
+    }
+
+    @Test func onlyABackendThatLacksAddressesMayShareAnyServer() {
+        func mark(_ backend: Int, isGuarded: Bool, lacksAddresses: Bool) -> SharedServers {
+            let rules = isGuarded ? [rule { $0.answer = .status(403) }] : []
+            return SharedServers(nil, backend: backend, rules: rules, lacksAddresses: lacksAddresses)
+        }
+        for (ownLacks, otherLacks) in [(false, false), (true, false), (false, true)] {
+            let open = mark(0, isGuarded: false, lacksAddresses: ownLacks)
+            let guarded = mark(1, isGuarded: true, lacksAddresses: otherLacks)
+            #expect(open.evades(guarded) == (ownLacks || otherLacks) && !guarded.evades(open))
+        }
     }
 
     @Test(arguments: [

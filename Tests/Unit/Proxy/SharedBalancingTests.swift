@@ -62,6 +62,35 @@ import Testing
         #expect(all[1].next(9, nowMs: 1_002) == [0: 3, 1: 3, 2: 3])
     }
 
+    @Test func aClosedConnectionMovesOnlyUnpinnedRequests() {
+        var balancer = workers(1, .hash, servers([1, 1, 1]))[0]
+        let owner = balancer.choose(nowMs: 1_000, tried: TriedServers(), key: 7) ?? -1
+        balancer.shared.backOffUnpinned(owner, backend: balancer.backend, nowMs: 1_000)
+        #expect(balancer.next(10, nowMs: 1_001)[owner] == nil)
+        #expect(balancer.choose(nowMs: 1_001, tried: TriedServers(), key: 7) == owner)
+        #expect(balancer.choose(nowMs: 1_001, tried: TriedServers(), preferred: Int32(owner)) == owner)
+        #expect(balancer.next(9, nowMs: 1_250)[owner] == 3)
+    }
+
+    @Test func connectionsThatOneCrashClosesCountOnce() {
+        let shared = Balancer(.hash).shared
+        #expect([10, 11, 12].map { shared.countClose(by: 0, sentUs: $0, nowUs: 20) } == [1, 1, 1])
+        #expect(shared.countClose(by: 0, sentUs: 21, nowUs: 30) == 2)
+        shared.forgetCloses(by: 0)
+        #expect(shared.countClose(by: 0, sentUs: 31, nowUs: 40) == 1)
+    }
+
+    @Test(arguments: [(1, 16, 16), (4, 16, 4), (16, 16, 1), (4, nil, 1)] as [(Int, Int?, Int)])
+    func fewerWorkersThanCoresKeepTheDefaultTotals(workers: Int, cores: Int?, factor: Int) {
+        var settings = ProxySettings(frontends: [], backends: ["usual", "short"].map { BackendSettings(name: $0) })
+        settings.backends[1].rules.queueMax = 5
+        let scaled = DefaultLimits(workers: workers, cores: cores).applied(to: settings)
+        #expect(scaled.backends.map(\.rules.queueMax) == [1_024 * factor, 5])
+        #expect(scaled.limits.connectionsMax == 20_000 * factor && scaled.limits.nominalWorkers == workers * factor)
+        settings.limits.connectionsMax = 100
+        #expect(DefaultLimits(workers: workers, cores: cores).applied(to: settings).limits.connectionsMax == 100)
+    }
+
     @Test func theOtherServersShareTheTurnsOfALoadedOneEvenly() {
         var all = workers(2, .leastConnections, servers([1, 1, 1, 1]))
         all[0].count(1, 1)
@@ -78,12 +107,12 @@ import Testing
 
     @Test func aClientsRequestsAreSplitNoSoonerThanOneWorkerWouldHaveSixteen() {
         let shared = Balancer(.hash).shared
-        for (key, floor) in [(HashOn.source, 128), (.cookie("session"), 128), (.uri, 16)] {
+        for key in [HashOn.source, .cookie("session"), .uri] {
             var settings = BackendSettings(name: "api", balance: .hash)
             settings.hashOn = key
             var backend = BackendState(settings, slot: 0, shared, nowMs: 0)
             backend.adopt(settings, ProxyTimeouts(), workers: 8)
-            #expect(backend.balancer.boundFloor == floor)
+            #expect(backend.balancer.boundFloor == 128)
         }
     }
 }

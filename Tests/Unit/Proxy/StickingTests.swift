@@ -164,42 +164,134 @@ private final class Visitor {
         }
     }
 
-    @Test("a full server's client goes to another one; when all are full it waits and takes what comes") func full()
-        throws
-    {
-        let servers = try (0..<2).map { number in
-            try TestServer { wire, _, log in
-                let message = try log.record(wire.readMessage())
-                // Holds its request until the client ends the other one.
-                if message.startLine.contains("/hold") { _ = wire.isClosed(within: 4 * waitMsMax) }
+    /// A server that closes the connection of a request for `/close`, or of every request.
+    private static func closingServer(_ number: Int, closesAll: Bool = false) throws -> TestServer {
+        try TestServer { wire, _, log in
+            while try !log.record(wire.readMessage()).startLine.contains("/close"), !closesAll {
                 try wire.send("HTTP/1.1 200 OK\r\nX-Server: s\(number)\r\nContent-Length: 2\r\n\r\nok")
             }
         }
-        let routes = Self.routes(servers).map { route in
-            var route = route
-            route.connectionsMax = 1
-            return route
+    }
+
+    @Test(arguments: [1, 4]) func aClosedConnectionMovesNoOtherClient(workers: Int) throws {
+        let servers = try (0..<2).map { try Self.closingServer($0) }
+        let plane = try Self.plane(Self.routes(servers), workers: workers)
+        let user = Visitor(plane, jar: Self.jar("api/s0"))
+        for jar in [nil, Self.jar("api/s0"), nil, Self.jar("api/s0"), Self.jar("api/s0"), Self.jar("api/s0")] {
+            for _ in 0..<(jar == nil ? 8 : 1) {
+                #expect(try Visitor(plane, jar: jar).ask("POST /close HTTP/1.1") == "502")
+            }
+            #expect(try user.ask() == "s0" && user.given == 0)
         }
-        let plane = try Self.plane(routes)
-        func hold(_ number: Int) throws -> Wire {
+    }
+
+    @Test func aServerThatClosesEveryConnectionLosesItsClients() throws {
+        let servers = [try Self.closingServer(0, closesAll: true), try Self.closingServer(1)]
+        let plane = try Self.plane(Self.routes(servers))
+        let user = Visitor(plane, jar: Self.jar("api/s0"))
+        #expect(try eventually { try user.ask("POST / HTTP/1.1") == "s1" })
+        #expect(servers[0].requests.count >= 3 && user.given == 1)
+    }
+
+    /// Two servers that take one request each. They hold a request for `/hold` until its client leaves, and `s1` closes
+    /// the connection of one for `/close`.
+    private final class FullSite {
+        let servers: [TestServer]
+        let plane: TestPlane
+
+        init(workers: Int = 4, adjust: (inout ProxySettings) -> Void = { _ in }) throws {
+            let servers = try (0..<2).map { number in
+                try TestServer { wire, _, log in
+                    while true {
+                        let line = try log.record(wire.readMessage()).startLine
+                        if line.contains("/hold") { _ = wire.isClosed(within: 4 * waitMsMax) }
+                        if line.contains("/close"), number == 1 { return }
+                        try wire.send("HTTP/1.1 200 OK\r\nX-Server: s\(number)\r\nContent-Length: 2\r\n\r\nok")
+                    }
+                }
+            }
+            var routes = StickingTests.routes(servers)
+            for number in routes.indices { routes[number].connectionsMax = 1 }
+            self.servers = servers
+            plane = try StickingTests.plane(routes, workers: workers, adjust: adjust)
+        }
+
+        func send(_ path: String, stuckTo number: Int?) throws -> Wire {
             let wire = try plane.connect()
-            try wire.send("GET /hold HTTP/1.1\r\nHost: a\r\nCookie: srv=\(Self.jar("api/s\(number)"))\r\n\r\n")
-            #expect(
-                plane.metrics { $0.servers["api/s\(number)"]?[.sessions] == 1 }.servers["api/s\(number)"]?[.sessions]
-                    == 1)
+            let cookie = number.map { "Cookie: srv=\(StickingTests.jar("api/s\($0)"))\r\n" } ?? ""
+            try wire.send("GET \(path) HTTP/1.1\r\nHost: a\r\n\(cookie)\r\n")
             return wire
         }
-        var holding = [try hold(0)]
-        let visitor = Visitor(plane, jar: Self.jar("api/s0"))
-        #expect(try visitor.ask() == "s1" && visitor.given == 1)
-        holding.append(try hold(1))
-        let waiting = try plane.connect()
-        try waiting.send("GET / HTTP/1.1\r\nHost: a\r\nCookie: srv=\(Self.jar("api/s1"))\r\n\r\n")
-        #expect(plane.metrics { $0.backends["api"]?[.queued] == 1 }.backends["api"]?[.queued] == 1)
-        holding[0].resetOnClose()
-        holding.removeFirst()
+
+        /// The server is full until the result is released.
+        func hold(_ number: Int) throws -> Wire {
+            let wire = try send("/hold", stuckTo: number)
+            wire.resetOnClose()
+            #expect(eventually { self.servers[number].requests.contains { $0.startLine.contains("/hold") } })
+            return wire
+        }
+
+        func queue(_ path: String, stuckTo number: Int?, asNumber count: Int) throws -> Wire {
+            let wire = try send(path, stuckTo: number)
+            #expect(eventually { self.plane.plane.metrics.backends["api"]?[.queued] == count })
+            return wire
+        }
+    }
+
+    @Test func aClientWaitsForItsFullServerAndHoldsUpNoOther() throws {
+        // Without ticks, a request that queued behind the waiting ones would never be served.
+        let site = try FullSite { $0.limits.queueTickMs = 3_600_000 }
+        var held = [try site.hold(0)]
+        let waiting = try (1...5).map { try site.queue("/", stuckTo: 0, asNumber: $0) }
+        for _ in 0..<10 { #expect(try Visitor(site.plane).ask() == "s1") }
+        held.removeAll()
+        for answer in try waiting.map({ try $0.readMessage() }) {
+            #expect(answer["X-Server"] == ["s0"] && answer["Set-Cookie"].isEmpty)
+        }
+    }
+
+    @Test func aRetryThatWaitsHoldsUpNoOtherRequest() throws {
+        let site = try FullSite { $0.limits.queueTickMs = 3_600_000 }
+        var held = [try site.hold(0)]
+        let retry = try site.queue("/close", stuckTo: 1, asNumber: 1)
+        for _ in 0..<10 { #expect(try Visitor(site.plane, jar: Self.jar("api/s1")).ask() == "s1") }
+        held.removeAll()
+        #expect(try retry.readMessage()["X-Server"] == ["s0"])
+    }
+
+    @Test func aFreePermitGoesToTheOlderOfBothQueues() throws {
+        let site = try FullSite(workers: 1)
+        var held = [try site.hold(0), try site.hold(1)]
+        let cookies: [Int?] = [nil, 0, nil, 0, 0, nil]
+        let waiting = try cookies.enumerated().map { try site.queue("/\($0)", stuckTo: $1, asNumber: $0 + 1) }
+        held.removeFirst()
+        for wire in waiting { #expect(try wire.readMessage()["X-Server"] == ["s0"]) }
+        #expect(site.servers[0].requests.dropFirst().map(\.startLine) == cookies.indices.map { "GET /\($0) HTTP/1.1" })
+        withExtendedLifetime(held) {}
+    }
+
+    @Test(arguments: [0, 10]) func aServerThatStaysFullCostsNoCookie(queueMax: Int) throws {
+        let site = try FullSite {
+            $0.backends[0].rules.queueMax = queueMax
+            $0.timeouts.queueMs = 4_000
+        }
+        let held = try site.hold(0)
+        let user = Visitor(site.plane, jar: Self.jar("api/s0"))
+        #expect(try user.ask() == "s1" && user.given == 0)
+        withExtendedLifetime(held) {}
+    }
+
+    @Test func aWaitingClientLeavesAServerThatIsDrained() throws {
+        let site = try FullSite()
+        let held = try site.hold(0)
+        let waiting = try site.queue("/", stuckTo: 0, asNumber: 1)
+        var routes = Self.routes(site.servers)
+        routes[0].usable = false
+        routes[0].connectionsMax = 1
+        site.plane.publish(routes)
         let answer = try waiting.readMessage()
-        #expect(answer["X-Server"] == ["s0"] && answer["Set-Cookie"].count == 1)
+        #expect(answer["X-Server"] == ["s1"] && answer["Set-Cookie"].count == 1)
+        withExtendedLifetime(held) {}
     }
 
     @Test("1.0 clients, HEAD, 304, and what comes before an answer; nothing with answers of our own") func kinds()

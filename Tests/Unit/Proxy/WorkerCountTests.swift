@@ -37,6 +37,8 @@ private final class HeldSite {
         }
         plane = try TestPlane(routes, balance: balance, workers: workers) {
             $0.backends[0].hashOn = .uri
+            // The load bound begins later with more workers.
+            $0.backends[0].hashBoundPercent = 0
             // A worker that stalls for a second must not count as hung.
             $0.limits.queueTickMs = 1_000
         }
@@ -109,7 +111,7 @@ extension Wire {
                 try site.settle(capacity: capacity)
                 continue
             }
-            // Most requests have one path, so that its server reaches the load bound.
+            // Most requests have one path, so that its server fills up.
             try site.start(started, path: dice.chance(0.9) ? 0 : dice.below(9))
             try site.settle(capacity: capacity)
             if balance == .random, limit == 0, let chosen = site.held.firstIndex(where: { $0.contains(started) }) {

@@ -130,7 +130,7 @@ extension Configuration {
             Key(
                 "queue", \.settings.rules.queueMax,
                 .number(0...65_536, "a queue length per worker (0 for no queue)"),
-                "The maximum number of requests per worker that wait while all servers are at `maxConnections`, or for `waitForServer`. Further requests get 503.",
+                "The maximum number of requests per worker that wait while all servers are at `maxConnections`, or for `waitForServer`. Further requests get 503. The default grows if CPU limits reduce the `workers`.",
                 onChange: .canary
             )
             Key(

@@ -288,23 +288,37 @@ package struct ServerList: Sendable, Equatable {
     /// The server table for the data plane. A server is usable if it is ready, its agreed health is up, and this node's
     /// own check agrees. In panic mode, all servers that are `servesInPanic` are usable.
     /// - Parameter ownHealth: the result of this node's own check of the named server.
-    package func table(version: UInt64, ownHealth: (String) -> CheckVerdict) -> ServerTable {
-        ServerTable(version: version, backends: names.indices.map { entries(of: $0, ownHealth: ownHealth) })
+    /// - Parameter isUnavailable: the `ProbeView.isUnavailable` of that check.
+    package func table(
+        version: UInt64, ownHealth: (String) -> CheckVerdict, isUnavailable: (String) -> Bool = { _ in false }
+    ) -> ServerTable {
+        let all = names.indices.map { entries(of: $0, ownHealth: ownHealth, isUnavailable: isUnavailable) }
+        return ServerTable(version: version, backends: all)
     }
 
-    /// The entries of one backend in `table(version:ownHealth:)`.
-    package func entries(of index: Int, ownHealth: (String) -> CheckVerdict) -> BackendServers {
-        BackendServers(
-            name: names[index], servers: backends[index].map { entry($0, of: index, ownHealth: ownHealth($0.name)) })
+    /// The entries of one backend in `table`.
+    package func entries(of index: Int, ownHealth: (String) -> CheckVerdict, isUnavailable: (String) -> Bool)
+        -> BackendServers
+    {
+        let servers = backends[index].map {
+            entry($0, of: index, ownHealth: ownHealth($0.name), isUnavailable: isUnavailable)
+        }
+        return BackendServers(name: names[index], servers: servers)
     }
 
-    /// The entry of one server in `table(version:ownHealth:)`.
-    package func entry(at position: Position, ownHealth: (String) -> CheckVerdict) -> ServerEntry {
+    /// The entry of one server in `table`.
+    package func entry(at position: Position, ownHealth: (String) -> CheckVerdict, isUnavailable: (String) -> Bool)
+        -> ServerEntry
+    {
         let server = backends[position.backend][position.number]
-        return entry(server, of: position.backend, ownHealth: ownHealth(server.name))
+        return entry(server, of: position.backend, ownHealth: ownHealth(server.name), isUnavailable: isUnavailable)
     }
 
-    private func entry(_ server: ActiveServer, of backend: Int, ownHealth: CheckVerdict) -> ServerEntry {
+    private func entry(
+        _ server: ActiveServer, of backend: Int, ownHealth: CheckVerdict, isUnavailable: (String) -> Bool
+    )
+        -> ServerEntry
+    {
         let isPanicking = panics[backend] != nil
         let isOutHere = ownHealth == .down || ownHealth == .drain
         var entry = ServerEntry(
@@ -319,7 +333,8 @@ package struct ServerList: Sendable, Equatable {
         entry.mayBeBusy = entry.failsCheck && (server.health != .down || ProbeView.isUnanswered(server.reason))
         let onlyFailsCheck = entry.failsCheck && server.servesInPanic && ownHealth != .drain
         entry.mayBeRestarting = awaitsRestarts[backend] && onlyFailsCheck
-        if failsOpen[backend], onlyFailsCheck {
+        let isStartingUp = entry.mayBeRestarting && isUnavailable(server.name)
+        if failsOpen[backend], onlyFailsCheck, !isStartingUp {
             // A failure that the cluster hasn't agreed on yet is the latest.
             entry.lastResortSinceMs = server.health == .down ? server.sinceMs : .max
         }

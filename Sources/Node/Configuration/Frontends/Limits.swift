@@ -19,7 +19,8 @@ extension ProxyLimits {
             "The maximum size of a request body. Larger requests get 413. By default unlimited.", onChange: .sample)
         Key(
             "connections", \.connectionsMax, .number(1...1_000_000, "a limit"),
-            "The maximum number of client connections per worker thread.", onChange: .canary)
+            "The maximum number of client connections per worker thread. The default grows if CPU limits reduce the `workers`.",
+            onChange: .canary)
         Key(
             "retries", \.retriesMax, .number(0...7, "a limit"),
             "The maximum number of retries on other servers for a failed request. `backends[].retries.max` overrides it.",

@@ -58,7 +58,7 @@ extension ConfigurationReader {
         guard let first = entrances.first else { return }
         let rules = list.rules
         let logins = rules.indices.filter { rules[$0].forwardAuth != nil }
-        for (index, rule) in zip(list.indices, rules) where rule.isGuard {
+        for (index, rule) in zip(list.indices, rules) where rule.effect.isGuard {
             for name in rule.examinedHeaders {
                 let login = logins.first { rules[$0].verifies(name) }
                 if let login, login < index { continue }

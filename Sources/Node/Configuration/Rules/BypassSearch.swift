@@ -1,5 +1,5 @@
 // BypassSearch: finds the requests that reach a backend past a frontend's password, login, allow list, or denied or
-// rate-limited path, and those that a rewrite takes past the route to a guarded backend. Pure.
+// rate-limited path. BypassSearch+Detours finds those that do it under another path. Pure.
 //
 // It uses two dry runs: one of the configuration, and one without those guards. The second says which backend and path
 // a guarded request leads to. Every other way to that backend's servers is then tried in both. So each finding is a real
@@ -20,41 +20,33 @@ struct BypassSearch {
         let way: GuardFinding.Way
     }
 
-    /// A request that a rewrite turns into a path whose route leads to a guard, but that takes another backend.
-    struct Detour {
-        let guardedBackend: Int
-        let rule: Int
-        let url: String
-        let backend: String
-    }
-
-    private struct Target: Hashable {
+    struct Target: Hashable {
         let backend: Int
         let path: String
     }
 
     /// Reserved for benchmarks (RFC 2544), so no allow list is likely to have it.
     private static let outsider = SocketAddress(address: "198.18.0.1", port: 0) ?? .unspecified
-    private static let unknownHost = "unknown.example"
+    static let unknownHost = "unknown.example"
 
-    private let frontends: [Configuration.Frontend]
-    private let backends: [BackendSettings]
-    private let routes: [FileRoute]
+    let frontends: [Configuration.Frontend]
+    let backends: [BackendSettings]
+    let routes: [FileRoute]
     /// The rules' pages and texts may need the configured `limits.buffer`.
     private var limits = ProxyLimits()
     /// Bounds the time for a large site: a request costs one, and one more for every 64 rules.
-    private var budget = 10_000
+    private(set) var budget = 10_000
     /// The rule of the current search, if it only limits the rate of a path.
-    private var limit: RequestRule?
-    private lazy var guarded: DryRun = dryRun(keepsGuards: true)
+    var limit: RequestRule?
+    private(set) lazy var guarded: DryRun = dryRun(keepsGuards: true)
     private lazy var unguarded: DryRun = dryRun(keepsGuards: false)
-    private lazy var routesByFrontend: [Int: [FileRoute]] = Dictionary(grouping: routes, by: \.frontendIndex)
+    private(set) lazy var routesByFrontend: [Int: [FileRoute]] = Dictionary(grouping: routes, by: \.frontendIndex)
     private lazy var routesByBackend: [Int: [FileRoute]] = Dictionary(grouping: routes, by: \.backendIndex)
     private lazy var backendsByServer: [ServerTarget: [Int]] = routesByBackend.reduce(into: [:]) { found, entry in
         for server in entry.value.first?.servers ?? [] { found[server, default: []].append(entry.key) }
     }
     /// A login service must be reachable without a login.
-    private lazy var logins: Set<Int> = Set(
+    private(set) lazy var logins: Set<Int> = Set(
         (frontends.flatMap(\.settings.requestRules) + backends.flatMap(\.requestRules)).compactMap(
             \.forwardAuth?.backend))
 
@@ -85,7 +77,7 @@ struct BypassSearch {
         let frontend = passed.frontend
         let number = passed.rule
         let rule = frontends[frontend].settings.requestRules[number]
-        guard rule.restricts, budget > 0 else { return [] }
+        guard rule.isSearched, budget > 0 else { return [] }
         limit = rule.limitsPath && !rule.admitsOnlySome ? rule : nil
         let (host, path) = (rule.example(of: .host), rule.example(of: .path))
         // The operator has made an exception for some hosts on purpose.
@@ -114,42 +106,8 @@ struct BypassSearch {
         return found
     }
 
-    /// At most one for each backend.
-    mutating func detours() -> [Detour] {
-        limit = nil
-        let lists = frontends.map(\.settings.requestRules) + backends.map(\.requestRules)
-        guard lists.joined().contains(where: { $0.path != nil }) else { return [] }
-        var found: [Int: Detour] = [:]
-        for route in routes where budget > 0 && found[route.backendIndex] == nil {
-            found[route.backendIndex] = detour(around: route)
-        }
-        return found.values.sorted { $0.guardedBackend < $1.guardedBackend }
-    }
-
-    private mutating func detour(around route: FileRoute) -> Detour? {
-        let rules = backends[route.backendIndex].requestRules
-        let frontend = route.frontendIndex
-        let host = route.exampleHost ?? Self.unknownHost
-        guard rules.contains(where: \.admitsOnlySome), let path = route.examplePath ?? route.patternStart,
-            let wanted = target(frontend, host, path), wanted.backend == route.backendIndex,
-            let rule = run(guarded, frontend, host, path).matchingBackendRules.first(where: { rules[$0].admitsOnlySome }
-            )
-        else { return nil }
-        for other in routes(toServersOf: wanted.backend) where budget > 0 {
-            guard other.frontendIndex == frontend, other.backendIndex != wanted.backend,
-                other.exampleHost ?? host == host
-            else { continue }
-            let rules = backends[other.backendIndex].requestRules + other.entrance.settings.requestRules
-            let open = openRequests(
-                to: wanted, at: path, on: host, through: other, rewrites: rules.lazy.compactMap(\.prefixChange))
-            guard let request = open.first(where: { !$0.way.prefix.isEmpty }) else { continue }
-            return Detour(guardedBackend: wanted.backend, rule: rule, url: request.url, backend: request.way.backend)
-        }
-        return nil
-    }
-
     /// The ways to a backend, followed by those to other backends that have one of its servers.
-    private mutating func routes(toServersOf backend: Int) -> [FileRoute] {
+    mutating func routes(toServersOf backend: Int) -> [FileRoute] {
         let servers = routesByBackend[backend]?.first?.servers ?? []
         let others = Set(servers.flatMap { backendsByServer[$0] ?? [] }).subtracting([backend])
         return ([backend] + others.sorted()).flatMap { routesByBackend[$0] ?? [] }
@@ -185,24 +143,22 @@ struct BypassSearch {
             guard case .forwarded(let backend, _) = trace.outcome, !gates.contains(where: \.admitsOnlySome),
                 limit == nil || !gates.contains(where: { $0.rateLimit != nil && !$0.conditions.isEmpty })
             else { continue }
-            let (scheme, standard) = frontend.tls == nil ? ("http", 80) : ("https", 443)
-            let port = frontend.port == standard ? "" : ":\(frontend.port)"
             let way = GuardFinding.Way(
                 host: route.exampleHost, path: route.examplePath.flatMap { path.hasPrefix($0) ? $0 : nil },
                 prefix: prefix, backend: backend,
                 guardedBackend: reached == wanted ? nil : backends[wanted.backend].name)
-            found.append((url: "\(scheme)://\(host)\(port)\(path)", way: way))
+            found.append((url: frontend.url(host, path), way: way))
         }
         return found
     }
 
-    private mutating func target(_ frontend: Int, _ host: String, _ path: String) -> Target? {
+    mutating func target(_ frontend: Int, _ host: String, _ path: String) -> Target? {
         let trace = run(unguarded, frontend, host, path)
         guard case .forwarded(_, let rewritten) = trace.outcome, let backend = trace.backend else { return nil }
         return Target(backend: backend, path: rewritten ?? path)
     }
 
-    private mutating func run(_ dryRun: DryRun, _ frontend: Int, _ host: String, _ path: String) -> DryRun.Trace {
+    mutating func run(_ dryRun: DryRun, _ frontend: Int, _ host: String, _ path: String) -> DryRun.Trace {
         budget -= 1 + frontends[frontend].requestRules.count / 64
         var request = SampledRequest(local: dryRun.settings.frontends[frontend].address, client: Self.outsider)
         request.head = ["\(limit?.example(of: .method) ?? "GET") \(path) HTTP/1.1", "Host: \(host)"]
@@ -213,7 +169,7 @@ struct BypassSearch {
     private func dryRun(keepsGuards: Bool) -> DryRun {
         func kept(_ rules: [RequestRule]) -> [RequestRule] {
             rules.map { rule in
-                guard !keepsGuards, rule.restricts else { return rule }
+                guard !keepsGuards, rule.isSearched else { return rule }
                 var rule = rule
                 (rule.users, rule.forwardAuth) = (nil, nil)
                 if case .status(400...) = rule.answer { rule.answer = nil }
@@ -234,26 +190,26 @@ struct BypassSearch {
     }
 }
 
+extension Configuration.Frontend {
+    func url(_ host: String, _ path: String) -> String {
+        let isStandard = self.port == (self.tls == nil ? 80 : 443)
+        return "\(self.tls == nil ? "http" : "https")://\(host)\(isStandard ? "" : ":\(self.port)")\(path)"
+    }
+}
+
 extension FileRoute {
     /// A host and a path that take this way; nil if any does.
-    fileprivate var exampleHost: String? { requests.host?.replacing("*", with: "any") }
-    fileprivate var examplePath: String? {
+    var exampleHost: String? { requests.host?.replacing("*", with: "any") }
+    var examplePath: String? {
         requests.path == RequestSet.anyPath ? choosingRule?.example(of: .path) : requests.path.text
-    }
-
-    /// The path with which the `pathMatches` of the choosing rule begins.
-    fileprivate var patternStart: String? {
-        for case .expression(.path, let expressions) in choosingRule?.conditions ?? [] {
-            return expressions.first.flatMap { RequestRule.literalStart(of: $0.text) }.map(String.init)
-        }
-        return nil
     }
 }
 
 extension RequestRule {
-    /// Whether the rule admits only some clients, or denies or limits a path on all hosts.
-    fileprivate var restricts: Bool {
-        admitsOnlySome || limitsPath || isGuard && answer != nil && conditions.count == 1 && example(of: .path) != nil
+    /// The guards whose bypasses are searched: those that admit only some clients, or deny or limit a path on all hosts.
+    var isSearched: Bool {
+        admitsOnlySome || limitsPath
+            || effect.isGuard && answer != nil && conditions.count == 1 && example(of: .path) != nil
     }
 
     /// Whether the rule limits the rate of a path on all hosts, for all methods or some.
@@ -264,7 +220,7 @@ extension RequestRule {
     /// Whether the rule requires a password or a login, or denies all clients but some.
     package var admitsOnlySome: Bool {
         if users != nil || forwardAuth != nil { return true }
-        return isGuard && answer != nil && answer != .status(503)
+        return effect.isGuard && answer != nil && answer != .status(503)
             && exceptions.joined().contains {
                 switch $0 {
                 case .source, .listed, .text(.field, _), .expression(.field, _): true
@@ -274,7 +230,7 @@ extension RequestRule {
     }
 
     /// A host or path that meets the rule's first condition on it.
-    fileprivate func example(of part: RequestPart) -> String? {
+    func example(of part: RequestPart) -> String? {
         for case .text(part, let patterns) in conditions {
             guard let pattern = patterns.first else { continue }
             return [.end, .within].contains(pattern.fit)
@@ -285,5 +241,5 @@ extension RequestRule {
 }
 
 extension String {
-    fileprivate var withoutFinalSlash: String { hasSuffix("/") ? String(dropLast()) : self }
+    var withoutFinalSlash: String { hasSuffix("/") ? String(dropLast()) : self }
 }

@@ -1,7 +1,7 @@
 // Guards: warns of guards that guard nothing, and of HTTPS that is half set up. These are warnings, because
 // earlier versions accept such files.
 //
-// A guard is a rule with `users`, `forwardAuth` or `rateLimit`, or one that responds with an error.
+// `RuleEffect` says which rules are guards.
 
 import NodeSupport
 import Proxy
@@ -42,16 +42,32 @@ extension ConfigurationReader {
         }
         report.isBypassSearchComplete = search.isComplete
         report.warnOfGuardFindings(from: start)
-        for detour in search.detours() { warn(of: detour, in: elements(backends[detour.guardedBackend].rules)) }
+        for detour in search.detours() {
+            switch detour.passed {
+            case .frontend(let index, let rule): warn(of: detour, at: rule, in: lists[index].origins)
+            case .backend(let index, let rule): warn(of: detour, at: rule, in: elements(backends[index].rules))
+            }
+        }
     }
 
     // WHY no `GuardFinding`: a new finding needs consent, and released versions apply such a file without it.
-    private mutating func warn(of detour: BypassSearch.Detour, in rules: [Setting]) {
-        guard detour.rule < rules.count else { return }
-        report.warn(
-            rules[detour.rule],
-            "can be bypassed: \(detour.url) is rewritten to a path that this backend guards, but reaches the same server "
-                + "through backend \"\(detour.backend)\"; guard that URL in the frontend's rules")
+    private mutating func warn(of detour: BypassSearch.Detour, at rule: Int, in rules: [Setting]) {
+        guard rule < rules.count else { return }
+        let origin = rules[rule]
+        if report.guardFindings.contains(where: { $0.key == origin.path && detour.kind.repeats($0.kind) }) { return }
+        let reached = "reaches the same server through backend \"\(detour.backend)\""
+        let way =
+            switch detour.kind {
+            case .rewrite:
+                "is rewritten to a path that this rule guards, but \(reached) without it; "
+                    + "guard all such URLs in the frontend's rules"
+            case .suffix:
+                "\(reached), which a rule chooses by the end of the path; "
+                    + "limit that rule to a public path or host, or give that backend this guard too"
+            case .slash:
+                "\(reached), and many servers ignore the trailing slash; send that path to this backend too"
+            }
+        report.warn(origin, "can be bypassed: \(detour.url) \(way)")
     }
 
     mutating func checkGuards(ofPolicy rules: [RequestRule], _ setting: Setting) {
@@ -69,12 +85,13 @@ extension ConfigurationReader {
         var deciding: [Int] = []
         for (index, (rule, origin)) in zip(list.rules, list.origins).enumerated() {
             checkVariables(origin)
-            if rule.isGuard {
+            if rule.effect.isGuard {
                 checkSyntax(origin)
+                if rule.effect.controlsAccess { checkCase(origin) }
                 if !deciding.isEmpty { checkShadows(of: index, in: list, after: deciding) }
             }
             // A request that an earlier rule denies needs no further guard.
-            if rule.backend != nil || rule.answer != nil && !rule.isGuard, rule.exceptions.isEmpty {
+            if rule.backend != nil || rule.answer != nil && !rule.effect.isGuard, rule.exceptions.isEmpty {
                 deciding.append(index)
             }
         }
@@ -103,7 +120,7 @@ extension ConfigurationReader {
             rules[$0].prefixChange != nil
                 && !(ofFrontend && (rules[$0].path?.template == nil || rules[$0].backend != nil))
         }.prefix(64)
-        for (index, rule) in zip(list.indices, rules) where rule.isGuard && rule.path == nil {
+        for (index, rule) in zip(list.indices, rules) where rule.effect.isGuard && rule.path == nil {
             for rewrite in rewrites {
                 if rule.exemptsSource(of: rules[rewrite]) {
                     report.record(.bypassed(.rewrittenExemption(by: rewrite)), of: index, in: list)
@@ -160,6 +177,19 @@ extension ConfigurationReader {
         }
         for (origin, text) in texts(rule.member("hostMatches")) where text.contains("://") || Self.endsWithPort(text) {
             report.warn(origin, "matches no host, because it sees neither scheme nor port; remove them")
+        }
+    }
+
+    /// Warns of a pattern that `/Admin` passes, although the guard's other path keys would cover it.
+    private mutating func checkCase(_ rule: Setting) {
+        for (origin, text) in texts(rule.member("pathMatches")) {
+            // Another case meets a negated pattern all the more.
+            let isSettled = ["(?i", "(?-i", "(?!", "(?<!"].contains { text.contains($0) }
+            guard !isSettled, PatternExample.hasLiteralLetter(text) else { continue }
+            report.warn(
+                origin,
+                "can be bypassed in upper or lower case if the servers ignore case, as Express and ASP.NET do; "
+                    + "begin the pattern with (?i), or with (?-i) if they don't")
         }
     }
 
@@ -229,7 +259,7 @@ extension ConfigurationReader {
         let verified = Set(rules.flatMap(\.identityHeaders).map(RequestRule.folded))
         for (index, rule) in zip(list.indices, rules) {
             let isDirect = frontend.trustedProxies.isEmpty
-            let excepting = rule.isGuard && isDirect ? rule.exceptingHeaders : []
+            let excepting = rule.effect.isGuard && isDirect ? rule.exceptingHeaders : []
             if let name = rule.examinedHeaders.first(where: { absent.contains(RequestRule.folded($0)) }) {
                 report.record(.idle(.precedesLogin(header: name, login: nil)), of: index, in: list)
             } else if let name = rule.examinedHeaders.first(where: RequestRule.isCertificateHeader),
@@ -277,6 +307,18 @@ extension ConfigurationReader {
     }
 }
 
+extension BypassSearch.Detour.Kind {
+    /// Whether the warning of a guard's finding already describes such a detour.
+    fileprivate func repeats(_ finding: GuardFinding.Kind) -> Bool {
+        switch finding {
+        case .shadowed: self == .suffix
+        case .bypassed(.rewrittenPath), .bypassed(.rewrittenExemption): self == .rewrite
+        case .bypassed(.request(_, let way)): self == .rewrite && !way.prefix.isEmpty
+        case .bypassed(.forgedClient), .bypassed(.unverifiedUser), .idle: false
+        }
+    }
+}
+
 extension RequestRule {
     /// The headers that can exempt a request.
     var exceptingHeaders: [String] {
@@ -293,12 +335,12 @@ extension RequestRule {
     }
 
     /// `/admin` for `^/admin(/|$)`.
-    static func literalStart(of pattern: String) -> Substring? {
+    private static func literalStart(of pattern: String) -> Substring? {
         pattern.hasPrefix("^/") ? pattern.dropFirst().prefix { $0.isLetter || $0.isNumber || "/-_".contains($0) } : nil
     }
 
     /// The rule's rewrite, if it replaces one prefix with another. That includes `^/old/(.*)` to `/new/{1}`.
-    var prefixChange: PathChange? {
+    fileprivate var prefixChange: PathChange? {
         guard let template = path?.template else { return path }
         guard template.pieces.count == 2, case .text(let to) = template.pieces[0], template.pieces[1] == .capture("1")
         else { return nil }

@@ -108,7 +108,7 @@ extension ConfigurationReader {
                 "responds without a server, so changing the path or request headers has no effect; split it into two rules"
             )
         }
-        if !settings.changesFields, !rule.isDecision, !rule.changesPath, !settings.isGate {
+        if !settings.changesFields, !rule.isDecision, !rule.changesPath, settings.effect != .checks {
             report.add(element, "has no action; add one, such as answer: 403, redirect: \"/new\" or backend: \"api\"")
         }
         if rule.status != nil, rule.redirection == nil, let setting = fields.optional("status") {

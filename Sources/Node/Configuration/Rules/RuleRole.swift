@@ -3,7 +3,7 @@
 import Proxy
 
 enum RuleRole: Sendable {
-    /// A guard: the rule refuses requests, or demands a password, a login or a rate.
+    /// The rule's `RuleEffect` controls access. So do a TCP rule with `reject`, and a redirect of some clients.
     case denies
     /// The rule gives a backend only to clients with certain addresses, or with a header that the next guard lacks.
     case admits
@@ -29,7 +29,7 @@ enum RuleRole: Sendable {
     }
 
     static func isDenial(_ status: KeyValue) -> Bool {
-        status.number.flatMap { Int(exactly: $0) }.map { RequestRule.protects(status: $0) } ?? false
+        status.number.flatMap { Int(exactly: $0) }.map { RuleEffect(status: $0) == .denies } ?? false
     }
 
     /// false only if the hosts, the methods or the paths of two rules exclude each other.

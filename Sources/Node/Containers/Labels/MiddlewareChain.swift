@@ -15,7 +15,7 @@ struct MiddlewareChain {
         let name: String
         let rules: [Rule]
 
-        var checksPassword: Bool { rules.map(\.settings).filter(\.isGuard).allSatisfy { $0.users != nil } }
+        var checksPassword: Bool { rules.map(\.settings).filter(\.effect.isGuard).allSatisfy { $0.users != nil } }
     }
 
     /// It also ends chains that contain themselves.
@@ -128,7 +128,7 @@ struct MiddlewareChain {
                     "middlewares", "\(name) wouldn't see the changes of \(earlier); put it first, or merge them")
             }
         }
-        if settings.contains(where: \.isGuard) { guards.append(Guard(name: name, rules: rules)) }
+        if settings.contains(where: \.effect.isGuard) { guards.append(Guard(name: name, rules: rules)) }
         if settings.contains(where: { $0.path != nil }) { pathChanger = name }
         for change in settings.flatMap(\.requestFields) { headerChangers[RequestRule.folded(change.name)] = name }
         requestRules += zip(rules, settings).filter { !$1.changesOnlyResponses }.map(\.0)
@@ -137,7 +137,9 @@ struct MiddlewareChain {
 }
 
 extension RequestRule {
-    fileprivate var changesOnlyResponses: Bool { !isGate && answer == nil && path == nil && requestFields.isEmpty }
+    fileprivate var changesOnlyResponses: Bool {
+        effect != .checks && answer == nil && path == nil && requestFields.isEmpty
+    }
 
     fileprivate var needsPath: Bool {
         if case .redirection = answer { return true }

@@ -52,7 +52,7 @@ struct RouterGuards {
 extension Catalog.Middleware {
     fileprivate var mayGuard: Bool {
         switch self {
-        case .policy(let rules): rules.contains(where: \.settings.isGuard)
+        case .policy(let rules): rules.contains(where: \.settings.effect.isGuard)
         case .labels(let options): options.mayGuard
         }
     }

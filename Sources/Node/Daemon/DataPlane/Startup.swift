@@ -3,6 +3,7 @@
 
 import Gossip
 import NodeConfiguration
+import Proxy
 
 final class Startup: Component {
     /// The time for the first lookups and health checks, in addition to that for an election.
@@ -23,9 +24,28 @@ final class Startup: Component {
     private func knowsAllServers(_ view: NodeView) -> Bool {
         guard view.hasCaughtUp, view.servers.isPublished else { return false }
         return zip(view.configuration.backends, view.servers.list.backends).allSatisfy { backend, servers in
-            let awaitsNames = servers.count < backend.servers.count || backend.discovery != nil && servers.isEmpty
             let awaitsChecks = servers.contains { $0.admin == .ready && !hasCurrentHealth($0, view) }
-            return !awaitsNames && !awaitsChecks
+            return !Self.awaitsNames(backend, servers: servers.count) && !awaitsChecks
+        }
+    }
+
+    private static func awaitsNames(_ backend: Configuration.Backend, servers: Int) -> Bool {
+        servers < backend.servers.count || backend.discovery != nil && servers == 0
+    }
+
+    /// Marks the backends that wait for a lookup, or whose servers the rest of the stored log changes.
+    static func markUnknownAddresses(in table: inout ServerTable, _ view: NodeView) {
+        var changing: Set<String> = []
+        for index in stride(from: view.core.appliedIndex, to: view.core.log.lastIndex, by: 1) where !view.hasCaughtUp {
+            switch view.core.log[index + 1]?.command {
+            case .add(let id, _), .locate(let id, _): changing.insert(id.backend)
+            case .deploy(let change): changing.insert(change.backend)
+            default: break
+            }
+        }
+        for (index, backend) in zip(table.backends.indices, view.configuration.backends) {
+            let lacksNames = awaitsNames(backend, servers: table.backends[index].servers.count)
+            table.backends[index].lacksAddresses = lacksNames || changing.contains(table.backends[index].name)
         }
     }
 

@@ -61,7 +61,9 @@ final class LinuxMachine: Machine {
         let addresses = node.statusAddresses(host: configuration.status.address)
         if let error = statusPort.listeners.listen(at: addresses, reactor: inputs.reactor).first { throw error }
         let workers = configuration.workers ?? processor.usableProcessors
-        dataPlane = try DataPlane(configuration.ownProxySettings(workers: workers))
+        dataPlane = try DataPlane(
+            configuration.ownProxySettings(workers: workers),
+            cores: configuration.workers == nil ? ProcessorLimit.processors : nil)
         scout = ScoutLink(
             node: start.me.index, of: start.core.configuration.roster.count, token: InputSource.scout.token)
         outbound = OutboundRouting(gate: GateTable.name(cluster: configuration.cluster, node: node.id))

@@ -78,6 +78,10 @@ final class LinuxNode {
         let port = loop.view.node.statusPort
         loop.perform(
             .log(.info, "triad \(Version.text), node \(node) of cluster \(file.cluster), status on port \(port)"))
+        let capacity = dataPlane.capacity
+        let totals =
+            "up to \(capacity.clients) clients, and by default a queue of \(capacity.queue) requests per backend"
+        loop.perform(.log(.info, "\(dataPlane.workers) worker\(dataPlane.workers == 1 ? "" : "s"): \(totals)"))
         if let former {
             loop.perform(.record(.restarted, former.text(frontends: file.frontends.map(\.name)), .error))
             loop.perform(.announce(.recoveredFromCrash))

@@ -87,7 +87,7 @@ struct ProcessorLimit {
 
     // MARK: the kernel's files
 
-    private static var processors: Int { max(1, sysconf(Int32(_SC_NPROCESSORS_ONLN))) }
+    static var processors: Int { max(1, sysconf(Int32(_SC_NPROCESSORS_ONLN))) }
 
     private static func text(_ path: String) -> String {
         (try? Disk().read(path, limit: fileBytesMax)).map { String(decoding: $0, as: UTF8.self) } ?? ""

@@ -24,7 +24,8 @@ final class Candidate: Sendable {
                 label: "canary")
             preview.record(inputs.checks)
             list = preview.after
-            entries = preview.table(version: 0, ownHealth: inputs.ownHealth).backends
+            entries =
+                preview.table(version: 0, ownHealth: inputs.ownHealth, isUnavailable: inputs.isUnavailable).backends
             revision = inputs.revision
             checks = preview.candidates
             areKnown = preview.isChecked && proposed.names.allSatisfy { inputs.names[$0] != nil }

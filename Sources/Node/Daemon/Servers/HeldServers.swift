@@ -102,5 +102,5 @@ struct HeldServers: Sendable, Equatable {
 }
 
 extension Configuration.Backend {
-    fileprivate var hasGuards: Bool { self[dynamicMember: \.requestRules].contains(where: \.isGuard) }
+    fileprivate var hasGuards: Bool { self[dynamicMember: \.requestRules].contains(where: \.effect.isGuard) }
 }

@@ -185,6 +185,7 @@ final class Servers: Component {
         }
         let site = state.site
         state.table = table(of: site, &state.held, view)
+        Startup.markUnknownAddresses(in: &state.table, view)
         dataPlane.publish(proposed.map { table(of: $0, view) } ?? state.table)
         state.isPublished = true
         // Publishing may visit every server, so a large site collects the changes that follow for a moment.

@@ -19,6 +19,7 @@ struct ServerInputs: Sendable {
     var revision: UInt64 = 0
 
     func ownHealth(_ name: String) -> CheckVerdict { checks[name]?.verdict ?? .unknown }
+    func isUnavailable(_ name: String) -> Bool { checks[name]?.isUnavailable ?? false }
 }
 
 struct SiteServers: Sendable {
@@ -43,7 +44,7 @@ struct SiteServers: Sendable {
         let located = configuration.located(by: inputs.names)
         let list = ServerList(configuration: located, table: inputs.table)
         self.list = list
-        entries = list.table(version: 0, ownHealth: inputs.ownHealth).backends
+        entries = list.table(version: 0, ownHealth: inputs.ownHealth, isUnavailable: inputs.isUnavailable).backends
         targets = zip(configuration.backends, list.backends).map { $0.probeTargets(for: $1) }
         ids = located.serverIDs.sorted()
         usedBackends = configuration.usedBackends.sorted { $0.name < $1.name }
@@ -81,9 +82,11 @@ struct SiteServers: Sendable {
     mutating func update(_ id: ServerID, _ inputs: ServerInputs) -> Bool {
         guard let (position, isPanicNew) = list.update(id, inputs.table[id]) else { return false }
         if isPanicNew {
-            entries[position.backend] = list.entries(of: position.backend, ownHealth: inputs.ownHealth)
+            entries[position.backend] = list.entries(
+                of: position.backend, ownHealth: inputs.ownHealth, isUnavailable: inputs.isUnavailable)
         } else {
-            entries[position.backend].servers[position.number] = list.entry(at: position, ownHealth: inputs.ownHealth)
+            entries[position.backend].servers[position.number] = list.entry(
+                at: position, ownHealth: inputs.ownHealth, isUnavailable: inputs.isUnavailable)
         }
         return isPanicNew
     }
@@ -99,7 +102,7 @@ struct SiteServers: Sendable {
             configuration.backends[$0].located(by: inputs.names)
         }
         for index in rebuilt {
-            entries[index] = list.entries(of: index, ownHealth: inputs.ownHealth)
+            entries[index] = list.entries(of: index, ownHealth: inputs.ownHealth, isUnavailable: inputs.isUnavailable)
             targets[index] = configuration.backends[index].probeTargets(for: list.backends[index])
         }
         if relocated.contains(where: { configuration.backends[$0].discovery != nil }) {

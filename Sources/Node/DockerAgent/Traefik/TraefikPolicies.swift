@@ -109,7 +109,7 @@ struct TraefikPolicies {
             }
             var kinds = [TraefikGuard.Kind.unknown]
             if let review, review.refusal == nil {
-                kinds = review.rules.filter(\.settings.isGuard).map(TraefikGuard.Kind.init)
+                kinds = review.rules.filter(\.settings.effect.isGuard).map(TraefikGuard.Kind.init)
             }
             found += kinds.map { TraefikGuard(name: name, kind: $0, earlier: earlier) }
             if !kinds.isEmpty { earlier.append(name) }

@@ -43,7 +43,7 @@ struct HAProxyAction {
     var answers: Bool { members.contains { $0.hasPrefix("redirect: ") || $0.hasPrefix("answer: ") } }
     /// The rule responds with a status that denies access.
     var protects: Bool {
-        RuleAnswer.statuses.contains { RequestRule.protects(status: $0) && members.first == "answer: \($0)" }
+        RuleAnswer.statuses.contains { RuleEffect(status: $0) == .denies && members.first == "answer: \($0)" }
     }
     var writesCertificate: Bool { fields.contains { $0.value?.contains("{clientCertificate") == true } }
 

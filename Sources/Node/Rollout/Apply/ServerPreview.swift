@@ -156,8 +156,10 @@ package struct ServerPreview: Sendable {
 
     /// The servers for the data plane of a canary node, without selections. New and changed ones are usable if this
     /// node's own check passes.
-    package func table(version: UInt64, ownHealth: (String) -> CheckVerdict) -> ServerTable {
-        var table = after.table(version: version, ownHealth: ownHealth)
+    package func table(version: UInt64, ownHealth: (String) -> CheckVerdict, isUnavailable: (String) -> Bool)
+        -> ServerTable
+    {
+        var table = after.table(version: version, ownHealth: ownHealth, isUnavailable: isUnavailable)
         for (backend, servers) in after.backends.enumerated() {
             for (number, server) in servers.enumerated() {
                 guard let view = view(of: server) else { continue }

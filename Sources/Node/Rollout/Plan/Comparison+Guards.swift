@@ -28,11 +28,11 @@ extension Comparison {
             let weakens: Bool
             switch finding.kind {
             case .bypassed: weakens = true
-            case .idle: weakens = rules[finding.rule].protects
+            case .idle: weakens = rules[finding.rule].effect.controlsAccess
             case .shadowed(let earlier, _):
                 // A new redirect or fixed response takes a guard's requests, but lets none of them through.
                 let isAnswered = rules[earlier].answer != nil && isNew(earlier)
-                weakens = rules[finding.rule].protects && !isAnswered
+                weakens = rules[finding.rule].effect.controlsAccess && !isAnswered
             }
             return weakens && !isNew(finding.rule) ? path(finding.rule) : nil
         }
@@ -139,7 +139,7 @@ extension Comparison {
 
 extension FileRoute {
     fileprivate var isGuarded: Bool {
-        !isTCP && (entrance.settings.requestRules.contains(where: \.protects) || !backend.guards.isEmpty)
+        !isTCP && (entrance.settings.requestRules.contains(where: \.effect.controlsAccess) || !backend.guards.isEmpty)
     }
 
     /// Equal for the same way in two configurations.
@@ -189,7 +189,7 @@ extension FileRoute {
     }
 
     private var passedGuards: [RequestRule] {
-        isTCP ? [] : entrance.settings.requestRules.prefix(passedCount).filter(\.protects)
+        isTCP ? [] : entrance.settings.requestRules.prefix(passedCount).filter(\.effect.controlsAccess)
     }
 
     /// A rewrite may produce any path.
@@ -207,7 +207,7 @@ extension Configuration.Frontend {
 }
 
 extension Configuration.Backend {
-    fileprivate var guards: [RequestRule] { self[dynamicMember: \.requestRules].filter(\.protects) }
+    fileprivate var guards: [RequestRule] { self[dynamicMember: \.requestRules].filter(\.effect.controlsAccess) }
 }
 
 extension RequestRule {

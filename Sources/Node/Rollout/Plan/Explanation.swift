@@ -104,7 +104,7 @@ package struct Explanation {
                 lines.append(("assumes", "the CA has issued the certificate for \(url.host); see `triad certificates`"))
             }
             func add(_ name: String, _ rule: RequestRule, isMet: Bool) {
-                let remark = rule.isGate && !isMet ? " (but an earlier rule handles the request first)" : ""
+                let remark = rule.effect == .checks && !isMet ? " (but an earlier rule handles the request first)" : ""
                 lines.append(("matches", "\(name): \(Self.actions(rule, configuration))\(remark)"))
             }
             for rule in trace.matchingRules {

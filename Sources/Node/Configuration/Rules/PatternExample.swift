@@ -1,0 +1,96 @@
+// PatternExample: writes a text that a regular expression is likely to match: `/en/v0/` for `^/(en|de)/v[0-9]+/`. Pure.
+//
+// It knows only the usual syntax, so a caller must try the text. The pattern may be cut off within a group.
+
+struct PatternExample {
+    private var rest: Substring
+    private var takesLast = false
+    private var hasReadLetter = false
+
+    private init(rest: Substring) { self.rest = rest }
+
+    /// - Parameter takingLast: uses the last of each group's alternatives and of each class's characters, not the first.
+    static func text(for pattern: Substring, takingLast: Bool = false) -> String {
+        var example = PatternExample(rest: pattern)
+        example.takesLast = takingLast
+        return example.alternatives()
+    }
+
+    /// Whether any alternative has a letter outside of classes, escapes and the names of groups.
+    static func hasLiteralLetter(_ pattern: String) -> Bool {
+        var example = PatternExample(rest: pattern[...])
+        _ = example.alternatives()
+        return example.hasReadLetter
+    }
+
+    /// Reads up to the end of the group, and returns the text for one of its alternatives.
+    private mutating func alternatives() -> String {
+        var texts = [sequence()]
+        while rest.popFirst() == "|" { texts.append(sequence()) }
+        return texts[takesLast ? texts.count - 1 : 0]
+    }
+
+    private mutating func sequence() -> String {
+        var text = ""
+        while let next = rest.first, next != "|", next != ")" {
+            if next.isASCII, next.isLetter { hasReadLetter = true }
+            let piece = atom()
+            text += String(repeating: piece, count: min(repetitions(), Self.textMax / max(piece.count, 1)))
+        }
+        return text
+    }
+
+    private static var textMax: Int { 256 }
+
+    private mutating func atom() -> String {
+        switch rest.removeFirst() {
+        case "^", "$": ""
+        case ".": "a"
+        case "\\": escaped()
+        case "[": characterClass()
+        case "(": group()
+        case let literal: String(literal)
+        }
+    }
+
+    private mutating func escaped() -> String {
+        switch rest.popFirst() {
+        case "d": "1"
+        case "w", "S", "D": "a"
+        case "b", "A", "z", "Z", nil: ""
+        case let literal?: String(literal)
+        }
+    }
+
+    private mutating func characterClass() -> String {
+        var members: [String] = []
+        while let next = rest.popFirst(), next != "]" || members.isEmpty {
+            members.append(next == "\\" ? escaped() : String(next))
+        }
+        return members.first == "^" ? "a" : (takesLast ? members.last : members.first) ?? ""
+    }
+
+    private mutating func group() -> String {
+        if ["?=", "?!", "?<=", "?<!"].contains(where: rest.hasPrefix) {
+            _ = alternatives()
+            return ""
+        }
+        if rest.hasPrefix("?") {
+            // A name, or options.
+            rest = rest.drop { !":>)".contains($0) }
+            if rest.popFirst() == ")" { return "" }
+        }
+        return alternatives()
+    }
+
+    /// Reads a quantifier, if one follows. An optional part is included.
+    private mutating func repetitions() -> Int {
+        var count = rest.first == "*" ? 0 : 1
+        if rest.first == "{", let least = Int(rest.dropFirst().prefix(while: \.isNumber)) {
+            count = max(least, 1)
+            rest = rest.drop { $0 != "}" }.dropFirst()
+        }
+        rest = rest.drop { "*+?".contains($0) }
+        return count
+    }
+}
