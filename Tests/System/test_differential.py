@@ -1,14 +1,14 @@
 """What worked with the previous release still works: both binaries get the same files, requests and commands.
 
-A test fails where only the previous release serves a request, exits with 0 or prints a field. releases/corrections.py lists
-the exceptions.
+A test fails where only the previous release serves a request, keeps a user on one server, exits with 0 or prints a field.
+releases/corrections.py lists the exceptions.
 """
 
 from contextlib import closing
 
 import pytest
 
-from releases import scenarios
+from releases import scenarios, sites
 from releases.pair import Pair, lost_fields
 
 pytestmark = [pytest.mark.differential, pytest.mark.needs("openssl")]
@@ -37,6 +37,25 @@ def test_configurations(compare, chance, scale):
 
 def test_requests(compare, chance, scale):
     compare(scenarios.requests, chance, 12 * scale)
+
+
+@pytest.mark.parametrize("machine", sites.MACHINES)
+@pytest.mark.parametrize("scenario", [sites.sessions, sites.rooms])
+def test_who_stays_together(compare, chance, scenario, machine):
+    compare(scenario, chance, sites.MACHINES[machine])
+
+
+@pytest.mark.parametrize("machine", sites.MACHINES)
+def test_a_waiting_crowd(compare, chance, machine):
+    compare(sites.crowd, chance, sites.MACHINES[machine])
+
+
+def test_a_failing_check(compare):
+    compare(sites.failing_check)
+
+
+def test_hosts_that_share_servers(compare, chance, scale):
+    compare(sites.shared_servers, chance, 30 * scale)
 
 
 def test_a_slow_report(compare):

@@ -79,9 +79,9 @@ class Pair:
         old, new = self.pool.map(action, [self.old, self.new])
         return old, new
 
-    def start(self, config: Config) -> None:
+    def start(self, config: Config, *wrapper: str) -> None:
         self.steps = [f"start with {json.dumps({key: config[key] for key in ('frontends', 'backends')})}"]
-        self.each(lambda side: side.start(config))
+        self.each(lambda side: side.start(config, *wrapper))
 
     def write(self, name: str, config: Config) -> str:
         self.each(lambda side: side.write(name, json.dumps(config)))

@@ -6,7 +6,7 @@ import socket
 import ssl
 import threading
 import time
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from pathlib import Path
 
@@ -21,6 +21,12 @@ REPORT_SECONDS = 5
 class Response:
     status: int
     body: str
+    cookie: str = field(default="", repr=False)
+
+    @property
+    def server(self) -> str:
+        """The port of the server that has responded, or else the status."""
+        return self.body.partition(" ")[0] if self.is_served else str(self.status)
 
     @property
     def is_served(self) -> bool:
@@ -28,9 +34,13 @@ class Response:
 
 
 class Server(ThreadingHTTPServer):
-    """An application with one worker. It responds with its port and the target, after a delay for /report."""
+    """An application with one worker. It responds with its port and the target, after a delay for /report.
+
+    It closes the connection of a request for /drop, and keeps that of an upgrade open.
+    """
 
     request_queue_size = 200
+    health = 200
 
     def __init__(self, port: int) -> None:
         self.worker, self.reporting = threading.Lock(), threading.Event()
@@ -47,11 +57,20 @@ class Handler(BaseHTTPRequestHandler):
     def do_GET(self) -> None:
         # `self.path` lacks repeated slashes at its start.
         target = self.requestline.split()[1]
+        if target == "/drop":
+            return
+        if self.headers["Upgrade"]:
+            self.wfile.write(
+                f"HTTP/1.1 101 {self.server.server_port}\r\nConnection: Upgrade\r\nUpgrade: websocket\r\n\r\n".encode()
+            )
+            self.rfile.read()
+            return
         with self.server.worker:
             if target == "/report":
                 self.server.reporting.set()
                 time.sleep(REPORT_SECONDS)
-        status, body = 500 if target.startswith("/broken") else 200, f"{self.server.server_port} {target}"
+        status = self.server.health if target == "/health" else 500 if target.startswith("/broken") else 200
+        body = f"{self.server.server_port} {target}"
         self.wfile.write(f"HTTP/1.1 {status} -\r\nConnection: close\r\nContent-Length: {len(body)}\r\n\r\n{body}".encode())
 
     do_POST = do_GET
@@ -79,9 +98,11 @@ class Side:
         status: Config = json.loads(self.host.get("http://127.0.0.1:8084/status") or "{}")
         return status
 
-    def start(self, config: Config) -> None:
+    def start(self, config: Config, *wrapper: str) -> None:
+        """`wrapper` is a command that runs the node."""
         self.write("triad.json5", json.dumps(config))
-        node = self.host.spawn(self.host.name, self.binary, "run", "--config", self.folder / "triad.json5", "--node", "n1")
+        file = self.folder / "triad.json5"
+        node = self.host.spawn(self.host.name, *wrapper, self.binary, "run", "--config", file, "--node", "n1")
         wait(f"{self.host} to lead", lambda: self.status().get("role") == "leader" or not node.running)
         assert node.running, node.output[-500:]
         self.settle()
@@ -117,12 +138,14 @@ class Side:
                 connection.sendall(head)
                 response = http.client.HTTPResponse(connection)
                 response.begin()
-                return Response(response.status, response.read().decode(errors="replace"))
+                cookie = response.getheader("Set-Cookie", "").partition(";")[0]
+                return Response(response.status, response.read().decode(errors="replace"), cookie)
         except (OSError, http.client.HTTPException) as error:
             return Response(0, repr(error))
 
-    def get(self, target: str = "/") -> Response:
-        return self.send(f"GET {target} HTTP/1.1\r\nHost: shop.example\r\nConnection: close\r\n\r\n".encode())
+    def get(self, target: str = "/", *lines: str, host: str = "shop.example", method: str = "GET") -> Response:
+        head = [f"{method} {target} HTTP/1.1", f"Host: {host}", "Connection: close", *lines, "", ""]
+        return self.send("\r\n".join(head).encode())
 
     def certificate(self, context: ssl.SSLContext = TLS) -> str:
         """The certificate that port 443 presents, as PEM; empty if the handshake fails."""
