@@ -102,7 +102,7 @@ extension Member {
     /// Called with each summary.
     mutating func recordStanding(now: Instant) {
         if servesAlone { survivor.record.activeAtMs = wallClockMs }
-        guard hasQuorum(now: now), role == .leader || hasLeadersState(now: now) else { return }
+        guard hasQuorum(now: now), !isCatchingUp else { return }
         survivor.record.agreedAtMs = wallClockMs
         survivor.record.activeAtMs = wallClockMs
         survivor.record.isLeftBehind = false
@@ -110,14 +110,6 @@ extension Member {
         // A leader can't repeat its test, so a failure would stand for as long as it leads.
         let own = survivor.record.test(of: configuration.name(me))
         if survivor.isEnabled, role == .leader, holdsAddress, own != .passed, own != .exempt { record(.exempt, of: me) }
-    }
-
-    /// The peer's echo proves that its summary hasn't waited in a socket during a long stall.
-    private func hasLeadersState(now: Instant) -> Bool {
-        peers.contains { peer in
-            guard let summary = peer.summary, let leader = summary.leader, leader != me else { return false }
-            return summary.applied <= appliedIndex && isFresh(Instant(nanoseconds: summary.echo &* 1000), now: now)
-        }
     }
 
     private mutating func record(_ result: LinkTest, of member: MemberID) {
