@@ -20,8 +20,10 @@ DOCKER_HOST, CONTAINER_PORTS = "10.80.0.23", {"a": 8086, "b": 8087}
 LEADERSHIP_PORT = 7200
 # Version 0.2.1039 doesn't know these settings.
 NEW_SETTINGS = {"backend-rules", "docker", "adaptive", "applications", "keep-source"}
+# Version 0.2.1660 doesn't know this setting.
+LAST_NODE = "last-node"
 # `apply` and `reload` turn these on and off.
-SETTINGS = ["compress", "guard", "header", "new-port", "timeout", *sorted(NEW_SETTINGS)]
+SETTINGS = ["compress", "guard", "header", "new-port", "timeout", LAST_NODE, *sorted(NEW_SETTINGS)]
 # The sizes of chunked uploads, by path. Both exceed one buffer, and the second exceeds the limit of "applications".
 UPLOADS, UPLOAD_MAX = {"/app/upload": 20_000, "/app/video": 30_000}, 24 << 10
 
@@ -60,12 +62,13 @@ def sections(facts: Container[str], certificate: Config, blocklist: str) -> Conf
         "waitForServer": "1s",
         "rules": [{"rewriteLocation": True, "replaceResponseHeaders": {"X-Edited": {"^no$": "yes"}}}],
     }
+    leadership: Config = {"fitnessHold": "10m", "checks": [CHECK | {"name": "own", "address": f"127.0.0.1:{LEADERSHIP_PORT}"}]}
     return {
         "adaptive": True if "adaptive" in facts else None,
         "certificates": [certificate],
         "docker": {"names": ["box.test"], "publishedPorts": True} if "docker" in facts else None,
         "resolvers": {"servers": [ROUTER]},
-        "leadership": {"fitnessHold": "10m", "checks": [CHECK | {"name": "own", "address": f"127.0.0.1:{LEADERSHIP_PORT}"}]},
+        "leadership": leadership | ({"withoutQuorum": "serve"} if LAST_NODE in facts else {}),
         "timeouts": {"connect": "3s", "queue": "15s", "request": "30s", "server": "25s" if "timeout" in facts else "20s"},
         "frontends": [
             {"name": "http", "port": PORTS["http"]} | web,

@@ -18,10 +18,10 @@ from pathlib import Path
 
 from chaos import model
 from chaos.clients import ADDRESSES
-from chaos.configuration import MISTAKES, NEW_SETTINGS, PORTS, RELEASES, ROUTER, SERVERS, SETTINGS
+from chaos.configuration import LAST_NODE, MISTAKES, NEW_SETTINGS, PORTS, RELEASES, ROUTER, SERVERS, SETTINGS
 from chaos.history import DELAY, Exchange, Period
 from chaos.invariants import Violation, ViolationError
-from chaos.world import World, replace_file
+from chaos.world import World, knows_last_node, replace_file
 from harness import TOKEN, VIP, Node
 from harness.operations import member
 
@@ -113,6 +113,8 @@ def agree(world: World, changed: set[str], *command: str) -> None:
 
 
 def is_unknown(world: World, settings: set[str]) -> bool:
+    if LAST_NODE in settings:
+        return not knows_last_node(world.binary)
     return bool(settings & NEW_SETTINGS) and not world.is_current
 
 
@@ -476,6 +478,9 @@ def downgrade_and_upgrade(world: World, extent: str) -> None:
     """Installs the previous release, moves the VIP to it, and installs the current binary again."""
     assert world.previous
     heal(world)
+    removes_key = LAST_NODE in world.facts and not knows_last_node(world.previous)
+    if removes_key:
+        agree(world, {LAST_NODE})
     owner = world.owner()
     nodes = world.nodes if extent == "all" else [world.node("standby")]
 
@@ -490,6 +495,8 @@ def downgrade_and_upgrade(world: World, extent: str) -> None:
         hand_over(world, nodes[0])
     time.sleep(2)
     restart_with(world.binary)
+    if removes_key:
+        agree(world, {LAST_NODE})
 
 
 # Nodes that return with other data.

@@ -13,6 +13,7 @@ from chaos.clients import ADDRESSES, CROWD, TRANSIT, TRANSIT_PORT, Clients
 from chaos.configuration import (
     CONTAINER_PORTS,
     DOCKER_HOST,
+    LAST_NODE,
     LEADERSHIP_PORT,
     PORTS,
     RELEASES,
@@ -47,12 +48,18 @@ def is_current(binary: Path) -> bool:
     return run(binary, "help", "check-data").code == 0
 
 
+def knows_last_node(binary: Path) -> bool:
+    return "withoutQuorum" in run(binary, "manual", "triad.json5").out
+
+
 class World:
     def __init__(self, cluster: Cluster, previous: Path | None, seed: int) -> None:
         self.cluster, self.binary, self.previous = cluster, cluster.binary, previous
         self.is_current = is_current(self.binary)
-        self.workers = random.Random(seed).choice([1, 2, 4, 16])
-        self.history = History(FIRST_FACTS | ({"docker", "adaptive", "applications"} if self.is_current else set()))
+        chance = random.Random(seed)
+        self.workers = chance.choice([1, 2, 4, 16])
+        drawn = {LAST_NODE} if chance.random() < 0.7 and knows_last_node(self.binary) else set()
+        self.history = History(FIRST_FACTS | drawn | ({"docker", "adaptive", "applications"} if self.is_current else set()))
         self.facts, self.judge, self.servers = self.history.facts, Judge(self.history), Servers(self.history)
         self.nodes = cluster.add_nodes()
         self.hosts: dict[str, Host] = {node.name: node for node in self.nodes}
