@@ -33,19 +33,10 @@ final class Startup: Component {
         servers < backend.servers.count || backend.discovery != nil && servers == 0
     }
 
-    /// Marks the backends that wait for a lookup, or whose servers the rest of the stored log changes.
+    /// Marks the backends that wait for a lookup.
     static func markUnknownAddresses(in table: inout ServerTable, _ view: NodeView) {
-        var changing: Set<String> = []
-        for index in stride(from: view.core.appliedIndex, to: view.core.log.lastIndex, by: 1) where !view.hasCaughtUp {
-            switch view.core.log[index + 1]?.command {
-            case .add(let id, _), .locate(let id, _): changing.insert(id.backend)
-            case .deploy(let change): changing.insert(change.backend)
-            default: break
-            }
-        }
         for (index, backend) in zip(table.backends.indices, view.configuration.backends) {
-            let lacksNames = awaitsNames(backend, servers: table.backends[index].servers.count)
-            table.backends[index].lacksAddresses = lacksNames || changing.contains(table.backends[index].name)
+            table.backends[index].lacksAddresses = awaitsNames(backend, servers: table.backends[index].servers.count)
         }
     }
 
