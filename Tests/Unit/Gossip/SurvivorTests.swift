@@ -67,6 +67,8 @@ import Testing
         settings.hasLink = true
         settings.hasSingleServer = hasSingleServer
         let world = ClusterWorld(seed: 1, settings)
+        // The model of the data plane would inject faults of its own.
+        world.isRepaired = true
         try #require(world.run(atMost: .seconds(10)) { $0.hasConverged })
         for node in world.nodes.indices {
             for server in settings.servers { world.observe(server, .up, at: node) }

@@ -70,7 +70,7 @@ import Testing
             ]
         }
         for (target, status) in [
-            ("/admin", 403), ("/ADMIN/", 403), ("/admin/x", 200), ("/old", 404), ("/old/", 200), ("/Old", 404),
+            ("/admin", 403), ("/ADMIN/", 403), ("/admin/x", 200), ("/old", 404), ("/old/", 404), ("/Old", 404),
         ] {
             #expect(try plane.get(target).status == status, "\(target)")
         }

@@ -60,7 +60,7 @@ package struct ConflictWatch: ~Copyable {
         for isIPv6 in Set(vips.map(\.address.isIPv6)).union(listeners.keys) {
             let listener = listeners.removeValue(forKey: isIPv6) ?? clinux_packet_listener(0, isIPv6 ? 0x86dd : 0x0806)
             guard listener >= 0 else { continue }
-            let watched = vips.map(\.address) + routers.map(\.address) + Self.unused
+            let watched = [vips.map(\.address), routers.map(\.address), Self.unused].joined()
             let addresses = watched.filter { $0.isIPv6 == isIPv6 }
             let program =
                 addresses.flatMap { PacketFilter.match($0.words, at: isIPv6 ? 48 : 14) } + [PacketFilter.refuse]

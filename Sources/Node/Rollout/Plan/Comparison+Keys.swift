@@ -82,9 +82,12 @@ extension Comparison {
 
     /// The warnings to show. Consent doesn't depend on them.
     func newWarnings(in difference: ConfigurationDifference) -> [ConfigurationError] {
-        // A warning stays the same when its key gets another index, or an address another port.
+        // A warning stays the same when its key gets another index, an address another port, or a backend another name.
         func identity(_ warning: ConfigurationError) -> String {
-            (warning.path + warning.text).filter { !$0.isNumber && $0 != ":" }
+            let text = renamedBackends.reduce(warning.text) { text, names in
+                text.replacing("backend \"\(names.key)\"", with: "backend \"\(names.value)\"")
+            }
+            return (warning.path + text).filter { !$0.isNumber && $0 != ":" }
         }
         let ofGuards = GuardFinding.shown(of: new.configuration.guardFindings).map(\.warning)
         var known = Dictionary(old.configuration.warnings.map { (identity($0), 1) }, uniquingKeysWith: +)
