@@ -26,13 +26,14 @@ struct SharedBalancing {
 
     // Layout. Per backend: its turn counters, on cache lines of their own. Then per backend: the end of its servers'
     // last backoff. Then per server: its backoff, likewise that for unpinned requests, its run of closed connections,
-    // and the start of its oldest unanswered request.
+    // that run's last client, and the start of its oldest unanswered request.
     private static var turnWords: Int { 16 }
     private static var backendsAt: Int { turnWords * ProxyLimits.backendsMax }
     private static var backoffsAt: Int { backendsAt + ProxyLimits.backendsMax }
     private static var unpinnedBackoffsAt: Int { backoffsAt + ProxyLimits.serversMax }
     private static var closesAt: Int { unpinnedBackoffsAt + ProxyLimits.serversMax }
-    private static var oldestAt: Int { closesAt + ProxyLimits.serversMax }
+    private static var closedClientsAt: Int { closesAt + ProxyLimits.serversMax }
+    private static var oldestAt: Int { closedClientsAt + ProxyLimits.serversMax }
     fileprivate static var wordCount: Int { oldestAt + ProxyLimits.serversMax }
     /// A backoff's word has its end in milliseconds, above this many bits for the failures in a row. A run's word has
     /// the time of its last failure in microseconds there.
@@ -107,11 +108,14 @@ struct SharedBalancing {
     }
 
     /// Counts a connection that the server has closed without a response, and returns how many it has closed since its
-    /// last response. Requests that were in flight together count as one, because one crash ends them all.
-    func countClose(by server: Int, sentUs: UInt64, nowUs: UInt64) -> Int {
+    /// last response. Requests that were in flight together count as one, because one crash ends them all. So do
+    /// consecutive requests of one client, which may be a scanner.
+    /// - Returns: 0 if this connection doesn't count.
+    func countClose(by server: Int, client: UInt64, sentUs: UInt64, nowUs: UInt64) -> Int {
         let at = Self.closesAt + checked(server: server)
         let seen = words[at].load(ordering: .relaxed)
-        guard sentUs >= seen >> Self.failureBits else { return Int(seen & Self.failuresMax) }
+        let isSameClient = words[Self.closedClientsAt + server].exchange(client, ordering: .relaxed) == client
+        guard seen == 0 || !isSameClient && sentUs >= seen >> Self.failureBits else { return 0 }
         let closes = min((seen & Self.failuresMax) + 1, Self.failuresMax)
         _ = words[at].compareExchange(expected: seen, desired: nowUs << Self.failureBits | closes, ordering: .relaxed)
         return Int(closes)

@@ -49,12 +49,14 @@ extension Worker {
         if backend >= 0 { backends[backend].balancer.failed(server, nowMs: nowMs) }
     }
 
-    /// The request may be the cause, so clients with a session leave only a server that closes on them again and again.
+    /// The request may be the cause, so clients with a session leave only a server that closes on one client after another.
     private mutating func backOff(afterCloseBy server: Int, _ slot: ExchangeSlot) {
         let backend = Int(servers[server].backend)
         if backend >= 0 { balancing.backOffUnpinned(server, backend: backend, nowMs: nowMs) }
         guard isPinned(slot, to: server) else { return }
-        let closes = balancing.countClose(by: server, sentUs: exchanges[slot].chosenUs, nowUs: nowUs)
+        // An IPv6 client may use any address of its /64.
+        let client = exchanges[slot].client.high
+        let closes = balancing.countClose(by: server, client: client, sentUs: exchanges[slot].chosenUs, nowUs: nowUs)
         if closes >= Self.closesMax { backOff(server) }
     }
 

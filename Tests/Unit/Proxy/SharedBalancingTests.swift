@@ -72,12 +72,13 @@ import Testing
         #expect(balancer.next(9, nowMs: 1_250)[owner] == 3)
     }
 
-    @Test func connectionsThatOneCrashClosesCountOnce() {
+    @Test func theClosesOfOneCrashOrOfOneClientCountOnce() {
         let shared = Balancer(.hash).shared
-        #expect([10, 11, 12].map { shared.countClose(by: 0, sentUs: $0, nowUs: 20) } == [1, 1, 1])
-        #expect(shared.countClose(by: 0, sentUs: 21, nowUs: 30) == 2)
+        #expect([10, 11, 12].map { shared.countClose(by: 0, client: $0, sentUs: $0, nowUs: 20) } == [1, 0, 0])
+        #expect(shared.countClose(by: 0, client: 1, sentUs: 21, nowUs: 25) == 2)
+        #expect(shared.countClose(by: 0, client: 1, sentUs: 26, nowUs: 30) == 0)
         shared.forgetCloses(by: 0)
-        #expect(shared.countClose(by: 0, sentUs: 31, nowUs: 40) == 1)
+        #expect(shared.countClose(by: 0, client: 1, sentUs: 31, nowUs: 40) == 1)
     }
 
     @Test(arguments: [(1, 16, 16), (4, 16, 4), (16, 16, 1), (4, nil, 1)] as [(Int, Int?, Int)])

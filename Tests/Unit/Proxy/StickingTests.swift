@@ -177,8 +177,8 @@ private final class Visitor {
         let servers = try (0..<2).map { try Self.closingServer($0) }
         let plane = try Self.plane(Self.routes(servers), workers: workers)
         let user = Visitor(plane, jar: Self.jar("api/s0"))
-        for jar in [nil, Self.jar("api/s0"), nil, Self.jar("api/s0"), Self.jar("api/s0"), Self.jar("api/s0")] {
-            for _ in 0..<(jar == nil ? 8 : 1) {
+        for jar in [nil, Self.jar("api/s0"), nil, Self.jar("api/s0")] {
+            for _ in 0..<8 {
                 #expect(try Visitor(plane, jar: jar).ask("POST /close HTTP/1.1") == "502")
             }
             #expect(try user.ask() == "s0" && user.given == 0)
@@ -188,9 +188,14 @@ private final class Visitor {
     @Test func aServerThatClosesEveryConnectionLosesItsClients() throws {
         let servers = [try Self.closingServer(0, closesAll: true), try Self.closingServer(1)]
         let plane = try Self.plane(Self.routes(servers))
-        let user = Visitor(plane, jar: Self.jar("api/s0"))
-        #expect(try eventually { try user.ask("POST / HTTP/1.1") == "s1" })
-        #expect(servers[0].requests.count >= 3 && user.given == 1)
+        var clients = 0
+        let hasMoved = try eventually {
+            clients += 1
+            let source = SocketAddress(address: "127.0.0.\(1 + clients % 3)", port: 0)
+            let user = Visitor(plane, jar: Self.jar("api/s0"))
+            return try user.ask("POST / HTTP/1.1", on: Wire(port: plane.port, from: source)) == "s1" && user.given == 1
+        }
+        #expect(hasMoved && servers[0].requests.count >= 3)
     }
 
     /// Two servers that take one request each. They hold a request for `/hold` until its client leaves, and `s1` closes

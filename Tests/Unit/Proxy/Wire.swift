@@ -47,9 +47,12 @@ final class Wire: @unchecked Sendable {
 
     /// Connects to a local port.
     /// - Parameter receiveBytes: SO_RCVBUF, for clients that are slow to read.
-    convenience init(port: UInt16, overIPv6: Bool = false, receiveBytes: Int32? = nil) throws {
+    convenience init(
+        port: UInt16, overIPv6: Bool = false, from source: SocketAddress? = nil, receiveBytes: Int32? = nil
+    ) throws {
         let descriptor = socket(overIPv6 ? AF_INET6 : AF_INET, Int32(SOCK_STREAM.rawValue), 0)
         if var receiveBytes { setsockopt(descriptor, SOL_SOCKET, SO_RCVBUF, &receiveBytes, 4) }
+        if let source { try System.bind(descriptor, source) }
         let address =
             overIPv6
             ? SocketAddress(high: 0, low: 1, port: port, isIPv6: true)
