@@ -101,6 +101,9 @@ def test_a_lost_disk_and_a_lost_machine_bring_back_nothing(cluster, request, oth
         node.process.wait_for(SYNCED)
         assert_repaired(cluster)
         past.assert_gone(node)
+        wait("the earlier revisions", lambda node=node: len(list((node.folder / "data/history").glob("*.json5"))) >= 8)
+    lose(n1)
+    n2.triad("show", "3").expect("31s")
 
 
 @pytest.mark.parametrize("addresses", ["same", pytest.param("other", marks=pytest.mark.slow)])

@@ -67,6 +67,8 @@ package struct RevisionFollower: Sendable {
     private var record: NodeRecord
     /// The last revision and the configuration in use when they were last compared.
     private var compared: (revision: Int, running: String)?
+    /// This node has the content of all revisions up to this one.
+    private var fetchedUpTo = 0
     /// When the file is next reloaded, and the current backoff; nil: no retry is needed.
     private var retry: (at: Instant, pause: Duration)?
 
@@ -85,12 +87,13 @@ package struct RevisionFollower: Sendable {
                 guard let keepsText = try keepsText(despite: last, log, node, input) else {
                     return .ask(node.living.map(\.id))
                 }
-                guard try apply(last, keepsText: keepsText, log, node) else { return try skip(last, node) }
+                guard try apply(last, keepsText: keepsText, log, node) else { return try skip(last, log, node) }
             } else if input.expiredRevision == last.number, mustUndo(last, node) {
                 try undoAlone(last, log, node)
             } else if record.unfinished != nil {
                 try finishWriting(node, lastEdit: record.edited)
             } else {
+                if node.hasQuorum { fetchMissed(log, node) }
                 if record.taken == last.number { updateDrift(from: last, node) }
                 return try retryReload(last, node, refusal: input.reloadProblem, now: now)
             }
@@ -116,6 +119,20 @@ package struct RevisionFollower: Sendable {
         guard isLogCurrent else { return }
         let hashes = log.revisions.flatMap { [$0.text, $0.files, $0.ownFiles] }.compactMap(\.self)
         node.file.history.forget(allBut: Set(hashes + record.hashes))
+    }
+
+    /// Stores the content of the revisions that this node has skipped. Otherwise it would be lost once every node has been
+    /// rebuilt. The latest come first, and the first failure ends the attempt, so that a slow peer delays little.
+    private mutating func fetchMissed(_ log: RevisionLog, _ node: NodeSnapshot) {
+        guard let lastMissed = node.lastMissed, lastMissed > fetchedUpTo else { return }
+        var node = node
+        node.peers = node.living
+        for revision in log.revisions.reversed() where revision.number <= lastMissed {
+            guard (try? node.content(revision.text, .text, from: revision.node)) != nil,
+                (try? node.carried(by: revision)) != nil
+            else { return }
+        }
+        fetchedUpTo = lastMissed
     }
 
     /// Tells the status whether this node has loaded a file that differs from the revision in more than comments.
@@ -201,11 +218,12 @@ package struct RevisionFollower: Sendable {
     }
 
     /// Takes a revision without changing any file.
-    private mutating func skip(_ revision: Revision, _ node: NodeSnapshot) throws -> Next {
+    private mutating func skip(_ revision: Revision, _ log: RevisionLog, _ node: NodeSnapshot) throws -> Next {
         var next = record
         next.taken = revision.number
         try node.file.history.write(next)
         record = next
+        fetchMissed(log, node)
         updateDrift(from: revision, node)
         report(nil)
         return .rest
