@@ -88,7 +88,7 @@ def test_a_terminal_is_asked_before_an_outdated_file_removes_nodes(cluster):
     with open(keyboard, "r+b", 0) as user, open(terminal) as device, node.entered():
         user.write(b"n\n")
         assert subprocess.run(command, stdin=device, stderr=device, timeout=TIMEOUT).returncode == 1
-        assert b"Apply this change?" in user.read(4096)
+        assert b"Change the nodes of the cluster?" in user.read(4096)
 
 
 def test_the_printed_file_runs_and_is_never_replaced(cluster, host):
