@@ -45,7 +45,7 @@ extension NodeView {
         node.failedRequests = failedRequests.journal
         node.nodesWithoutSelections = support(for: WireVersion.selections).lacking.map(name)
         node.nodesWithoutOverrides = support(for: WireVersion.overrides).lacking.map(name)
-        node.agreed = servers.forced?.table ?? table
+        node.agreed = servedTable
         node.addedCertificates = certificates.addedNames
         node.holdsBackCertificates = reload.holdsBackCertificates
         return node

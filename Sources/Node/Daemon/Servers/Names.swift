@@ -79,7 +79,7 @@ final class Names: Component {
     }
 
     private func proposeAddresses(_ view: NodeView) {
-        let table = view.servers.forced?.table ?? view.table
+        let table = view.servedTable
         let changed = view.configuration.relocations(by: answers, table)
         let rotated = turns.relocations(
             of: view.configuration, by: answers, table, nowMs: view.now.nanoseconds / 1_000_000

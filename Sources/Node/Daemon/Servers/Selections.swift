@@ -54,8 +54,7 @@ final class Selections: Component {
                 if !old.isEmpty { situation.facts.append(SelectionFact(backend: backend.name, .oldNodes(old))) }
                 continue
             }
-            let table = view.servers.forced?.table ?? view.table
-            let health = table[ServerID(backend: backend.name, server: selected.name)]?.health
+            let health = view.servedTable[ServerID(backend: backend.name, server: selected.name)]?.health
             let hasLease = view.core.sessionLeaseEnd.map { view.now < $0 } ?? false
             let isServed = selected.isOpen && health == .up && (hasLease || !view.core.servesAlone)
             guard view.core.lacksDisks || view.core.isForced, !isServed else { continue }

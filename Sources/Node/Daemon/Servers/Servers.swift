@@ -341,10 +341,11 @@ final class Servers: Component {
 }
 
 extension NodeView {
+    /// `table`, or what replaces it while this node owns the VIP without a quorum.
+    var servedTable: BackendTable { servers.forced?.table ?? table }
+
     func serverInputs(checks: Prober.Views) -> ServerInputs {
-        ServerInputs(
-            table: servers.forced?.table ?? table, names: names, checks: checks,
-            revision: servers.revision)
+        ServerInputs(table: servedTable, names: names, checks: checks, revision: servers.revision)
     }
 }
 
