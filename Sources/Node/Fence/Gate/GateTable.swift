@@ -380,8 +380,7 @@ package struct GateTable: Sendable {
     private var refusalRules: [String] {
         ports.map { group in
             let ip = group.host.isIPv6 ? "ip6" : "ip"
-            let isEveryVIP = group.host.high == 0 && group.host.low == 0
-            let source = isEveryVIP ? "meta protocol \(ip)" : "\(ip) saddr \(group.host.host)"
+            let source = group.host.isAny ? "meta protocol \(ip)" : "\(ip) saddr \(group.host.host)"
             let numbers = group.ports.map { String($0) }.joined(separator: ", ")
             return "\(source) tcp flags & (rst | ack) == rst | ack tcp sequence 0 tcp sport { \(numbers) } drop"
         }
