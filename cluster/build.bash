@@ -17,9 +17,9 @@ build_whole_modules() {
         -Xswiftc -no-emit-module-separately-wmo 2>&1 | sed --unbuffered '/^remark: Incremental compilation/d' >&2
 }
 
-# build_unoptimized PACKAGE: builds PACKAGE/.build/debug/triad. -Onone overrides the optimization of Gossip, which only the
-# simulations need.
-build_unoptimized() { build_whole_modules --package-path "$1" --product triad --disable-index-store -Xswiftc -Onone; }
+# The build in .build/tests, which the demo and the tests share: with any other flag, each would compile all modules again.
+# A directory of its own lets it run beside the release build. SwiftPM finds the tests through the index of our modules.
+build_debug() { build_whole_modules "$@" --scratch-path .build/tests -Xswiftc -index-ignore-system-modules; }
 
 # with_progress BUILD...: runs one of these functions, and prints the elapsed time and the latest step every 15 seconds. SwiftPM itself
 # is silent while it compiles a module, which can take minutes. Needs `set -o pipefail`.
