@@ -5,6 +5,8 @@
 . cluster/build.bash
 
 # The built tests. Several `swift test` at once would compete for the build database.
-swift_tests=(env NO_COLOR=1 .build/tests/debug/triadPackageTests.xctest --testing-library swift-testing)
+# The tests create thousands of data planes. The thresholds make calloc map their large, sparse tables instead of clearing them.
+swift_tests=(env NO_COLOR=1 MALLOC_MMAP_THRESHOLD_=262144 MALLOC_TRIM_THRESHOLD_=8388608
+    .build/tests/debug/triadPackageTests.xctest --testing-library swift-testing)
 
 build_swift_tests() { build_debug --build-tests; }
