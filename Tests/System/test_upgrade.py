@@ -95,7 +95,7 @@ def test_a_manual_upgrade_from(cluster, ownership, previous, release):
     for node in cluster.add_nodes():
         node.install(previous)
     cluster.start()
-    assert [node.status()["version"] for node in cluster.nodes] == [release] * 3
+    assert [node.status()["version"] for node in cluster.nodes] == [version(previous)] * 3
     cluster.owner().triad("weight", "api/api_1", "7").expect()
     agree_on_server(cluster.nodes, "api_1", weight=7)
 
