@@ -1,5 +1,5 @@
 """Ordinary life of a healthy cluster moves no VIP for fitness, blames no node, and reports no outage while clients are served.
-It sends no alert, except about the backend after its servers were killed. With `withoutQuorum: "serve"`, no node serves alone.
+Only a failover or killed servers cause an alert. With `withoutQuorum: "serve"`, no node serves alone.
 
 --seed chooses the network, the routes, the checks and the events. The configuration is the one that `triad init` writes.
 """
@@ -43,6 +43,8 @@ class Life:
         self.alerts = cluster.folder / "alerts.log"
         self.alerts.touch()
         self.has_killed_servers = False
+        # Parts of the problems that the events have caused for a few seconds.
+        self.brief_problems = set()
         self.unserved_at = -OUTAGE_SECONDS
         self.is_over = threading.Event()
         self.threads = []
@@ -185,6 +187,8 @@ class Life:
     def lose_packets(self, seconds):
         """A server or the router loses packets of all nodes, which makes them measure closely."""
         host = self.chance.choice([self.router, *self.hosts])
+        if host in self.hosts:
+            self.brief_problems.add("backend web")
         host.run("nft", "add rule ip life blip numgen random mod 10 < 4 drop").expect()
         self.watch(seconds / 4)
         host.run("nft", "flush chain ip life blip").expect()
@@ -206,6 +210,7 @@ class Life:
         """The owner half of the time."""
         node = self.chance.choice([self.cluster.owner(), self.chance.choice(self.cluster.standbys())])
         self.story.append(str(node))
+        self.brief_problems.add(f"node {node} is unreachable")
         return node
 
     def wait_for_all_nodes(self):
@@ -241,17 +246,22 @@ class Life:
             self.inspect(self.cluster.nodes[int(time.monotonic() * 2) % 3].status())
             time.sleep(min(left, 0.5))
 
+    def is_justified(self, message):
+        """A message also lists the problems that are too young to cause one."""
+        lacks_router = "won't serve alone" in message and not self.can_serve_alone
+        if lacks_router or (self.has_killed_servers and "backend web" in message):
+            return True
+        has_other_cause = re.search(r"^(failover|resolved): ", message, re.MULTILINE)
+        problems = re.findall(r"^(?:warning|outage): .*", message, re.MULTILINE)
+        return all(has_other_cause and any(text in problem for text in self.brief_problems) for problem in problems)
+
     def inspect(self, status):
         story = "\n".join(self.story)
         assert not status.get("forced"), story
         assert not [problem for problem in status.get("problems", []) if BLAME.search(problem)], story
         assert not {node["id"]: node["unfit"] for node in status.get("nodes", []) if node["unfit"]}, story
-        # A message also lists the problems that are too young to cause one.
         for message in self.alerts.read_text().split("Sent by")[:-1]:
-            if not re.search(r"^(warning|outage): ", message, re.MULTILINE):
-                continue
-            lacks_router = "won't serve alone" in message and not self.can_serve_alone
-            assert lacks_router or (self.has_killed_servers and "backend web" in message), f"{message}{story}"
+            assert self.is_justified(message), f"{message}{story}"
         is_explained = time.monotonic() - self.unserved_at < OUTAGE_SECONDS
         if (outages := status.get("outages")) and not is_explained:
             # A request that is under way may still fail. The wait also lengthens the current event.
