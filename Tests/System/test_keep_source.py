@@ -37,6 +37,44 @@ def test_servers_see_the_client_through_moves_of_the_vip(cluster, net):
     assert not cluster.owner().reports("don't return")
 
 
+def test_a_flow_does_not_prolong_the_drain_of_a_former_owner(cluster, net):
+    net.route_back("a", "b")
+    net.start()
+    flow, former = net.connect(), cluster.owner()
+    seen = ask(flow)
+    net.wait_until_fit()
+    net.move_vip("handover")
+    wait("the end of the drain", lambda: VIP not in former.run("ip", "address").out)
+    assert ask(flow) == seen
+
+
+def test_a_failed_leadership_check_spares_flows_and_proxied_connections(cluster, net):
+    net.route_back("a", "b")
+    server = net.hosts["a"]
+    server.spawn("api", cluster.binary, "api", "--id", "1", "--address", server.address, "--port", "8080")
+    check = {"name": "own", "command": ["/bin/sh", "-c", "! ip address | grep -q 192.0.2.1"], "interval": "3s", "timeout": "3s"}
+    cluster.config["leadership"]["checks"] = [check | {"fall": 1, "rise": 1}]
+    cluster.config["frontends"].append({"name": "http", "port": 80, "backend": "api"})
+    cluster.config["backends"].append(net.backend(name="api", servers=[f"{server.address}:8080"]))
+    net.start(timeouts={"drain": "5m"})
+    wait("the site", cluster.serves)
+    flow, former = net.connect(), cluster.owner()
+    seen = ask(flow)
+    net.wait_until_fit()
+    with former.entered():
+        service = socket.create_server(("", 7100))
+    with service, cluster.client.entered():
+        net.sockets += [socket.create_connection((VIP, 7100)), service.accept()[0]]
+    with cluster.connection_survives():
+        former.ip("address add 192.0.2.1/32 dev lo")
+        former.process.wait_for("it reset its services' connections")
+        assert "it reset its services' connections: 1\n" in former.process.output
+    former.ip("address delete 192.0.2.1/32 dev lo")
+    net.wait_until_fit()
+    cluster.handover(former)
+    assert ask(flow) == seen
+
+
 def test_a_container_behind_a_published_port_sees_the_client(cluster, net):
     host = net.hosts["a"]
     container = cluster.host("container", "")

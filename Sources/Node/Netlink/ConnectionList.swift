@@ -31,25 +31,26 @@ extension SocketAddress {
 
 package enum ConnectionList {
     /// At most about `limit` connections; fewer than there are, or none, when the kernel doesn't answer.
-    package static func find(local: [SocketAddress], limit: Int) -> [Flow] {
-        records(local: local, limit: limit)?.map(Flow.init) ?? []
+    package static func find(in scope: ConnectionScope, limit: Int) -> [Flow] {
+        records(in: scope, limit: limit)?.map(Flow.init) ?? []
     }
 
     /// At most `limit` connections; nil when the kernel doesn't answer.
     /// - Parameter hasSocket: omit the connections that NAT passes on (`TranslatedConnections`).
     package static func records(
-        local: [SocketAddress], states: UInt32 = ConnectionList.openStates, hasSocket: Bool = false, limit: Int
+        in scope: ConnectionScope, states: UInt32 = ConnectionList.openStates, hasSocket: Bool = false, limit: Int
     ) -> [FlowRecord]? {
-        guard let own = dump(matching: local.map { condition(7, $0) }, states: states, limit: limit) else { return nil }
+        let conditions = scope.vips.map { condition(7, $0) }
+        guard let own = dump(matching: conditions, states: states, limit: limit) else { return nil }
         if hasSocket || own.count >= limit { return own }
-        return Array([own, TranslatedConnections.records(at: local, limit: limit &- own.count)].joined())
+        return Array([own, TranslatedConnections.records(in: scope, limit: limit &- own.count)].joined())
     }
 
-    /// Whether a connection to one of these local addresses comes from a machine other than this one and `host`. True
+    /// Whether a connection in the scope comes from a machine other than this one and `host`. True
     /// if that is unknown.
-    package static func hasOutsideClient(at local: [SocketAddress], except host: SocketAddress?) -> Bool {
+    package static func hasOutsideClient(in scope: ConnectionScope, except host: SocketAddress?) -> Bool {
         let limit = 1024
-        guard let found = records(local: local, limit: limit), found.count < limit else { return true }
+        guard let found = records(in: scope, limit: limit), found.count < limit else { return true }
         let flows = found.map(Flow.init).filter {
             !$0.remote.hasSameHost(as: $0.local) && host?.hasSameHost(as: $0.remote) != true
         }

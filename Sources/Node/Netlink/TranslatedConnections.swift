@@ -7,14 +7,31 @@ import Gossip
 import NodeSupport
 package import ProxySystem
 
+/// Selects the connections that stay on this machine when the VIPs move.
+package struct ConnectionScope: Sendable {
+    package let vips: [SocketAddress]
+    /// The VIPs with the ports of kernel frontends, whose flows move with the VIPs. With `keepSource`, only the port tells
+    /// such a flow from another program's.
+    let kernelFrontends: Set<SocketAddress>
+
+    package init(vips: [SocketAddress], kernelFrontends: Set<SocketAddress> = []) {
+        self.vips = vips
+        self.kernelFrontends = kernelFrontends
+    }
+
+    fileprivate func covers(_ destination: SocketAddress) -> Bool {
+        vips.contains(destination.at(0)) && !kernelFrontends.contains(destination)
+    }
+}
+
 package enum TranslatedConnections {
     /// False on a machine that tracks no connections. A listing would load the kernel module.
     package static var mayExist: Bool { (KernelSettings.conntrack("count") ?? 0) > 0 }
 
     /// Omits connections whose source is translated too, so that the kernel skips those of Triad's own frontends.
-    static func records(at vips: [SocketAddress], limit: Int) -> [FlowRecord] {
+    static func records(in scope: ConnectionScope, limit: Int) -> [FlowRecord] {
         var records: [FlowRecord] = []
-        forEach(at: vips, mask: ConntrackEntry.translatedBit | ConntrackEntry.sourceTranslatedBit) { flow, _ in
+        forEach(in: scope, mask: ConntrackEntry.translatedBit | ConntrackEntry.sourceTranslatedBit) { flow, _ in
             guard flow.source == flow.client, records.count < limit else { return }
             records.append(FlowRecord(client: flow.client, vip: flow.path.vip, isIPv6: flow.path.isIPv6))
         }
@@ -24,7 +41,8 @@ package enum TranslatedConnections {
     /// The replies to programs on this machine that connected while it owned the VIP, and so have it as their source.
     package static func replies(to vip: SocketAddress) -> [Flow] {
         var records: [FlowRecord] = []
-        forEach(at: [vip], mask: ConntrackEntry.translatedBit | ConntrackEntry.sourceTranslatedBit) { flow, _ in
+        let scope = ConnectionScope(vips: [vip])
+        forEach(in: scope, mask: ConntrackEntry.translatedBit | ConntrackEntry.sourceTranslatedBit) { flow, _ in
             guard flow.source == flow.client, SocketAddress(flow.client, isIPv6: vip.isIPv6).hasSameHost(as: vip) else {
                 return
             }
@@ -34,12 +52,12 @@ package enum TranslatedConnections {
     }
 
     /// Deletes their entries, and returns how many there were. A connection continues if its packets are translated again.
-    package static func delete(at vips: [SocketAddress]) -> Int {
+    package static func delete(in scope: ConnectionScope) -> Int {
         var found: [[UInt8]] = []
-        forEach(at: vips, mask: ConntrackEntry.translatedBit) { flow, body in
+        forEach(in: scope, mask: ConntrackEntry.translatedBit) { flow, body in
             let source = SocketAddress(flow.source, isIPv6: flow.path.isIPv6)
             // Triad's own flows have a VIP as their translated source.
-            if flow.source == flow.client || !vips.contains(source.at(0)) { found.append(Array(body)) }
+            if flow.source == flow.client || !scope.vips.contains(source.at(0)) { found.append(Array(body)) }
         }
         guard !found.isEmpty, let socket = try? Netlink.socket(Netlink.netfilter) else { return found.count }
         defer { System.close(socket) }
@@ -53,9 +71,9 @@ package enum TranslatedConnections {
 
     /// - Parameter mask: of these status bits, an entry may have only `translatedBit`. Linux 5.14 ignores it.
     private static func forEach(
-        at vips: [SocketAddress], mask: UInt32, _ visit: (KernelFlow, _ body: ArraySlice<UInt8>) -> Void
+        in scope: ConnectionScope, mask: UInt32, _ visit: (KernelFlow, _ body: ArraySlice<UInt8>) -> Void
     ) {
-        guard !vips.isEmpty, mayExist, let socket = try? Netlink.socket(Netlink.netfilter) else { return }
+        guard !scope.vips.isEmpty, mayExist, let socket = try? Netlink.socket(Netlink.netfilter) else { return }
         defer { System.close(socket) }
         var request = NetlinkWriter(reserving: 64)
         // CTA_STATUS and CTA_STATUS_MASK.
@@ -68,7 +86,7 @@ package enum TranslatedConnections {
             for message in NetlinkMessage.all(in: bytes) {
                 guard let entry = ConntrackEntry(message), entry.isTranslated, !entry.flow.path.isUDP,
                     entry.stage == .open || entry.stage == .opening,
-                    vips.contains(SocketAddress(entry.flow.path.vip, isIPv6: entry.flow.path.isIPv6).at(0))
+                    scope.covers(SocketAddress(entry.flow.path.vip, isIPv6: entry.flow.path.isIPv6))
                 else { continue }
                 visit(entry.flow, message.body)
             }

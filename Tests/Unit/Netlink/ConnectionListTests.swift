@@ -27,19 +27,19 @@ import Testing
     @Test(arguments: ["127.0.0.1", "::1"]) func findsWhatIsUnderWay(_ host: String) throws {
         try connect(host, count: 3) { address, clients in
             let local = try #require(SocketAddress(address: host, port: 0))
-            let flows = ConnectionList.find(local: [local], limit: 100_000)
+            let flows = ConnectionList.find(in: ConnectionScope(vips: [local]), limit: 100_000)
             for client in clients {
                 let port = System.localPort(client)
                 // As the server has it: from the client to the listener. A listener itself is no connection.
                 #expect(flows.contains { $0.local == address && $0.remote.port == port })
             }
             #expect(flows.allSatisfy { $0.local.hasSameHost(as: local) && $0.remote.port != 0 })
-            #expect(ConnectionList.find(local: [local], limit: 2).count == 2)
+            #expect(ConnectionList.find(in: ConnectionScope(vips: [local]), limit: 2).count == 2)
         }
     }
 
     @Test func anAddressThatNobodyUsesHasNone() throws {
         let nobody = ["192.0.2.1", "2001:db8::1"].compactMap { SocketAddress(address: $0, port: 0) }
-        #expect(ConnectionList.find(local: nobody, limit: 100) == [])
+        #expect(ConnectionList.find(in: ConnectionScope(vips: nobody), limit: 100) == [])
     }
 }

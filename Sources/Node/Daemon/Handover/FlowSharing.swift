@@ -157,7 +157,7 @@ final class FlowSharing: Component {
         scanned = (view.now, accepted, open)
         hasYielded = false
         flows.beginScan()
-        scanning.start { [table, vips = view.vips.hosts] in table.flows(at: vips) }
+        scanning.start { [table, scope = view.connectionScope] in table.flows(in: scope) }
     }
 
     /// - Returns: whether a peer still lacks changes.

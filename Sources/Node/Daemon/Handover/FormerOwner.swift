@@ -142,7 +142,8 @@ final class FormerOwner: Component {
             return
         }
         servicesResetAt = view.now
-        let (vips, proxied) = (view.vips.hosts, Set(view.configuration.probeTargets.map(\.address)))
-        if !services.start({ [table] in table.resetServices(at: vips, except: proxied) }) { announce(.abortDrain) }
+        let scope = view.connectionScope
+        let proxied = Set(view.configuration.probeTargets.map(\.address))
+        if !services.start({ [table] in table.resetServices(in: scope, except: proxied) }) { announce(.abortDrain) }
     }
 }

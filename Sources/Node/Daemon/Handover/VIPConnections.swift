@@ -2,6 +2,7 @@
 // of this node's own address, and lacks other programs' clients.
 
 import Gossip
+import NodeNetlink
 import NodeSupport
 
 struct VIPConnections {
@@ -26,9 +27,17 @@ struct VIPConnections {
         if task.isPending || age < (dataPlane.connections == 0 ? .milliseconds(500) : .seconds(2)) { return false }
         startedAt = view.now
         let owner = view.owner.flatMap { view.configuration.nodes[$0.index].gossipAddress }
-        task.start { [table, vips = view.vips.hosts] in
-            countingLocal ? table.isEmpty(at: vips) : !table.hasOutsideClient(at: vips, owner: owner)
+        task.start { [table, scope = view.connectionScope] in
+            countingLocal ? table.isEmpty(in: scope) : !table.hasOutsideClient(in: scope, owner: owner)
         }
         return false
+    }
+}
+
+extension NodeView {
+    var connectionScope: ConnectionScope {
+        let frontends = configuration.frontends.filter { $0.isForwardedByKernel && !$0.isUDP }
+        let addresses = frontends.flatMap { frontend in frontend.hosts(among: vips.hosts).map { $0.at(frontend.port) } }
+        return ConnectionScope(vips: vips.hosts, kernelFrontends: Set(addresses))
     }
 }

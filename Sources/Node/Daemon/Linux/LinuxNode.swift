@@ -141,20 +141,20 @@ private struct LocalInstallation: Installation {
 }
 
 private struct KernelConnections: ConnectionTable {
-    func flows(at vips: [SocketAddress]) -> [FlowRecord]? {
-        ConnectionList.records(local: vips, states: ConnectionList.connectedStates, limit: Limits.flowsMax)
+    func flows(in scope: ConnectionScope) -> [FlowRecord]? {
+        ConnectionList.records(in: scope, states: ConnectionList.connectedStates, limit: Limits.flowsMax)
     }
 
-    func isEmpty(at vips: [SocketAddress]) -> Bool { ConnectionList.find(local: vips, limit: 1).isEmpty }
+    func isEmpty(in scope: ConnectionScope) -> Bool { ConnectionList.find(in: scope, limit: 1).isEmpty }
 
-    func hasOutsideClient(at vips: [SocketAddress], owner: SocketAddress?) -> Bool {
-        ConnectionList.hasOutsideClient(at: vips, except: owner)
+    func hasOutsideClient(in scope: ConnectionScope, owner: SocketAddress?) -> Bool {
+        ConnectionList.hasOutsideClient(in: scope, except: owner)
     }
 
     func unacknowledged(at vips: [SocketAddress]) -> [Recipient] { UnackedBytes.find(vips) }
 
-    func resetServices(at vips: [SocketAddress], except proxied: Set<SocketAddress>) -> ServiceConnections.Outcome {
-        ServiceConnections.reset(at: vips, except: proxied)
+    func resetServices(in scope: ConnectionScope, except proxied: Set<SocketAddress>) -> ServiceConnections.Outcome {
+        ServiceConnections.reset(in: scope, except: proxied)
     }
 
     func tickle(_ flows: [Flow], from vips: [SocketAddress]) -> String? { Tickler.tickle(flows, from: vips) }

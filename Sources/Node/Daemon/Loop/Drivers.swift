@@ -229,13 +229,13 @@ protocol Machine: AnyObject {
 
 /// The kernel's connections at the VIPs. These calls block, so they run in background tasks.
 protocol ConnectionTable: Sendable {
-    func flows(at vips: [SocketAddress]) -> [FlowRecord]?
+    func flows(in scope: ConnectionScope) -> [FlowRecord]?
     /// Connections count until the client has acknowledged their end.
-    func isEmpty(at vips: [SocketAddress]) -> Bool
+    func isEmpty(in scope: ConnectionScope) -> Bool
     /// Ignores this machine's own programs, and the owner's, whose packets no longer leave that machine.
-    func hasOutsideClient(at vips: [SocketAddress], owner: SocketAddress?) -> Bool
+    func hasOutsideClient(in scope: ConnectionScope, owner: SocketAddress?) -> Bool
     func unacknowledged(at vips: [SocketAddress]) -> [Recipient]
-    func resetServices(at vips: [SocketAddress], except proxied: Set<SocketAddress>) -> ServiceConnections.Outcome
+    func resetServices(in scope: ConnectionScope, except proxied: Set<SocketAddress>) -> ServiceConnections.Outcome
     /// - Returns: the error, if any.
     func tickle(_ flows: [Flow], from vips: [SocketAddress]) -> String?
     /// For each port that the firewall blocks, the cause and the remedy; nil if its rules can't be read.

@@ -150,8 +150,8 @@ package final class OutboundRouting: Sendable {
         let inside = addresses.filter { $0.isLasting && !siblings.contains($0) }.map {
             Network($0.address, prefix: $0.prefix)
         }
-        let connections =
-            ConnectionList.records(local: [vip.address], hasSocket: true, limit: GateTable.flowsMax)?.sorted() ?? []
+        let scope = ConnectionScope(vips: [vip.address])
+        let connections = ConnectionList.records(in: scope, hasSocket: true, limit: GateTable.flowsMax)?.sorted() ?? []
         let flows = connections.map(Flow.init) + TranslatedConnections.replies(to: vip.address)
         let old = flows.lazy.filter { flow in
             inside.contains { $0.contains(flow.remote) } || own.contains { $0.address.hasSameHost(as: flow.remote) }

@@ -4,7 +4,7 @@
 // The kernel walks its whole connection table to find them, so the call blocks.
 
 import Glibc
-import NodeNetlink
+package import NodeNetlink
 import NodeSupport
 package import ProxySystem
 
@@ -17,14 +17,14 @@ package enum ServiceConnections {
     }
 
     /// - Parameter proxied: the VIPs with the ports of Triad's own frontends.
-    package static func reset(at vips: [SocketAddress], except proxied: Set<SocketAddress>) -> Outcome {
-        let translated = TranslatedConnections.delete(at: vips)
+    package static func reset(in scope: ConnectionScope, except proxied: Set<SocketAddress>) -> Outcome {
+        let translated = TranslatedConnections.delete(in: scope)
         var outcome = Outcome(closed: translated, mayHaveSurvivors: translated > 0)
         guard let socket = try? Netlink.socket(Netlink.socketDiagnosis) else {
             return Outcome(closed: translated, mayHaveSurvivors: true)
         }
         defer { System.close(socket) }
-        for vip in vips {
+        for vip in scope.vips {
             for end in LocalClients.find(vip, limit: .max)
             where end.flow.local.hasSameHost(as: vip) && !proxied.contains(end.flow.local) {
                 switch LocalClients.destroy(end, on: socket) {

@@ -29,13 +29,14 @@ struct FlowListing {
     /// - Returns: the number of parts, or nil if `finish` will return it.
     mutating func start(_ vips: [SocketAddress], lastingOnly: Bool, hasServed: Bool) -> Int? {
         let previous = lastingOnly ? lists.all : nil
+        let scope = ConnectionScope(vips: vips)
         task.discard()
         let list: @Sendable () -> Lists = {
-            let all = ConnectionList.records(local: vips, limit: GateTable.flowsMax) ?? previous ?? []
+            let all = ConnectionList.records(in: scope, limit: GateTable.flowsMax) ?? previous ?? []
             return Lists(all: all, wanted: previous.map { Array(Set($0).intersection(all)) } ?? all)
         }
         if !lastingOnly, !(hasServed && TranslatedConnections.mayExist),
-            let all = ConnectionList.records(local: vips, hasSocket: true, limit: Self.shortMax),
+            let all = ConnectionList.records(in: scope, hasSocket: true, limit: Self.shortMax),
             all.count < Self.shortMax
         {
             return use(Lists(all: all, wanted: all))

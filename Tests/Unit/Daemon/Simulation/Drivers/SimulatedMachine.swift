@@ -174,11 +174,11 @@ final class SimulatedConnections: ConnectionTable, @unchecked Sendable {
         return nil
     }
 
-    func flows(at vips: [SocketAddress]) -> [FlowRecord]? { vips.isEmpty ? [] : records }
-    func isEmpty(at vips: [SocketAddress]) -> Bool { dataPlane.connections == 0 && records.isEmpty }
-    func hasOutsideClient(at vips: [SocketAddress], owner: SocketAddress?) -> Bool { !isEmpty(at: vips) }
+    func flows(in scope: ConnectionScope) -> [FlowRecord]? { scope.vips.isEmpty ? [] : records }
+    func isEmpty(in scope: ConnectionScope) -> Bool { dataPlane.connections == 0 && records.isEmpty }
+    func hasOutsideClient(in scope: ConnectionScope, owner: SocketAddress?) -> Bool { !isEmpty(in: scope) }
     func unacknowledged(at vips: [SocketAddress]) -> [Recipient] { recipients }
-    func resetServices(at vips: [SocketAddress], except proxied: Set<SocketAddress>) -> ServiceConnections.Outcome {
+    func resetServices(in scope: ConnectionScope, except proxied: Set<SocketAddress>) -> ServiceConnections.Outcome {
         resetOutcome
     }
     func firewallCauses(_ ports: [SocketAddress: LocalFirewall.NeededPort]) -> [SocketAddress: String]? { firewall }
