@@ -170,6 +170,8 @@ def test_mail(spool, cluster):
     files = certificate(cluster, "mail")
     start_postfix(cluster, spool, master)
     dovecot = start_dovecot(cluster, spool, listener)
+    # The owner doesn't use a server that has failed its own last check, even if the agreed health is up.
+    wait("both servers", lambda: all(f":{port} " in cluster.servers.run("ss", "-Hltn").out for port in (10025, 10143)))
     start(cluster, "Mail", files)
     cluster.wait_until_healthy()
     with cluster.client.entered(), smtplib.SMTP(VIP, local_hostname="client.example") as smtp:
