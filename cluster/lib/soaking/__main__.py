@@ -38,6 +38,8 @@ SPANS = 3
 LEVEL_SECONDS = 300
 # The first reloads warm up. Each later one may add this much, because the timeline keeps its event until the journal is full.
 WARM_RELOADS, COUNTED_RELOADS, RELOAD_BYTES_MAX = 400, 600, 8 << 10
+# The heap grows in steps of up to this size, whose timing depends on how the threads interleave.
+HEAP_STEP_BYTES = 4 << 20
 
 
 class Servers:
@@ -171,8 +173,9 @@ async def reload_growth(watched: node.Node) -> list[str]:
     before = await changes.memory_after_reloads(watched, WARM_RELOADS)
     after = await changes.memory_after_reloads(watched, COUNTED_RELOADS)
     print(f"memory: {before:,} before {COUNTED_RELOADS} reloads, {after:,} after them")
-    each = (after - before) // COUNTED_RELOADS
-    return [f"memory grew by {each:,} bytes with each reload"] if each > RELOAD_BYTES_MAX else []
+    if after - before <= COUNTED_RELOADS * RELOAD_BYTES_MAX + HEAP_STEP_BYTES:
+        return []
+    return [f"memory grew by {(after - before) // COUNTED_RELOADS:,} bytes with each reload"]
 
 
 def judge(tally):
