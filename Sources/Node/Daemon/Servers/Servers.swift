@@ -44,7 +44,8 @@ final class Servers: Component {
 
     /// The pause between two tables grows with the site, and a small one has none.
     private static let serversPerMillisecond = 40
-    private static let pauseMax = Duration.milliseconds(100)
+    /// The longest pause with selected servers, whose session lease is renewed only when the table is current.
+    private static let leasedPauseMax = Duration.milliseconds(100)
 
     private let dataPlane: any DataPlaneDriver
     private let scout: any ScoutDriver
@@ -190,7 +191,7 @@ final class Servers: Component {
         state.isPublished = true
         // Publishing may visit every server, so a large site collects the changes that follow for a moment.
         let pause = Duration.milliseconds(site.ids.count / Self.serversPerMillisecond)
-        publishAt = view.now.advanced(by: min(pause, Self.pauseMax))
+        publishAt = view.now.advanced(by: view.table.selections.isEmpty ? pause : min(pause, Self.leasedPauseMax))
         announce(.serversPublished(isRebuilt: isRebuilt))
     }
 
