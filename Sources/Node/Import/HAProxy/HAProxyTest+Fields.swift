@@ -112,7 +112,7 @@ extension HAProxyTest {
         }
         // haproxy also splits the query at `;`. Among rules, only guards and exceptions allow for that.
         let isRelied = context.selectsBackend ? !context.bounds.isEmpty : context.bounds == [.above] && !context.isGuard
-        if isRelied, test.difference == nil {
+        if isRelied {
             test.fragile = test.above
             test.slip = "a query that servers read in several ways, such as a=1;\(name)=…, gets 403"
         }
