@@ -6,6 +6,13 @@ import Testing
 @testable import NodeImport
 
 @Suite("Import: guards") struct ImportGuardsTests: ImportSuite {
+    @Test(arguments: ["{ urlp_beg(team) re }", "!{ urlp_beg(team) re }", "{ urlp(team) -m found }"])
+    func anInexactQueryRouteDeniesAmbiguousQueriesAndSaysSo(condition: String) throws {
+        let result = try convert(site("use_backend a if \(condition)", b: "http-request deny unless { src 10.0.0.1 }"))
+        #expect(try rules(result).first?.hasSuffix("answer: 403") == true)
+        #expect(try "\(outcome(result, "use_backend"))".contains("a=1;team=…, gets 403"))
+    }
+
     private func site(_ frontend: String, a: String = "", b: String = "") -> String {
         """
         defaults

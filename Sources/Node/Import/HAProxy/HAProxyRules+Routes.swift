@@ -131,7 +131,7 @@ extension HAProxyRules {
         if let backend = choice.backend, let match { select(backend, match, line, condition.label) }
         let isLost = choice.backend == nil || match == nil || match?.isApproximate == true
         // The parts of the condition that were converted may still differ.
-        let reasons = [Self.reason(differences)] + (match == nil ? [] : condition.slips)
+        let reasons = [Self.reason(differences)] + (match == nil && condition.fragile.isEmpty ? [] : condition.slips)
         let why = choice.backend == nil ? Self.unsupportedReason(line.words[1]) : reasons.joined(separator: "; ")
         if rest == nil,
             choice.hasGuards && (above != match || choice.backend == nil) || isLost && condition.sparesClients
