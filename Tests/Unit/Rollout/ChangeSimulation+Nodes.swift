@@ -225,6 +225,8 @@ extension ChangeSimulation {
         guard last.number > node.taken || node.view.undoneAlone == last.number && last.isConfirmed else { return }
         record("\(node.name) takes revision \(last.number)")
         (node.taken, node.view.undoneAlone) = (last.number, nil)
+        // A revision that repeats the running text is in use before the file is loaded again.
+        if node.running == last.text { node.used.insert(last.number) }
         replaceFile(of: node, with: last.text)
     }
 
