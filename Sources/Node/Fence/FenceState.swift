@@ -501,7 +501,7 @@ struct FenceState: Sendable {
     }
 
     private mutating func announce(_ now: Instant) {
-        guard wasOpen else { return }
+        guard wasOpen, gate.isOpen(now) else { return }
         for vip in slots.indices {
             guard let at = slots[vip].announceAt, now >= at, slots[vip].present else { continue }
             slots[vip].announcements += 1
