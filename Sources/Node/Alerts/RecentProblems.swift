@@ -53,9 +53,12 @@ struct RecentProblems: Sendable {
             episodes[key] = Episode(sinceMs: wallMs, presentSince: now, seenAt: now)
         }
         for (key, var episode) in episodes {
-            episode.isHidden = !keys.contains(key) && !lost.isDisjoint(with: key.prerequisites)
+            let isLost = !lost.isDisjoint(with: key.prerequisites)
+            // A node is reachable again a moment before its reports arrive.
+            let isSettling = episode.isHidden && episode.seenAt.duration(to: now) < min(after, PeerFact.settlingTime)
+            episode.isHidden = !keys.contains(key) && (isLost || isSettling)
             if keys.contains(key) { episode.extend(to: now, hasQuorum: hasQuorum) } else { episode.presentSince = nil }
-            if episode.isHidden { episode.seenAt = now }
+            if isLost { episode.seenAt = now }
             episodes[key] = episode.seenAt.duration(to: now) < after * Self.calmFactor ? episode : nil
         }
     }

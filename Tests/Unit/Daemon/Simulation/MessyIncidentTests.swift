@@ -7,7 +7,7 @@ import Testing
 
 @Suite struct MessyIncidentTests {
     @Test func alertsStayTrue() {
-        for seed in Seeds.requested ?? Array(1...3) {
+        for seed in Seeds.requested ?? Array(1...3) + [692_187_403] {
             do { try run(seed: seed) } catch {
                 Issue.record("TRIAD_SEED=\(seed) Tests/run --filter MessyIncidentTests/alertsStayTrue\n\(error)")
             }
