@@ -166,7 +166,7 @@ struct FenceState: Sendable {
                 consider(mayWait ? slot.dueAt.advanced(by: Timing.renewalSlack) : slot.dueAt)
             }
             if !strays.isEmpty { consider(clearAt) }
-            if failing != nil, localFault == nil, !holding || (wasOpen && isComplete) {
+            if failing != nil, localFault == nil, holding ? wasOpen && isComplete : isEmpty && gate.isDecided {
                 consider(toolStartAt.advanced(by: Timing.provenAfter))
             }
         }
@@ -528,8 +528,6 @@ struct FenceState: Sendable {
             }
             return
         }
-        let adding = inFlight.contains { if case .put = $0.line { true } else { false } }
-        let isEmpty = !isListing && !adding && strays.isEmpty && slots.allSatisfy { !$0.present }
         guard isEmpty || (gate.isSilent && strays.isEmpty), !isEmptied else { return }
         if until == nil {
             killForAddress = nil
@@ -557,6 +555,12 @@ struct FenceState: Sendable {
         }
         // Start a hold that arrived during the release.
         if holding { advance(now) }
+    }
+
+    /// No address is present, or about to be.
+    private var isEmpty: Bool {
+        let adding = inFlight.contains { if case .put = $0.line { true } else { false } }
+        return !isListing && !adding && strays.isEmpty && slots.allSatisfy { !$0.present }
     }
 
     /// Every VIP that can be added is present and confirmed.

@@ -329,7 +329,7 @@ private struct FenceModel {
         var held = 0
         var dropped = 0
         var gated = 0
-        for seed in Seeds.requested ?? Array(1...1500) + [319_701_870, 2_867_289_161] {
+        for seed in Seeds.requested ?? Array(1...1500) + [319_701_870, 1_615_623_218, 2_867_289_161] {
             var model = FenceModel(seed: seed)
             model.run(steps: 200)
             if !model.violations.isEmpty {
