@@ -42,11 +42,13 @@ extension Member {
             let reply = Message.snapshotReply(term: term, lastIndex: chunk.lastIndex, received: chunk.total)
             return send(reply, to: sender)
         }
-        if incoming?.isContinued(by: chunk) != true { incoming = IncomingSnapshot(of: chunk) }
-        incoming?.append(chunk)
-        let bytes = incoming?.bytes ?? []
+        if peers[sender.index].incoming?.isContinued(by: chunk) != true {
+            peers[sender.index].incoming = IncomingSnapshot(of: chunk)
+        }
+        peers[sender.index].incoming?.append(chunk)
+        let bytes = peers[sender.index].incoming?.bytes ?? []
         if bytes.count == chunk.total {
-            incoming = nil
+            for index in peers.indices { peers[index].incoming = nil }
             install(Snapshot(lastIndex: chunk.lastIndex, lastTerm: chunk.lastTerm, bytes: bytes), now: now)
         }
         send(.snapshotReply(term: term, lastIndex: chunk.lastIndex, received: bytes.count), to: sender)

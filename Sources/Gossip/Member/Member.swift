@@ -51,6 +51,8 @@ struct Peer: Sendable {
     var wanted: (nodes: [Roster.Node], at: Instant)?
     /// As pre-candidate: entries that the peer offered, buffered until they are newer than this member's log.
     var offered: OfferedTail?
+    /// The snapshot that the peer is sending. Several peers may send different ones at once.
+    var incoming: IncomingSnapshot?
     var progress = PeerProgress()
     /// As leader: the digest of the selections that the peer last confirmed, and when its session lease has expired.
     var selectionsInEffect: UInt64?
@@ -125,7 +127,6 @@ public struct Member: Sendable {
     public internal(set) var appliedIndex: UInt64
     /// The log matches the current leader's up to this index.
     var verifiedIndex: UInt64 = 0
-    var incoming: IncomingSnapshot?
     /// The servers in use, sorted: those from the configuration and those added at run time.
     public internal(set) var servers: [ServerID]
 

@@ -285,6 +285,27 @@ private func manyServers() -> ClusterSettings {
         #expect(world.run(atMost: .seconds(3)) { $0.hasConverged }, "\(world.portrait)")
     }
 
+    @Test func snapshotsFromTwoPeersDoNotInterruptEachOther() {
+        var table = BackendTable()
+        for index in 1...200 as ClosedRange<UInt64> {
+            let change = Command.setWeight(ServerID(backend: "api", server: "server\(index)"), weight: 3)
+            _ = table.apply(Entry(index: index, term: 1, request: nil, command: change))
+        }
+        let bytes = table.encode()
+        #expect(bytes.count > 1000)
+        let world = ClusterWorld(seed: 1, ClusterSettings())
+        var member = world.nodes[0].member
+        for offset in stride(from: 0, to: bytes.count, by: 1000) {
+            for peer in 1...2 {
+                let chunk = SnapshotChunk(
+                    term: 1, lastIndex: UInt64(203 - peer), lastTerm: 1, offset: offset, total: bytes.count,
+                    bytes: Array(bytes[offset...].prefix(1000)))
+                member?.step(.message(.snapshot(chunk), from: MemberID(peer), boot: 1), now: world.local(0))
+            }
+        }
+        #expect(member?.appliedIndex == 202)
+    }
+
     @Test func aChangeWhoseCommitArrivesWithASnapshotIsAnswered() throws {
         let world = ClusterWorld.settled()
         let leader = try world.someLeader()
