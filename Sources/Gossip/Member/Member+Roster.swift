@@ -17,8 +17,8 @@
 extension Member {
     // MARK: The roster in effect
 
-    /// Adopts the last roster in the log, committed or not (dissertation, 4.1). A member that is recovering or reaches
-    /// no known member may have a stale roster, so it also listens to the nodes in its configuration.
+    /// Adopts the last roster in the log, committed or not (dissertation, 4.1). A member that is recovering or lost
+    /// may have a stale roster, so it also listens to the nodes in its configuration.
     mutating func adoptRoster() {
         guard !isMisplaced, let latest = log.roster, !breaks(.fileDecides) else { return }
         let before = configuration.roster
@@ -57,9 +57,11 @@ extension Member {
     mutating func checkIsolation(now: Instant) {
         guard let roster = log.roster, roster.members.contains(where: { $0 != me }) else { return }
         let since = now.advanced(by: .zero - Self.lostAfter)
+        // Removed nodes may still hear each other, so only a leader shows them that their roster is current.
+        let contacts = roster.members.filter { roster.votes(me) || peers[$0.index].summary?.role == .leader }
         let isAlone =
             role != .leader && startedAt < since
-            && roster.members.allSatisfy { $0 == me || peers[$0.index].lastContactAt.map { $0 < since } ?? true }
+            && contacts.allSatisfy { $0 == me || peers[$0.index].lastContactAt.map { $0 < since } ?? true }
         guard isAlone != isLost else { return }
         isLost = isAlone
         adoptRoster()

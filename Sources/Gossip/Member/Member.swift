@@ -111,7 +111,7 @@ public struct Member: Sendable {
     var isMisplaced = false
     /// The longest lease terms that this member may have accepted in earlier runs, used when the log has no roster.
     let startLeaseTerms: LeaseTerms
-    /// None of the known members is reachable.
+    /// None of the known members is reachable or, if this member has no vote, none of them leads.
     var isLost = false
     var storageFault: String?
     var commits = CommitWatch()

@@ -100,11 +100,18 @@ import Testing
 
 @Suite("Members in a cluster") struct MembersTests {
     /// Three machines whose files name them all.
-    private func world() -> ClusterWorld {
+    private func world(spares: Int = 2) -> ClusterWorld {
         var settings = ClusterSettings()
         settings.gated = [true, true, true]
-        settings.spares = 2
+        settings.spares = spares
         return ClusterWorld(seed: 3, settings)
+    }
+
+    private func use(_ names: [Int], at nodes: [Int], in world: ClusterWorld) {
+        for node in nodes {
+            world.nodes[node].file.nodes = names.map { Roster.Node(name: "n\($0)") }
+            world.step(node, .wanted(world.nodes[node].file.nodes))
+        }
     }
 
     @Test func aNewClusterWaitsForAllItsNodesUnlessAnOperatorKnowsBetter() throws {
@@ -125,22 +132,37 @@ import Testing
     @Test func aNodeThatWasAwayWhileAllOthersWereReplacedFindsThem() {
         let world = world()
         #expect(world.run(atMost: .seconds(3), until: \.hasConverged))
-        func use(_ names: [Int], at nodes: [Int]) {
-            for node in nodes {
-                world.nodes[node].file.nodes = names.map { Roster.Node(name: "n\($0)") }
-                world.step(node, .wanted(world.nodes[node].file.nodes))
-            }
-        }
         world.killMain(0)
-        use([0, 1, 3], at: [1, 2, 3, 4])
+        use([0, 1, 3], at: [1, 2, 3, 4], in: world)
         #expect(world.run(atMost: .seconds(8)) { $0.voters.sorted() == [0, 1, 3] })
-        use([0, 3, 4], at: [1, 3, 4])
+        use([0, 3, 4], at: [1, 3, 4], in: world)
         #expect(world.run(atMost: .seconds(8)) { $0.voters.sorted() == [0, 3, 4] && $0.leader != 1 })
         world.killMain(1)
         world.killMain(2)
         world.nodes[0].file.nodes = world.nodes[3].file.nodes
         world.start(0)
         #expect(world.run(atMost: .seconds(15)) { $0.nodes[0].roster?.nodes.map(\.name) == ["n0", "n3", "n4"] })
+        #expect(world.violation == nil)
+    }
+
+    @Test func removedNodesThatHearOnlyEachOtherCanJoinAgain() {
+        let world = world(spares: 5)
+        #expect(world.run(atMost: .seconds(3), until: \.hasConverged))
+        for members in [[2, 3, 4], [4, 5, 6], [5, 6, 7]] {
+            use(members, at: Array(0...7), in: world)
+            #expect(world.run(atMost: .seconds(20)) { $0.voters.sorted() == members }, "\(world.portrait)")
+            world.run(.seconds(3))
+        }
+        // After a restart, the removed nodes know of no committed entries that they could pass on.
+        let (removed, members) = (Array(0...4), [0, 1, 5, 6, 7])
+        for node in removed {
+            world.killMain(node)
+            world.start(node)
+        }
+        use(members, at: removed, in: world)
+        world.run(.seconds(6))
+        use(members, at: [5, 6, 7], in: world)
+        #expect(world.run(atMost: .seconds(20)) { $0.voters.sorted() == members }, "\(world.portrait)")
         #expect(world.violation == nil)
     }
 
