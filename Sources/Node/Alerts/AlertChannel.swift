@@ -137,6 +137,8 @@ struct AlertChannel: Sendable {
             retryPause = min(max(settings.after * 2, retryPause * 4), max(settings.reminder, settings.after))
             return
         }
+        // Should this node become the leader, it has to repeat the message.
+        if !isDelivered { isSuperseded = true }
         failure = nil
         retryNow()
         failovers.removeAll(where: attempt.failovers.contains)

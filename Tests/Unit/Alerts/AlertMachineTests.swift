@@ -258,6 +258,10 @@ private struct Bench {
         bench.broken = [Bench.command]
         bench.run(1_000, dead)
         #expect(bench.failedAt == [30] && bench.machine.failing == [])
+        bench.observation.leader = "n1"
+        bench.broken = []
+        bench.run(1, dead)
+        #expect(bench.titles == ["node n2 is unreachable"])
     }
 
     @Test(arguments: [false, true]) func aFormerSenderReportsTheEndUnlessTheLeaderWill(leaderReports: Bool) {
