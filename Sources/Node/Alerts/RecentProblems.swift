@@ -54,8 +54,8 @@ struct RecentProblems: Sendable {
         }
         for (key, var episode) in episodes {
             let isLost = !lost.isDisjoint(with: key.prerequisites)
-            // A node is reachable again a moment before its reports arrive.
-            let isSettling = episode.isHidden && episode.seenAt.duration(to: now) < min(after, PeerFact.settlingTime)
+            // A node is reachable again before its checks have found its problems.
+            let isSettling = episode.isHidden && episode.seenAt.duration(to: now) < after
             episode.isHidden = !keys.contains(key) && (isLost || isSettling)
             if keys.contains(key) { episode.extend(to: now, hasQuorum: hasQuorum) } else { episode.presentSince = nil }
             if isLost { episode.seenAt = now }

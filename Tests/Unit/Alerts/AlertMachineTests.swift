@@ -339,6 +339,15 @@ private struct Bench {
         #expect(bench.bodies.dropFirst() == ["warning: \(dead.text)\nSent by n1."])
     }
 
+    @Test func aNodeThatReturnsHasTimeToFindItsProblemsAgain() {
+        var bench = Bench()
+        bench.run(60, Problem(.warning, .diskSlow, node: "n2", "node n2's disk is slow"))
+        bench.run(60, dead)
+        bench.run(15, dead, outage)
+        bench.run(20, outage)
+        #expect(bench.bodies.last == "outage: errors\ngone for now: node n2 is unreachable\nSent by n1.")
+    }
+
     @Test func aProblemEndsUnderItsOwnHeadlineAfterARestart() {
         var bench = Bench()
         bench.run(60, outage)

@@ -119,12 +119,13 @@ extension NodeView {
     }
 
     /// The longest skew among the backends in which the member finds a server down.
+    /// Without such a server, the member has yet to finish its first checks.
     fileprivate func checkSkew(of member: MemberID) -> Duration {
         let rules = core.configuration.leadership
         return servers.list.backends.compactMap { backend -> Duration? in
             let down = backend.first { core.view(of: $0.id, by: member)?.health == .down }
             return down.flatMap { rules.usedBackend($0.id.backend)?.checkSkew }
-        }.max() ?? .zero
+        }.max() ?? PeerFact.settlingTime
     }
 
     /// Why clients would be served worse by the member than by `other`, apart from its servers and its condition.

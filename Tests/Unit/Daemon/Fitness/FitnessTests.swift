@@ -15,6 +15,19 @@ import Testing
         try cluster.run { view.unfitReasons(of: view.me, condition) == ["gateway", "servers"] }
     }
 
+    @Test func aNodeIsNotBlamedForServersThatItHasYetToCheck() throws {
+        let cluster = try SimulatedCluster.settled()
+        let leader = try #require(cluster.leader)
+        let id = cluster.followers[0].id
+        func isBlamed() throws -> Bool { try cluster.problems(of: leader.id).contains { $0.contains("reaches none") } }
+        cluster[id].kill()
+        try cluster.run(for: .seconds(6))
+        try cluster.start(id).scout.isAutomatic = false
+        try cluster.run(for: .seconds(3))
+        #expect(try !isBlamed())
+        try cluster.run("checks that never end to count", until: isBlamed)
+    }
+
     @Test func theVIPLeavesWorkersThatHang() throws {
         let cluster = try SimulatedCluster.settled()
         let owner = try #require(cluster.owner)
