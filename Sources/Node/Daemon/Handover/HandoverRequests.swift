@@ -42,8 +42,12 @@ final class HandoverRequests: Component {
         let (leader, former) = (view.leader, view.name(request.from))
         if let leader, leader != request.from { request.hasMoved = true }
         if let leader, leader != request.from, view.configuration.vips.isEmpty || view.owner == leader {
-            let isAsRequested = request.target == nil || request.target == leader
-            respond(request.ticket, isAsRequested ? 200 : 503, "\(view.name(leader)) leads now")
+            if let target = request.target, target != leader {
+                let cause = "\(view.name(target)) couldn't take over; see its events"
+                respond(request.ticket, 503, "\(view.name(leader)) leads now: \(cause)")
+            } else {
+                respond(request.ticket, 200, "\(view.name(leader)) leads now")
+            }
         } else if request.hasMoved, leader == request.from {
             // Another request would move the VIP back and forth until the deadline.
             let text = "\(former) leads again: the node that took over couldn't get the VIP; see its events"
