@@ -27,6 +27,13 @@ done | {ip} "$@"
 """
 
 
+def failing_ip(node):
+    node.write("ip", FAILING_IP.format(ip=shutil.which("ip"), folder=node.folder))
+    (node.folder / "ip").chmod(0o755)
+    node.write("failures", "0\n")
+    return {"PATH": f"{node.folder}:{os.environ['PATH']}"}
+
+
 def preloaded(node):
     """The environment for programs/faulty_machine.c."""
     library = node.cluster.folder / "machine.so"
@@ -87,12 +94,6 @@ def test_a_node_with_an_empty_disk_and_a_late_clock_rejoins(cluster, ownership):
 @also_timed
 @pytest.mark.parametrize("fencing", ["auto", "wait"])
 def test_ip_fails_on_the_node_that_takes_over(cluster, ownership, fencing, timed):
-    def failing_ip(node):
-        node.write("ip", FAILING_IP.format(ip=shutil.which("ip"), folder=node.folder))
-        (node.folder / "ip").chmod(0o755)
-        node.write("failures", "0\n")
-        return {"PATH": f"{node.folder}:{os.environ['PATH']}"}
-
     def failures_left(node):
         return int((node.folder / "failures").read_text())
 
@@ -119,6 +120,23 @@ def test_ip_fails_on_the_node_that_takes_over(cluster, ownership, fencing, timed
         wait(f"{owner} to say why", lambda: reason in owner.process.output or owner.reports(reason))
     (third.folder / "ip").unlink()
     settle(cluster)
+
+
+def test_the_last_node_reports_an_outage_while_its_ip_fails(cluster):
+    prepare(cluster, "auto", long_lease=True)
+    start_each(cluster, failing_ip)
+    last = cluster.owner()
+    for node in cluster.standbys():
+        node.kill()
+    wait("the loss of the quorum", lambda: last.reports("force-leader"))
+    last.triad("force-leader", "--node", last.name, "--i-accept-two-owners").expect()
+
+    last.write("failures", "1000000\n")
+    wait("the outage", lambda: last.reports(f"clients aren't served: node {last} can't add the VIP"))
+    assert not last.reports("owns the VIP without a quorum")
+    (last.folder / "ip").unlink()
+    (last.folder / "ip").symlink_to(shutil.which("ip"))
+    wait("its end", lambda: last.reports("owns the VIP without a quorum") and not last.reports("clients aren't served"))
 
 
 @also_timed

@@ -260,6 +260,8 @@ import Testing
         alone.isAnswering = true
         #expect(alone.problems.map(\.what) == ["node n1 is cut off from the cluster"])
         #expect(alone.problems.allSatisfy { !$0.text.contains("force-leader") })
+        alone.isVacant = false
+        #expect(alone.problems.map(\.what) == ["no quorum"])
     }
 
     @Test func aFrontendThatRefusesNearlyEverythingIsAProblem() {

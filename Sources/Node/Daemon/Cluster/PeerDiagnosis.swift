@@ -12,11 +12,14 @@ final class PeerDiagnosis: Component {
     private static let differenceGrace = Duration.seconds(3)
 
     private let gossip: GossipSocket
+    private let machine: any Machine
     private let formerBoot: UInt64
     private var differsSince: [MemberID: Instant] = [:]
     private var loggedSendErrors: [String] = []
 
-    init(_ gossip: GossipSocket, formerBoot: UInt64) { (self.gossip, self.formerBoot) = (gossip, formerBoot) }
+    init(_ gossip: GossipSocket, _ drivers: Drivers) {
+        (self.gossip, machine, formerBoot) = (gossip, drivers.machine, drivers.storage.formerBoot)
+    }
 
     override func step(_ event: NodeEvent, _ view: NodeView) {
         guard case .secondElapsed = event else { return }
@@ -92,6 +95,7 @@ final class PeerDiagnosis: Component {
         fact.candidateAwaited = view.core.candidateAwaited(now: now).map(view.name)
         (fact.isForced, fact.canForce) = (view.core.isForced, view.core.forceProblem(now: now) == nil)
         if !view.hasQuorum || view.core.isForced { fact.alone = view.standingAlone }
+        fact.lacksAddresses = lacksAddresses(view)
         let agreedAtMs = view.core.survivorRecord.agreedAtMs
         fact.stateAgeMs = agreedAtMs > 0 ? max(0, view.wallMs - agreedAtMs) : nil
         if let leader = view.leader, isVacant {
@@ -100,6 +104,14 @@ final class PeerDiagnosis: Component {
                 events.last { $0.node == view.name(leader) && $0.kind == EventKind.vipFailed.rawValue }?.text
         }
         return fact
+    }
+
+    /// While `ip` fails, the addresses expire but the hold continues.
+    private func lacksAddresses(_ view: NodeView) -> Bool {
+        guard view.core.holdsAddress || view.core.isForced, !view.core.condition.answersClients,
+            !view.vips.hosts.isEmpty, machine.canOpenSocket()
+        else { return false }
+        return !view.vips.hosts.contains { machine.has([$0]) }
     }
 
     private func duplicates(_ view: NodeView) -> [any Fact] {

@@ -85,7 +85,7 @@ private func makeObservers(_ start: NodeStart, _ drivers: Drivers, _ outputs: Ou
         JournalKeeper(drivers, outputs.failedRequests),
         RequestSearches(drivers),
         Alerting(drivers),
-        PeerDiagnosis(start.gossip, formerBoot: drivers.storage.formerBoot),
+        PeerDiagnosis(start.gossip, drivers),
         PeerStatusPorts(drivers.scout),
         RemovedNodes(drivers.scout),
         Disposal(drivers.tasks),

@@ -43,6 +43,8 @@ package struct VIPFact: Fact {
     package var failureReason: String?
     /// This node owns the VIP without a quorum.
     package var isForced = false
+    /// This node is the owner, but its machine has none of the VIPs.
+    package var lacksAddresses = false
     package var alone = Alone.impossible
     /// The time since this node last had all of a leader's state; nil if that was before its start, at an unknown time.
     package var stateAgeMs: Int64?
@@ -59,7 +61,7 @@ package struct VIPFact: Fact {
     }
 
     package var problems: [Problem] {
-        let first = isForced ? [forcedProblem] : []
+        let first = lacksAddresses ? [missingAddressProblem] : isForced ? [forcedProblem] : []
         let isServed = vips.isEmpty || !isVacant || isForced
         if hasQuorum {
             guard !isServed, let leader else { return first }
@@ -72,7 +74,8 @@ package struct VIPFact: Fact {
                     "clients aren't served: no node owns the VIP \(vips.listed): the leader \(leader) \(why)")
             ]
         }
-        if isAnswering, !hasMajority, nonVoters.isEmpty {
+        // Until the VIP is vacant, the last answer may be that of an owner that has just died.
+        if isAnswering, isVacant, !hasMajority, nonVoters.isEmpty {
             return first + [
                 Problem(
                     .warning, .noQuorum,
@@ -90,6 +93,10 @@ package struct VIPFact: Fact {
                 .outage, .noQuorum,
                 "clients aren't served\(scope): \(reason), so no node owns the VIP \(vips.listed)\(remedy)")
         ]
+    }
+
+    private var missingAddressProblem: Problem {
+        Problem(.outage, .vipUnowned, "clients aren't served: node \(node) can't add the VIP \(vips.listed)")
     }
 
     private var forcedProblem: Problem {
