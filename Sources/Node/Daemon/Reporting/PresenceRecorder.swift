@@ -1,7 +1,8 @@
 // PresenceRecorder: records when nodes go down and come back, this one included.
 //
 // A node that dies can't record that. So it writes the event in advance, again and again with the current time, and its
-// next run adds that event to the journal. The event of a shutdown has the same key and a higher rank.
+// next run adds that event to the journal. Its rank is its time, so that the copy in a restored backup can't replace a
+// later one. The event of a shutdown has the same key and the highest rank.
 
 import Gossip
 import NodeConfiguration
@@ -37,7 +38,7 @@ final class PresenceRecorder: Component {
         disk = drivers.journals
         machine = drivers.machine
         task = BackgroundTask("last-run", on: drivers.tasks)
-        key = "end \(start.configuration.nodes[start.me.index].id) \(drivers.storage.boot)"
+        key = "run \(start.configuration.nodes[start.me.index].id) \(drivers.storage.boot)"
     }
 
     override func step(_ event: NodeEvent, _ view: NodeView) {
@@ -57,7 +58,7 @@ final class PresenceRecorder: Component {
     // MARK: This node's end
 
     private func recordEnd(_ reason: Reason, _ view: NodeView) {
-        keep(view.event(.nodeDown, of: view.me, reason), key: key, rank: 1, isUrgent: true)
+        keep(view.event(.nodeDown, of: view.me, reason), key: key, rank: UInt64(WallTime.msMax), isUrgent: true)
     }
 
     /// The end of this run must not seem to precede an event that has just been recorded.
@@ -90,7 +91,8 @@ final class PresenceRecorder: Component {
         var end = view.event(
             .nodeDown, of: view.me, hasCrashed ? .crashed : record.rank == machine.boot ? .killed : .died)
         end.atMs = record.atMs
-        keep(end, key: record.key)
+        // Earlier versions use this prefix, and give a shutdown the rank 1.
+        keep(end, key: record.key, rank: record.key.hasPrefix("end ") ? 0 : UInt64(clamping: record.atMs))
     }
 
     // MARK: Absences

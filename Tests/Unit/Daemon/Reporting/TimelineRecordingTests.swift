@@ -36,6 +36,23 @@ extension SimulatedNode {
         },
     ]
 
+    @Test func aRestoredBackupDoesNotBackdateADeath() throws {
+        let cluster = try SimulatedCluster.settled()
+        let node = cluster.followers[0]
+        let backup = node.journals.files
+        try cluster.run(for: .seconds(1))
+        _ = try cluster.request(.handover(to: node.id))
+        try cluster.run(for: .seconds(3))
+        for restores in [false, true] {
+            cluster[node.id].kill(withFence: true)
+            try cluster.run(for: .seconds(1))
+            if restores { cluster[node.id].journals.files = backup }
+            cluster.heal()
+            try cluster.run(for: .seconds(5))
+            #expect(cluster.leader?.moves.last?.reason?.endsProcess == true)
+        }
+    }
+
     @Test(arguments: [Reason.died, .killed, .stalled, .noQuorum, .linkLost])
     func aFailoverGainsItsReasonWhenTheOwnerReturns(reason: Reason) throws {
         let cluster = try SimulatedCluster.settled()
