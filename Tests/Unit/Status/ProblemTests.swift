@@ -12,7 +12,7 @@ import Testing
     private func vip(_ change: (inout VIPFact) -> Void = { _ in }) -> VIPFact {
         var fact = VIPFact(
             node: "n1", vips: ["10.0.0.100"], isVacant: false, leader: "n1", hasQuorum: true, hasMajority: true)
-        fact.nodeCount = 3
+        fact.voters = ["n1", "n2", "n3"]
         change(&fact)
         return fact
     }
@@ -262,6 +262,8 @@ import Testing
         #expect(alone.problems.allSatisfy { !$0.text.contains("force-leader") })
         alone.isVacant = false
         #expect(alone.problems.map(\.what) == ["no quorum"])
+        alone.voters = ["n2"]
+        #expect(alone.problems.map(\.what) == ["node n1 is cut off from the cluster"])
     }
 
     @Test func aFrontendThatRefusesNearlyEverythingIsAProblem() {

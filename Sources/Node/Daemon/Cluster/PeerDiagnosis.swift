@@ -89,7 +89,7 @@ final class PeerDiagnosis: Component {
             leader: view.leader.map(view.name), hasQuorum: view.hasQuorum, hasMajority: hasMajority)
         fact.withoutState = nonVoters.filter { view.core.isRecovering($0) }.map(view.name)
         fact.withoutDisk = nonVoters.filter { !view.core.isRecovering($0) }.map(view.name)
-        (fact.nodeCount, fact.missing) = (view.roster.voters.count, missing)
+        (fact.voters, fact.missing) = (view.roster.voters.map(view.name), missing)
         (fact.addressProblem, fact.isAnswering) = (view.links.addressError, view.ports.isVIPAnswering)
         fact.disksAwaited = view.core.disksAwaited(now: now).map(view.name)
         fact.candidateAwaited = view.core.candidateAwaited(now: now).map(view.name)

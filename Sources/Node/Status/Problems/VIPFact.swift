@@ -33,7 +33,7 @@ package struct VIPFact: Fact {
     /// Reachable nodes that can't vote: they started with an empty data directory, or can't write to it.
     package var withoutState: [String] = []
     package var withoutDisk: [String] = []
-    package var nodeCount = 1
+    package var voters: [String] = []
     /// This machine has lost the node's address.
     package var addressProblem: String?
     /// The election is waiting for a vote to be written: on these voters' disks, or on this candidate's.
@@ -75,7 +75,8 @@ package struct VIPFact: Fact {
             ]
         }
         // Until the VIP is vacant, the last answer may be that of an owner that has just died.
-        if isAnswering, isVacant, !hasMajority, nonVoters.isEmpty {
+        // A removed node remembers its last leader, so it never finds the VIP vacant.
+        if isAnswering, isVacant || !voters.contains(node), !hasMajority, nonVoters.isEmpty {
             return first + [
                 Problem(
                     .warning, .noQuorum,
@@ -131,7 +132,7 @@ package struct VIPFact: Fact {
         if let addressProblem { return addressProblem }
         if !hasMajority {
             let causes = (missingGroups.map { $0.peer.absence(of: $0.nodes) } + nonVoters).listed
-            return "\(causes), and a quorum needs \(nodeCount / 2 + 1) of \(nodeCount) nodes"
+            return "\(causes), and a quorum needs \(voters.count / 2 + 1) of \(voters.count) nodes"
         }
         if !disksAwaited.isEmpty {
             let disks = disksAwaited.joined(separator: " and of node ")
@@ -170,7 +171,7 @@ package struct VIPFact: Fact {
         // One node's network fails more often than all other nodes at once.
         let own =
             "; this node hears no other node, so check its own network first (link, routes, firewall for UDP port \(port))"
-        let isAlone = missing.count >= nodeCount - 1
+        let isAlone = missing.count >= voters.count - 1
         if isAnswering { return isAlone ? own : remedies }
         return (isAlone ? "\(own); if that works,\(remedies.dropFirst())" : remedies) + (canForce ? lastResort : "")
     }
