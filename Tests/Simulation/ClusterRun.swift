@@ -209,10 +209,17 @@ struct ClusterRun {
         }
         // Hand-overs that were under way come to their end.
         world.run(.milliseconds(400) + writingTime * 2)
-        if !await(world, within: .seconds(2) + writingTime, { $0.hasConverged }) {
+        if !await(world, within: .seconds(2) + writingTime, { $0.hasConverged && areMembersFinal($0) }) {
             return "not settled for good: \(world.portrait)"
         }
         return nil
+    }
+
+    /// If the withdrawal of a proposal is lost, the leader may still apply the proposal until it expires.
+    private func areMembersFinal(_ world: ClusterWorld) -> Bool {
+        guard settings.spares > 0, let leader = world.leader else { return true }
+        return world.haveMembersConverged
+            && world.nodes[leader].member?.wantedByMajority(now: world.local(leader)) == nil
     }
 
     /// Nothing is wrong: nothing may change but by an operator.
