@@ -36,7 +36,9 @@ final class DaemonSimulation {
     /// By node, the `ServerState.revision` that was last compared.
     private var comparedRevisions: [UInt64] = [0, 0, 0]
     /// The VIP's successive owners, each with whether a fault may have caused its turn.
-    private var owners: [(id: String, isAfterFault: Bool)] = []
+    private var owners: [(id: String, isAfterFault: Bool, since: Instant)] = []
+    /// All nodes were killed so soon after a move that none may have saved it.
+    private var mayHaveLostAMove = false
 
     init(seed: UInt64, wrap: @escaping (Component) -> Component = { $0 }) throws {
         let files = ["list": model.list, "office": model.office]
@@ -62,7 +64,7 @@ final class DaemonSimulation {
         // Some problems are reported only after they have lasted.
         try cluster.run(for: .seconds(4))
         try converge()
-        try eventually("one row for each move", timelineError)
+        if !mayHaveLostAMove { try eventually("one row for each move", timelineError) }
         isDisturbed = true
         for node in cluster.nodes { try stop(node) }
     }
@@ -181,6 +183,8 @@ final class DaemonSimulation {
     private func inject(_ fault: SimulatedFault, on node: SimulatedNode) {
         world.log("fault: \(fault.name), \(node.id)")
         fault.inject(node, world)
+        let isRecent = owners.last.map { $0.since.duration(to: world.now) < .milliseconds(250) } ?? false
+        if isRecent, !cluster.nodes.contains(where: \.isRunning) { mayHaveLostAMove = true }
     }
 
     // MARK: Invariants
@@ -192,7 +196,11 @@ final class DaemonSimulation {
         // A node that is killed before it learns of its VIP has never served a client.
         // Learning of it changes no driver, so the check asks for another call.
         if let owner, owner.id != owners.last?.id {
-            if owner.view.core.holdsAddress { owners.append((owner.id, isDisturbed)) } else { world.hasChanged = true }
+            if owner.view.core.holdsAddress {
+                owners.append((owner.id, isDisturbed, world.now))
+            } else {
+                world.hasChanged = true
+            }
         }
         for (index, node) in cluster.nodes.enumerated() {
             let usable = node.usable("db")
