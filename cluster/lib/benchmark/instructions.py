@@ -10,7 +10,6 @@ import os
 import re
 import shutil
 import subprocess
-import time
 from argparse import Namespace
 from collections.abc import Iterable
 from dataclasses import dataclass
@@ -118,16 +117,10 @@ class CountedNode:
         self.process = Process(f"{label}-{file}", command, cores, str(self.directory), environment=environment)
         bench.running.append(self.process)
         self.process.wait_for_port(self.secure_port, START_SECONDS)
-        self._wait_for_servers()
+        # Under Valgrind, the first health checks can take longer than a starting node lets requests wait.
+        log = Path(self.process.log)
+        self.process.wait_until(lambda: "server-up: shop/" in log.read_text(), START_SECONDS, "no server came up")
         self._tell("instrumentation", "on")
-
-    def _wait_for_servers(self) -> None:
-        """Under Valgrind, the first health checks can take longer than a starting node lets requests wait."""
-        deadline = time.monotonic() + START_SECONDS
-        while "server-up: shop/" not in (log := Path(self.process.log).read_text()):
-            if time.monotonic() > deadline:
-                raise Failure(f"no server came up:\n{log}")
-            time.sleep(0.1)
 
     def _write_configuration(self, bench: Bench, file: str) -> str:
         tls = {"certificates": [{"file": proxies.make_certificate(bench.work)}], "defaultCertificate": "bench.example"}

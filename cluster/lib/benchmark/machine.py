@@ -9,6 +9,7 @@ import socket
 import subprocess
 import sys
 import time
+from collections.abc import Callable
 
 
 class Failure(Exception):
@@ -48,15 +49,23 @@ class Process:
             self.wait_for_port(port)
 
     def wait_for_port(self, port: int, seconds: float = 10) -> None:
-        deadline = time.monotonic() + seconds
-        while time.monotonic() < deadline and self.child.poll() is None:
+        def is_open() -> bool:
             try:
                 socket.create_connection(("127.0.0.1", port), timeout=1).close()
-                return
             except OSError:
-                time.sleep(0.05)
+                return False
+            return True
+
+        self.wait_until(is_open, seconds, f"{self.name} did not start")
+
+    def wait_until(self, is_met: Callable[[], bool], seconds: float, failure: str) -> None:
+        deadline = time.monotonic() + seconds
+        while time.monotonic() < deadline and self.child.poll() is None:
+            if is_met():
+                return
+            time.sleep(0.05)
         with open(self.log, errors="replace") as output:
-            raise Failure(f"{self.name} did not start:\n{output.read()}")
+            raise Failure(f"{failure}:\n{output.read()}")
 
     def family(self):
         """Its process id and those of all its descendants."""
