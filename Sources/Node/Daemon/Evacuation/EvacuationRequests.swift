@@ -172,8 +172,15 @@ final class EvacuationRequests: Component {
             let effect = parts.isEmpty ? "" : ": that takes out \(parts.listed(atMost: Self.reasonsMax))"
             return finish(call, .safe, "\(call.record.machine) can be evacuated now\(effect)")
         }
+        guard isDue || !present.contains(where: { mayDelayMove($0, view) }) else { return call }
         call.phase = .granting
         return propose(.grant(record(for: call, machine, view), basis: view.table.evacuationBasis), for: call)
+    }
+
+    /// A node that has just started can make the next leader wait for the VIP (Ownership.swift).
+    private func mayDelayMove(_ member: MemberID, _ view: NodeView) -> Bool {
+        let uptime = Duration.milliseconds(view.metrics(of: member)?[.uptimeMs] ?? 0)
+        return uptime < view.core.configuration.timing.lease + Timing.addressLifetime
     }
 
     /// Why a grant has to wait although the cluster could do without the machine.

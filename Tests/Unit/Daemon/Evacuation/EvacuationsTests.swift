@@ -69,6 +69,20 @@ import Testing
         try cluster.run("the next handover") { cluster.owner.map { $0.id != "n1" } ?? false }
     }
 
+    @Test func nodesThatHaveJustStartedCauseNoGap() throws {
+        let cluster = try SimulatedCluster.settled()
+        let owner = try #require(cluster.owner)
+        for node in cluster.followers {
+            node.kill()
+            try cluster.start(node.id)
+            try cluster.run(for: .milliseconds(50))
+        }
+        try cluster.request(.evacuate(owner.id), on: owner.id)
+        try cluster.run("the release") { !owner.ownsVIP }
+        try cluster.run(for: .milliseconds(100))
+        #expect(cluster.owner.map { $0 !== owner } == true)
+    }
+
     @Test(arguments: [0, 2]) func aConnectionIsCountedEvenIfScansAreRare(timeout: Int) throws {
         let cluster = try SimulatedCluster.settled()
         let (owner, end) = (try #require(cluster.owner), FlowRecord.Endpoint(high: 0, low: 1, port: 80))

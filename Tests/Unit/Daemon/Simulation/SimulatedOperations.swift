@@ -103,20 +103,20 @@ struct SimulatedOperation: Sendable {
             $0.world.names["blog.test."] = [$0.model.blogHost]
         },
         Self(name: "handover") {
+            try $0.waitAfterStarts()
             $0.connectClient()
             try $0.command(.handover(to: nil))
         },
         Self(name: "evacuate") { try $0.evacuate() },
         Self(name: "restart") {
+            try $0.waitAfterStarts()
             let node = $0.pickNode()
             $0.connectClient()
             try $0.command(.change(.restart, ["node": node.id]))
             try $0.cluster.run("the restart of \(node.id)") { !node.isRunning }
         },
         Self(name: "stop") {
-            let cluster = $0.cluster
-            // As upgrade.md tells operators: a node that has just started can delay a handover.
-            if !$0.isDisturbed { try cluster.run { cluster.nodes.allSatisfy { $0.view.uptime >= .seconds(2) } } }
+            try $0.waitAfterStarts()
             let node = $0.pickNode()
             $0.connectClient()
             try $0.stop(node)
@@ -203,6 +203,11 @@ extension DaemonSimulation {
             node.write(file, text)
             try command(.reload, on: node.id)
         }
+    }
+
+    /// As upgrade.md tells operators, and as `triad restart` does: a node that has just started can delay a handover.
+    fileprivate func waitAfterStarts() throws {
+        if !isDisturbed { try cluster.run { cluster.nodes.allSatisfy { $0.view.uptime >= .seconds(2) } } }
     }
 
     /// Gives the owner a connection to drain.
