@@ -10,6 +10,15 @@
 @testable import Proxy
 
 final class DaemonSimulation {
+    private struct Owner {
+        let id: String
+        /// A fault may have caused its turn.
+        let isAfterFault: Bool
+        let since: Instant
+        /// All nodes were killed so soon after the move that none may have saved it.
+        var mayBeUnsaved = false
+    }
+
     /// A planned move takes a few round trips and writes. A failover takes at least 200 ms.
     private static let gapMax = Duration.milliseconds(100)
 
@@ -35,10 +44,8 @@ final class DaemonSimulation {
     private var unservedSince: Instant?
     /// By node, the `ServerState.revision` that was last compared.
     private var comparedRevisions: [UInt64] = [0, 0, 0]
-    /// The VIP's successive owners, each with whether a fault may have caused its turn.
-    private var owners: [(id: String, isAfterFault: Bool, since: Instant)] = []
-    /// All nodes were killed so soon after a move that none may have saved it.
-    private var mayHaveLostAMove = false
+    /// The VIP's successive owners.
+    private var owners: [Owner] = []
 
     init(seed: UInt64, wrap: @escaping (Component) -> Component = { $0 }) throws {
         let files = ["list": model.list, "office": model.office]
@@ -64,7 +71,7 @@ final class DaemonSimulation {
         // Some problems are reported only after they have lasted.
         try cluster.run(for: .seconds(4))
         try converge()
-        if !mayHaveLostAMove { try eventually("one row for each move", timelineError) }
+        try eventually("one row for each move", timelineError)
         isDisturbed = true
         for node in cluster.nodes { try stop(node) }
     }
@@ -184,7 +191,7 @@ final class DaemonSimulation {
         world.log("fault: \(fault.name), \(node.id)")
         fault.inject(node, world)
         let isRecent = owners.last.map { $0.since.duration(to: world.now) < .milliseconds(250) } ?? false
-        if isRecent, !cluster.nodes.contains(where: \.isRunning) { mayHaveLostAMove = true }
+        if isRecent, !cluster.nodes.contains(where: \.isRunning) { owners[owners.count - 1].mayBeUnsaved = true }
     }
 
     // MARK: Invariants
@@ -197,7 +204,7 @@ final class DaemonSimulation {
         // Learning of it changes no driver, so the check asks for another call.
         if let owner, owner.id != owners.last?.id {
             if owner.view.core.holdsAddress {
-                owners.append((owner.id, isDisturbed, world.now))
+                owners.append(Owner(id: owner.id, isAfterFault: isDisturbed, since: world.now))
             } else {
                 world.hasChanged = true
             }
@@ -242,8 +249,16 @@ final class DaemonSimulation {
         return isServing ? nil : "no node serves clients"
     }
 
-    /// All nodes are back, so each former owner has given its reason.
     private func timelineError() -> String? {
+        let histories = owners.reduce([[Owner]()]) { histories, owner in
+            histories.map { $0.last?.id == owner.id ? $0 : $0 + [owner] } + (owner.mayBeUnsaved ? histories : [])
+        }
+        let errors = histories.map(timelineError(after:))
+        return errors.contains(nil) ? nil : errors[0]
+    }
+
+    /// All nodes are back, so each former owner has given its reason.
+    private func timelineError(after owners: [Owner]) -> String? {
         let wanted = zip(owners, owners.dropFirst()).map { "\($0.id) \($1.id)" }
         for node in cluster.nodes {
             let moves = node.moves
