@@ -76,7 +76,14 @@ final class MoveRecorder: Component {
         watched = (owner, owner == view.me ? view.now : view.core.lastContactAt(owner) ?? view.now)
     }
 
+    /// A lost link explains any other fault, but no planned move: it may only be on probation.
     private func departure(_ view: NodeView) -> KeptEvent {
+        let event = apparentDeparture(view)
+        guard event.reason?.isPlanned != true, let link = view.lostLink else { return event }
+        return view.event(.vipReleased, of: view.me, .linkLost, " on \(link)")
+    }
+
+    private func apparentDeparture(_ view: NodeView) -> KeptEvent {
         func released(_ reason: Reason, _ details: String = "") -> KeptEvent {
             view.event(.vipReleased, of: view.me, reason, details)
         }
@@ -86,7 +93,6 @@ final class MoveRecorder: Component {
             return event
         }
         let lease = view.configuration.gossip.lease
-        if let link = view.lostLink { return released(.linkLost, " on \(link)") }
         if let exit = view.move.exit { return released(exit == .stop ? .stopped : .restarted) }
         if view.configuration.vips.isEmpty { return released(.reconfigured) }
         if holdsByForce, !view.core.isForced, view.leader != nil { return released(.quorumRestored) }

@@ -53,6 +53,38 @@ extension SimulatedNode {
         }
     }
 
+    @Test func anEarlierVersionsShutdownDoesNotBecomeADeath() throws {
+        let cluster = try SimulatedCluster.settled()
+        let node = cluster.followers[0]
+        node.send(.stopSignal)
+        cluster.world.isolate(node.id)
+        try cluster.run("the stop") { !node.isRunning }
+        func records(in file: [UInt8]) -> [Journal.Record] { JournalFormat.decode(file[...]).records }
+        node.journals.files = node.journals.files.mapValues { file in
+            var old = records(in: file)
+            for index in old.indices where old[index].key.hasPrefix("run ") {
+                (old[index].key, old[index].rank) = ("end \(node.id) 1", 1)
+            }
+            return JournalFormat.encode(old)
+        }
+        cluster.heal()
+        try cluster.run(for: .seconds(5))
+        #expect(cluster[node.id].timeline.compactMap(\.reason).last == .stopped)
+    }
+
+    @Test func aHandoverIsNotBlamedOnALinkThatHasReturned() throws {
+        let cluster = try SimulatedCluster.settled()
+        let owner = try #require(cluster.owner)
+        owner.machine.linkFaults = ["eth0": .noCarrier]
+        try cluster.run(for: .milliseconds(20))
+        cluster.heal()
+        try cluster.run(for: .milliseconds(200))
+        try #require(owner.ownsVIP)
+        try cluster.request(.handover(to: nil))
+        try cluster.run(for: .seconds(3))
+        #expect(owner.moves.map(\.reason) == [.requested])
+    }
+
     @Test(arguments: [Reason.died, .killed, .stalled, .noQuorum, .linkLost])
     func aFailoverGainsItsReasonWhenTheOwnerReturns(reason: Reason) throws {
         let cluster = try SimulatedCluster.settled()
