@@ -25,7 +25,9 @@ final class Bans: Component {
 
     override func step(_ event: NodeEvent, _ view: NodeView) {
         switch event {
-        case .started, .tick: publish(view)
+        // The workers must have the stored bans before they get their first servers.
+        case .started: publish(view, inBackground: false)
+        case .tick: publish(view, inBackground: true)
         case .request(.bans(let request), let ticket): change(request, ticket, view)
         case .core(.log(let note)) where note.kind == .ban:
             // Thousands of bans must not displace the other events, nor start as many `notify` commands.
@@ -37,7 +39,7 @@ final class Bans: Component {
     }
 
     /// Bans expire here even if there is no quorum to remove them from the table.
-    private func publish(_ view: NodeView) {
+    private func publish(_ view: NodeView, inBackground: Bool) {
         // Each set makes the workers check all connections, so a large table is published less often.
         if let count = task.take() { pausedUntil = view.now.advanced(by: .microseconds(count * 4)) }
         let isPaused = pausedUntil.map { view.now < $0 } ?? false
@@ -46,14 +48,19 @@ final class Bans: Component {
         let (table, timeMs) = (view.table.bans, view.core.banTime(now: view.now))
         let state = (table.digest, timeMs < table.nextEndMs ? 0 : timeMs / 1_000)
         guard state != published else { return }
-        let isStarted = task.start { [dataPlane] in
+        let install: @Sendable () -> Int = { [dataPlane] in
             let bans = table.active(at: timeMs)
             guard var builder = try? AddressSet.Builder(capacity: bans.count) else { return 0 }
             for ban in bans { if let network = Network(ban.network) { builder.add(network) } }
             dataPlane.bans = builder.finish()
             return bans.count
         }
-        if isStarted { published = state }
+        if inBackground {
+            guard task.start(install) else { return }
+        } else {
+            _ = install()
+        }
+        published = state
     }
 
     private func change(_ request: BanRequest, _ ticket: AdminTicket, _ view: NodeView) {

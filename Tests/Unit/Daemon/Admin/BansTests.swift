@@ -18,6 +18,13 @@ import Testing
         try cluster.run { node.dataPlane.bans.count == 0 }
     }
 
+    @Test func aNodeStartsWithItsBans() throws {
+        let cluster = try SimulatedCluster.settled(nodes: 1)
+        try cluster.request(.bans(BanRequest(.ban(durationMs: 0, note: ""), [BanRequest.network("192.0.2.7")])))
+        cluster["n1"].kill()
+        #expect(try cluster.start("n1").dataPlane.bans.count == 1)
+    }
+
     @Test func onlyTenBansAMinuteAreEvents() throws {
         let bench = try ComponentBench()
         bench.component = Bans(bench.node.dataPlane, bench.node.process)

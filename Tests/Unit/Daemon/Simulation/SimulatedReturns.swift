@@ -88,7 +88,7 @@ final class ReturnWatch {
             guard let index = versions.firstIndex(of: node.read(name)) else { return "\(id) has an older \(name)" }
             allowed[name]?.removeFirst(index)
         }
-        for (name, client) in SiteModel.Switch.guards where name != .banned || !node.view.core.isCatchingUp {
+        for (name, client) in SiteModel.Switch.guards {
             let isOn = node.proxyDenies(client)
             let before = guards[name] ?? (isOn, 0)
             guards[name] = (isOn, before.changes + (before.isOn == isOn ? 0 : 1))
