@@ -21,6 +21,8 @@ final class DaemonSimulation {
 
     /// A planned move takes a few round trips and writes. A failover takes at least 200 ms.
     private static let gapMax = Duration.milliseconds(100)
+    /// The journal's pause of 200 ms, a tick, and three slow background tasks: a merge and two saves.
+    private static let saveTimeMax = Duration.milliseconds(550)
 
     let cluster: SimulatedCluster
     let world: SimulatedWorld
@@ -190,8 +192,10 @@ final class DaemonSimulation {
     private func inject(_ fault: SimulatedFault, on node: SimulatedNode) {
         world.log("fault: \(fault.name), \(node.id)")
         fault.inject(node, world)
-        let isRecent = owners.last.map { $0.since.duration(to: world.now) < .milliseconds(250) } ?? false
-        if isRecent, !cluster.nodes.contains(where: \.isRunning) { owners[owners.count - 1].mayBeUnsaved = true }
+        guard cluster.running.isEmpty else { return }
+        for index in owners.indices where owners[index].since.duration(to: world.now) < Self.saveTimeMax {
+            owners[index].mayBeUnsaved = true
+        }
     }
 
     // MARK: Invariants
