@@ -11,6 +11,8 @@ extension Timeline {
     static let skewMs: Int64 = 2_000
     /// A longer time without an owner has a row of its own, even if the same node takes the VIP again.
     private static let lapseMsMax: Int64 = 5_000
+    /// How old the unsynced file `last-run` can be after a power loss, with the kernel's default writeback.
+    private static let writebackMs: Int64 = 40_000
 
     static func moves(_ events: [KeptEvent]) -> [Row] {
         series(acquisitions(events), countMin: 2) { earlier, later in
@@ -52,6 +54,7 @@ extension Timeline {
             let departure =
                 tenure.first { $0.kind == .vipReleased }
                 ?? tenure.first { $0.reason?.endsProcess == true && $0.atMs <= arrival.atMs + skewMs }
+                ?? backdatedEnd(of: from, before: start, events)
             // If all nodes were down and the former owner still is, the new owner's own end is the best estimate.
             let lastSign = (tenure + (ends[arrival.subject] ?? [])).map(\.atMs).filter {
                 $0 >= start && $0 <= arrival.atMs
@@ -60,6 +63,17 @@ extension Timeline {
             let gapMs = arrival.former == from ? arrival.gapMs : estimateMs
             return move(arrival, from: from, departure, guess: guess(arrival, from: from, previous), gapMs: gapMs)
         }
+    }
+
+    /// An end that is dated before a tenure belongs to it, unless the node has started in between.
+    private static func backdatedEnd(of node: String, before startMs: Int64, _ events: [KeptEvent]) -> KeptEvent? {
+        let latest = events.last {
+            (startMs - writebackMs...startMs).contains($0.atMs) && $0.node == node && $0.subject == node
+                && ($0.kind == .nodeUp || $0.kind == .nodeDown)
+        }
+        guard var end = latest, end.isDatedByFile else { return nil }
+        end.atMs = startMs
+        return end
     }
 
     /// The new owner may have missed a whole tenure, or have started since the last one.

@@ -164,5 +164,5 @@ extension Timeline {
 
 extension KeptEvent {
     /// A node has recorded this end of its own in advance, so the time may be some seconds too early.
-    fileprivate var isDatedByFile: Bool { reason == .died || reason == .killed || reason == .crashed }
+    var isDatedByFile: Bool { reason == .died || reason == .killed || reason == .crashed }
 }

@@ -53,6 +53,27 @@ extension SimulatedNode {
         }
     }
 
+    @Test func aPowerLossSoonAfterAMoveKeepsItsReason() throws {
+        let cluster = try SimulatedCluster.settled()
+        try cluster.run(for: .seconds(3))
+        let node = cluster.followers[0]
+        let onDisk = node.journals.files["last-run"]
+        try cluster.request(.handover(to: node.id))
+        try cluster.run(for: .seconds(3))
+        node.kill(withFence: true)
+        node.journals.files["last-run"] = onDisk
+        try cluster.run(for: .seconds(1))
+        cluster.heal()
+        try cluster.run(for: .seconds(5))
+        #expect(cluster.leader?.moves.last?.reason == .died)
+
+        // That end doesn't explain the next tenure's.
+        try cluster.request(.handover(to: node.id))
+        cluster.world.isolate(node.id)
+        try cluster.run(for: .seconds(3))
+        #expect(cluster.owner?.moves.last?.reason == .unreachable)
+    }
+
     @Test func anEarlierVersionsShutdownDoesNotBecomeADeath() throws {
         let cluster = try SimulatedCluster.settled()
         let node = cluster.followers[0]
