@@ -87,6 +87,8 @@ struct CanaryRun: ChangeProcedure {
             return "clients have to connect in another way after the change"
         }
         if !revision.fileNames.isEmpty { return "the change adds or replaces files, which a canary can't test" }
+        // The sections are relative to the last revision, so they miss a manual edit that the change undoes.
+        if plan?.keys.contains(where: { [.sample, .canary].contains($0.check) }) == true { return nil }
         return revision.sections.contains { $0 != "comments" && ConfigurationDifference.affectsRequests($0) }
             ? nil : "the change doesn't affect how requests are served"
     }

@@ -81,6 +81,16 @@ import Testing
         #expect(runs[0].world.fingerprint == runs[1].world.fingerprint)
     }
 
+    @Test func aChangeThatUndoesAManualEditGetsACanary() throws {
+        let simulation = try DaemonSimulation(seed: 1)
+        try simulation.converge()
+        try simulation.perform(.named("apply"))
+        simulation.toggle(.timeout)
+        try simulation.reloadAll("triad.json5", simulation.model.text)
+        try simulation.perform(.named("canary"))
+        #expect(simulation.world.trace.mention("canary passed"))
+    }
+
     @Test(arguments: wiringFaults) func findsAWiringFault(fault: WiringFault) throws {
         let simulation = try DaemonSimulation(seed: 1) { component in
             ComponentFilter(component) { !fault.misses(component, $0) }

@@ -198,7 +198,7 @@ extension DaemonSimulation {
         try command(.restore(machine: id))
     }
 
-    fileprivate func reloadAll(_ file: String, _ text: String) throws {
+    func reloadAll(_ file: String, _ text: String) throws {
         for node in present {
             node.write(file, text)
             try command(.reload, on: node.id)
