@@ -15,13 +15,13 @@ struct MissedRevision {
 
     var isKnownToPeers: Bool { !usedByPeers.isEmpty }
 
-    /// For a node that has taken an earlier revision.
+    /// For a node that has run before.
     /// - Parameter editedAtMs: when its file was last modified; nil if the file is invalid.
     func isSuperseded(by hash: String, editedAtMs: Int64?) -> Bool {
         isSuperseded(by: hash, ifUnknown: editedAtMs ?? 0 > revision.atMs)
     }
 
-    /// For a node without a record. Its file was just installed, so the time says nothing about the age of the content.
+    /// For a node that has taken no revision. Its file may have just been installed, so a recent time proves nothing.
     func isSuperseded(byFirstFile hash: String) -> Bool {
         let isUsedByAll = isKnownToPeers && usedByPeers.allSatisfy { $0 == revision.text }
         return isSuperseded(by: hash, ifUnknown: !isUsedByAll)

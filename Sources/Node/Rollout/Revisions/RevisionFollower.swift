@@ -62,6 +62,8 @@ package struct RevisionFollower: Sendable {
     /// The last pass's entries for the event log.
     package private(set) var events: [(text: String, isError: Bool)] = []
     private var record: NodeRecord
+    /// The node has started without a record, as with an empty data directory.
+    private let isFirstRun: Bool
     /// The last revision and the configuration in use when they were last compared.
     private var compared: (revision: Int, running: String)?
     /// This node has the content of all revisions up to this one.
@@ -69,7 +71,10 @@ package struct RevisionFollower: Sendable {
     /// When the file is next reloaded, and the current backoff; nil: no retry is needed.
     private var retry: (at: Instant, pause: Duration)?
 
-    package init(_ node: NodeSnapshot) { record = node.file.record(of: node.id) }
+    package init(_ node: NodeSnapshot) {
+        record = node.file.record(of: node.id)
+        isFirstRun = record.running == nil
+    }
 
     package mutating func reconcile(_ node: NodeSnapshot, _ input: Input, now: Instant) -> Next {
         events = []
@@ -209,7 +214,10 @@ package struct RevisionFollower: Sendable {
         if !missed.isKnownToPeers, answers.count < node.living.count {
             throw ChangeError(description: "no other node says whether it is still in use")
         }
-        if record.taken == nil { return missed.isSuperseded(byFirstFile: hash) }
+        if record.taken == nil {
+            guard missed.isSuperseded(byFirstFile: hash) else { return false }
+            if isFirstRun { return true }
+        }
         let isValid = (try? node.file.load(for: .start).get()) != nil
         return missed.isSuperseded(by: hash, editedAtMs: isValid ? Disk.modifiedMs(own.readPath) : nil)
     }

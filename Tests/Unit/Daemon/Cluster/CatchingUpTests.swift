@@ -163,6 +163,22 @@ import Testing
         #expect(try start(old.id).read("triad.json5") == Self.text(seconds: isEditLater ? 99 : 22))
     }
 
+    @Test func aFileFromBeforeTheFirstRevisionIsReplaced() throws {
+        let old = cluster.followers[0]
+        func editOthers(seconds: Int) throws {
+            for node in cluster.running {
+                node.write("triad.json5", Self.text(seconds: seconds))
+                try cluster.request(.reload, on: node.id)
+            }
+        }
+        old.kill()
+        try cluster.run(for: .seconds(2))
+        try editOthers(seconds: 21)
+        try succeed(Self.change(seconds: 22))
+        try editOthers(seconds: 23)
+        #expect(try start(old.id).read("triad.json5") == Self.text(seconds: 22))
+    }
+
     @Test(arguments: [0, 20, 40, 60, 80, 120, 200]) func aDiskIsLostDuringAChange(afterMs: Int) throws {
         try succeed(Self.change(seconds: 21))
         let old = cluster.followers[0]
