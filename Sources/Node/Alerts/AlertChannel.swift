@@ -52,6 +52,8 @@ struct AlertChannel: Sendable {
     /// Since when no other node attends to the destination.
     private var aloneSince: Instant?
     private var hasNewFailover = false
+    /// The operator has got problems from this node, and waits for their end.
+    private var owesEnd = false
     /// The message that is being delivered.
     private var attempt: AlertMessage.Content?
     private var sentAt: Instant?
@@ -76,6 +78,7 @@ struct AlertChannel: Sendable {
         }
         // The leader's messages have all that is present, but it may never have seen what is gone.
         if leader == .reporting { told = told.filter { present.problems.episodes[$0.key]?.presentSince == nil } }
+        if told.isEmpty { owesEnd = false }
         if told.isEmpty, failovers.isEmpty { failure = nil }
     }
 
@@ -83,6 +86,7 @@ struct AlertChannel: Sendable {
         for open in saved.open { told[open.key] = Told(headline: open.headline, state: .present) }
         record(failovers: saved.failovers.sorted())
         isSuperseded = true
+        owesEnd = true
     }
 
     mutating func record(failovers added: [String]) {
@@ -131,14 +135,15 @@ struct AlertChannel: Sendable {
     mutating func finish(isDelivered: Bool, _ settings: Configuration.AlertsSection, now: Instant) {
         guard let attempt = attempt.take() else { return }
         attempts += 1
-        // If the leader can't deliver either, its own warning and retries are enough.
-        guard isDelivered || attempt.hasQuorum && leader == .unable else {
+        // If the leader can't deliver either, its own warning and retries are enough, but they cover only the present.
+        let hasOwnNews = !attempt.failovers.isEmpty || owesEnd && !attempt.resolved.isEmpty
+        guard isDelivered || attempt.hasQuorum && leader == .unable && !hasOwnNews else {
             failure = (now, attempt.hasQuorum)
             retryPause = min(max(settings.after * 2, retryPause * 4), max(settings.reminder, settings.after))
             return
         }
         // Should this node become the leader, it has to repeat the message.
-        if !isDelivered { isSuperseded = true }
+        if isDelivered { owesEnd = true } else { isSuperseded = true }
         failure = nil
         retryNow()
         failovers.removeAll(where: attempt.failovers.contains)

@@ -264,6 +264,18 @@ private struct Bench {
         #expect(bench.titles == ["node n2 is unreachable"])
     }
 
+    @Test(arguments: [false, true]) func aStandbyRetriesTheEndOnlyOfWhatItDelivered(wasDelivered: Bool) {
+        var bench = Bench()
+        if wasDelivered { bench.run(60, dead) }
+        bench.follow(working: 0)
+        bench.broken = [Bench.command]
+        bench.run(60, dead)
+        bench.run(400)
+        bench.broken = []
+        bench.run(400)
+        #expect(bench.titles == (wasDelivered ? [dead.what, "all is well"] : []))
+    }
+
     @Test(arguments: [false, true]) func aFormerSenderReportsTheEndUnlessTheLeaderWill(leaderReports: Bool) {
         var bench = Bench()
         bench.run(60, dead)
