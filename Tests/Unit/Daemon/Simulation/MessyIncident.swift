@@ -37,7 +37,12 @@ final class MessyIncident {
     private struct Period {
         let since: Double
         let facts: Set<Fact>
+        let edited: Set<String>
         let isolated: String?
+
+        func has(_ fact: Fact, asIn line: Substring) -> Bool {
+            fact == .drift ? edited.contains { line.contains($0) } : facts.contains(fact)
+        }
     }
 
     static let after = 4.0
@@ -146,7 +151,10 @@ final class MessyIncident {
             world.failingServers.contains("10.0.0.23") ? .outage(backend: "blog") : nil,
             edited.isEmpty ? nil : .drift, faulty.map { .absent(node: $0.id) },
         ]
-        periods.append(Period(since: world.elapsedSeconds, facts: Set(facts.compactMap(\.self)), isolated: faulty?.id))
+        periods.append(
+            Period(
+                since: world.elapsedSeconds, facts: Set(facts.compactMap(\.self)), edited: edited, isolated: faulty?.id)
+        )
         changes += 1
     }
 
@@ -219,7 +227,7 @@ final class MessyIncident {
             } else {
                 let wasTold = earlier.contains { $0.body.split(separator: "\n").compactMap(Fact.init).contains(fact) }
                 let wasTrue = periods.contains { $0.facts.contains(fact) } || isInBetween(fact, periods)
-                if recent.allSatisfy({ $0.facts.contains(fact) }) || !wasTold && !wasTrue {
+                if recent.allSatisfy({ $0.has(fact, asIn: line) }) || !wasTold && !wasTrue {
                     world.fail("untrue: \(line)")
                 }
             }
