@@ -320,8 +320,9 @@ public struct Envelope: Sendable {
             if isBoot, header.receiverBoot > boot, peers[header.sender].hasNamedUs {
                 return .elsewhere(boot: header.receiverBoot, payload: Array(payload))
             }
-            // A peer may still name an earlier boot id after the first hello.
-            if isBoot { namedBoot = max(namedBoot, header.receiverBoot) }
+            // A peer may still name an earlier boot id after the first hello. A fence's ids are as old as its last
+            // hold, and it speaks only when its node has died, which is when this node's vote is needed.
+            if isBoot, !header.isFence { namedBoot = max(namedBoot, header.receiverBoot) }
             return .hello(from: sender, boot: header.boot)
         }
         if header.boot > peers[header.sender].boot {

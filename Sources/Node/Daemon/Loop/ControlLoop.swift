@@ -22,7 +22,7 @@ final class ControlLoop {
     private var nextSecond: Instant
     /// The term of the core's last order to the fence, if that was a hold.
     private var heldTerm: UInt64?
-    /// The latest earlier boot that this node knows of, from its disk or from its peers.
+    /// The boots up to this one are accounted for: the disk has them, or the node has recovered from their loss.
     private var knownBoot: UInt64
     /// The core's summaries wake the loop regularly, so a longer gap between two readings of the clock is a stall.
     private let stallGapNs: UInt64
@@ -30,7 +30,9 @@ final class ControlLoop {
     /// - Parameter wrap: lets a test observe or break components.
     init(_ start: NodeStart, _ drivers: Drivers, wrap: (Component) -> Component = { $0 }) {
         let outputs = Outputs(servers: SiteServers(start.configuration, ServerInputs(table: start.core.tableInUse)))
-        (self.drivers, gossip, nextSecond, knownBoot) = (drivers, start.gossip, start.now, drivers.storage.formerBoot)
+        (self.drivers, gossip, nextSecond) = (drivers, start.gossip, start.now)
+        // With an empty disk, the node catches up in any case.
+        knownBoot = drivers.storage.formerBoot == 0 ? drivers.storage.boot : drivers.storage.formerBoot
         stallGapNs = UInt64((start.core.configuration.timing.summary + Member.stallMin).nanoseconds)
         view = NodeView(start, outputs, drivers)
         components = makeComponents(start, drivers, outputs).map(wrap)
