@@ -7,11 +7,13 @@ nothing. CPU per request is user + system time of all the proxy's threads ÷ req
 ports (the idle clusters in network namespaces), under the same kernel settings, and is ended by process id.
 For small responses, `relay` shows the limit: a program that forwards bytes and parses nothing.
 `realistic` adds Traefik and Caddy, and measures latency at a fixed rate. `instructions` counts a worker's
-instructions per request with Valgrind, which shows changes that the timer's noise hides.
+instructions per request with Valgrind, which shows changes that the timer's noise hides. `guarded` draws a file with guards,
+rewrites and shared servers for each round, and times `triad check` and a start at 200 and 2,000 sites.
 """
 
 import argparse
 import os
+import random
 import shutil
 import signal
 import sys
@@ -20,6 +22,7 @@ import tempfile
 import backend_rules
 import changes
 import containers
+import guarded_sites
 import idle
 import instructions
 import kernel
@@ -35,8 +38,8 @@ import workers as many_workers
 from machine import Failure
 
 CASES = [load.name for load in loads.LOADS]
-ONCE = ["syscalls", "idle", "idlenodes", "servers", "sites", "backendrules", "realistic", "containers", "pairs",
-        "workers", "kernel", "instructions"]
+ONCE = ["syscalls", "idle", "idlenodes", "servers", "sites", "guarded", "backendrules", "realistic", "containers",
+        "pairs", "workers", "kernel", "instructions"]
 # The loads for which the relay is the limit: small messages in cleartext, on connections that stay open.
 RELAYED = ["single", "small", "small256", "1k", "tcp"]
 ROUNDS_MAX = 40
@@ -56,6 +59,8 @@ def arguments():
     parser.add_argument("--binary", metavar="FILE", help="the triad to measure; default: built from this repository")
     parser.add_argument(
         "--against", metavar="FILE", help="another triad, measured in every round, too (as `triad-other`)")
+    parser.add_argument(
+        "--seed", type=int, default=random.randrange(1_000_000), help="draw the files of `guarded` as an earlier run did")
     parser.add_argument("--triad-config", metavar="TEXT", default="", help="more lines for triad's configuration")
     parser.add_argument("--json", metavar="FILE", help="write all figures there")
     parser.add_argument("--profiles", metavar="FOLDER", help="keep the callgrind profiles of `instructions` there")
@@ -192,6 +197,8 @@ class Bench:
         if "sites" in self.given.only:
             extra["largeChanges"] = large_changes.measure(self)
             extra["sites"] = sites.measure(self)
+        if "guarded" in self.given.only:
+            extra["guardedSites"] = guarded_sites.measure(self)
         if "backendrules" in self.given.only:
             extra["backendRules"] = backend_rules.measure(self)
         if "realistic" in self.given.only:
@@ -228,6 +235,8 @@ def say_once(extra):
     if "sites" in extra:
         large_changes.say(extra["largeChanges"])
         sites.say(extra["sites"])
+    if "guardedSites" in extra:
+        guarded_sites.say(extra["guardedSites"])
     if "backendRules" in extra:
         backend_rules.say(extra["backendRules"])
     if "realistic" in extra:

@@ -2,6 +2,7 @@
 
 import http.client
 import json
+import math
 import os
 import resource
 import signal
@@ -50,19 +51,27 @@ class Site:
         }
         proxies.write(self.file, json.dumps(self.sections))
 
-    def check_ms(self) -> float | None:
-        """CPU time of `triad check`; None if this version refuses the file."""
+    def check_ms(self, timeout_seconds: float | None = None) -> float | None:
+        """CPU time of `triad check`; None if this version refuses the file, and infinite after the timeout."""
         before = resource.getrusage(resource.RUSAGE_CHILDREN)
-        done = subprocess.run([self.binary, "check", self.file], capture_output=True, check=False)
+        try:
+            done = subprocess.run(
+                [self.binary, "check", self.file], capture_output=True, check=False, timeout=timeout_seconds)
+        except subprocess.TimeoutExpired:
+            return math.inf
         after = resource.getrusage(resource.RUSAGE_CHILDREN)
         seconds = after.ru_utime + after.ru_stime - before.ru_utime - before.ru_stime
         return seconds * 1000 if done.returncode == 0 else None
 
-    def start(self) -> None:
+    def launch(self) -> None:
         command = [self.binary, "run", "--config", self.file, "--node", "n1"]
-        self.process = Process(self.name, command, [self.bench.proxy_core], self.bench.work, self.status_port)
+        self.process = Process(self.name, command, [self.bench.proxy_core], self.bench.work)
         self.process.port = self.port
         self.bench.running.append(self.process)
+
+    def start(self) -> None:
+        self.launch()
+        self.process.wait_for_port(self.status_port)
         self.wait_for_health()
 
     def get(self, path: str) -> bytes:
