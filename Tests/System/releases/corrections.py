@@ -1,6 +1,6 @@
 """What worked in an earlier release and has changed on purpose. Each entry must name the harm that it prevents."""
 
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 
 
 @dataclass(frozen=True)
@@ -14,9 +14,27 @@ class Correction:
         return [*map(int, release.split("."))] <= [*map(int, self.last.split("."))]
 
 
+@dataclass(frozen=True)
+class Trade(Correction):
+    """Excuses a finding of `cluster/compare --sick --against`, where no rule can match all releases.
+
+    The measures are `failed`, `timely`, `p99_ms` and `lost_sessions`. No gain in another measure excuses failed requests.
+    """
+
+    # The measures that may be worse.
+    loses: tuple[str, ...]
+    # The measure that must be better in the same run. None if a run can't show the harm.
+    gains: str | None
+    # The sites that it applies to: fields of `Site` in cluster/lib/comparing/sick/sites.py, and their possible values.
+    where: dict[str, tuple[object, ...]] = field(default_factory=dict)
+
+
 WORKING_DEPLOY_STAYS = Correction(
     "0.2.1461", "An older file or a rollback sent the clients of a working deploy back to the replaced version, without consent."
 )
 SPELLING_CHOOSES_NO_SERVER = Correction(
     "0.2.1461", "Another spelling of a path, such as //api/x, evaded the route or rule for /api, and so the guards behind it."
 )
+
+# By the name that `cluster/compare` prints.
+TRADES: dict[str, Trade] = {}

@@ -5,21 +5,26 @@ for each. A fault lasts 20s. A cell has the failed requests and the p99 of that 
 clients wait 1s, and the cell has the timely responses as a share of the capacity. `triad-off` is Triad without `adaptive`.
 
 The second table has two servers with uneven traffic, on which a balancer can do harm. Each row says what its cells count.
+
+With --against, the command looks for regressions instead. A seed draws a site, its traffic and one fault, and all binaries get
+the same schedule at the same time. It compares failed requests, responses in time, the p99 and lost sessions. It exits with 1
+if --binary is worse in all rounds of a site, and with 2 if a site couldn't be measured. A round takes about 25s.
 """
 
 import argparse
 import json
 import os
-import subprocess
+import random
 import sys
-import tempfile
 from collections.abc import Callable, Collection
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import asdict
 from statistics import median
 
+import isolation
+import regressions
 from proxies import SYSTEMS
-from servers import FAULTS, HERE, KINDS, Fault
+from servers import FAULTS, KINDS, Fault
 from situations import SITUATIONS
 from trial import SECONDS, Result, Trial
 
@@ -39,6 +44,12 @@ def positive(text: str) -> int:
     return int(text)
 
 
+def executable(text: str) -> str:
+    if not os.path.isfile(text) or not os.access(text, os.X_OK):
+        raise argparse.ArgumentTypeError(f"{text} is not an executable file")
+    return os.path.abspath(text)
+
+
 def arguments() -> argparse.Namespace:
     parser = argparse.ArgumentParser("cluster/compare", description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("--sick", action="store_true", help="selects this comparison")
@@ -49,9 +60,17 @@ def arguments() -> argparse.Namespace:
     parser.add_argument("--kind", choices=KINDS, default=KINDS[0], help="the servers; for faults, gunicorn has four sync workers")
     parser.add_argument("--servers", type=positive, default=3, help="how many, for faults (3)")
     parser.add_argument("--rate", type=positive, default=100, help="requests a second, for faults (100)")
-    parser.add_argument("--rounds", type=positive, default=3, help="how often each cell is measured (3)")
-    parser.add_argument("--jobs", type=positive, default=3, help="how many cells run at once (3)")
+    parser.add_argument("--rounds", type=positive, default=3, help="how often a cell or a difference is measured (3)")
+    parser.add_argument("--jobs", type=positive, default=3, help="how many cells or sites run at once (3)")
+    parser.add_argument("--against", type=executable, action="append", metavar="OLD", help="an older triad; may be repeated")
+    parser.add_argument("--seed", type=int, metavar="N", help="with --against: the first site (default: a random one)")
+    parser.add_argument("--sites", type=positive, metavar="K", help="with --against: how many consecutive seeds (1)")
     given = parser.parse_args()
+    if not given.against and (given.seed is not None or given.sites):
+        parser.error("--seed and --sites need --against")
+    for option in ("only", "systems", "kind", "servers", "rate"):
+        if given.against and getattr(given, option) != parser.get_default(option):
+            parser.error(f"--{option} is for the tables; with --against, the seed draws the site")
     # Node has no capacity to exceed. At a low rate, overloading even one thread takes responses slower than the clients' timeout.
     can_overload = given.kind != "node" and given.rate >= 4 * given.servers
     if "overload" in given.only and not can_overload:
@@ -66,14 +85,12 @@ def arguments() -> argparse.Namespace:
 
 
 def measure(trial: Trial) -> Result:
-    isolated = ["unshare", "--net", "--pid", "--mount-proc", "--kill-child"]
-    command = [*isolated, sys.executable, str(HERE / "trial.py"), json.dumps(asdict(trial))]
-    with tempfile.TemporaryDirectory(prefix="triad-compare.") as folder:
-        done = subprocess.run(command, cwd=folder, capture_output=True, text=True)
-    if done.returncode != 0:
-        sys.exit(f"compare: {trial.fault} couldn't be measured with {trial.system}:\n{done.stderr[-2000:]}")
-    print(f"{trial.seed} {trial.system}: {trial.fault}: {done.stdout}", end="", file=sys.stderr, flush=True)
-    return Result(**json.loads(done.stdout))
+    try:
+        output = isolation.run("trial.py", json.dumps(asdict(trial)))
+    except isolation.TrialError as error:
+        sys.exit(f"compare: {trial.fault} couldn't be measured with {trial.system}:\n{error}")
+    print(f"{trial.seed} {trial.system}: {trial.fault}: {output}", end="", file=sys.stderr, flush=True)
+    return Result(**json.loads(output))
 
 
 def cell(fault: Fault, rate: int, results: list[Result]) -> str:
@@ -92,6 +109,10 @@ def table(heading: str, systems: list[str], rows: dict[str, list[str]]) -> str:
 
 def main() -> None:
     given = arguments()
+    if given.against:
+        first = random.randrange(10**6) if given.seed is None else given.seed
+        seeds = range(first, first + (given.sites or 1))
+        sys.exit(regressions.search(given.binary, given.against, seeds, given.rounds, given.jobs))
     trials = [
         Trial(fault, system, given.binary, given.kind, given.servers, given.rate, seed)
         for seed in range(1, given.rounds + 1)

@@ -2,8 +2,11 @@
 
 import asyncio
 import re
+from collections import defaultdict
 from dataclasses import dataclass
 from time import monotonic
+
+Connection = tuple[asyncio.StreamReader, asyncio.StreamWriter]
 
 
 @dataclass(frozen=True)
@@ -14,6 +17,7 @@ class Request:
     path: str
     timeout: float
     user: int | None = None
+    source: str = "127.0.0.1"
 
 
 @dataclass(frozen=True)
@@ -22,41 +26,58 @@ class Outcome:
     is_served: bool
     # Since the request was due.
     seconds: float
+    # The application didn't know the user's session, and began another.
+    has_lost_session: bool
 
 
 class Client:
     def __init__(self, port: int) -> None:
         self.port = port
-        self.idle: list[tuple[asyncio.StreamReader, asyncio.StreamWriter]] = []
-        self.cookies: dict[int, str] = {}
+        # By the source address.
+        self.idle: dict[str, list[Connection]] = defaultdict(list)
+        # By the user, and by the cookie's name.
+        self.cookies: dict[int, dict[str, str]] = defaultdict(dict)
 
     def head(self, request: Request) -> bytes:
         lines = [f"{request.method} {request.path}?{request.number} HTTP/1.1", "Host: a"]
         if request.method == "POST":
             lines.append("Content-Length: 0")
         if request.user is not None:
-            lines.append(f"Cookie: user={request.user}{self.cookies.get(request.user, '')}")
+            cookies = {"user": str(request.user)} | self.cookies[request.user]
+            lines.append("Cookie: " + "; ".join(map("=".join, cookies.items())))
         return "\r\n".join([*lines, "", ""]).encode()
+
+    def keep_cookies(self, user: int, head: bytes) -> bool:
+        """Returns whether the response has replaced the user's session."""
+        cookies = self.cookies[user]
+        session = cookies.get("session")
+        cookies.update(re.findall(r"(?i)set-cookie: ([^=]*)=([^;\r]*)", head.decode()))
+        return session is not None and cookies["session"] != session
+
+    async def connect(self, source: str) -> Connection:
+        idle = self.idle[source]
+        while idle and (idle[-1][0].at_eof() or idle[-1][0].exception()):
+            idle.pop()[1].close()
+        return idle.pop() if idle else await asyncio.open_connection("127.0.0.1", self.port, local_addr=(source, 0))
 
     async def send(self, request: Request) -> Outcome:
         head = b""
         writer = None
         try:
             async with asyncio.timeout_at(request.due + request.timeout):
-                while self.idle and (self.idle[-1][0].at_eof() or self.idle[-1][0].exception()):
-                    self.idle.pop()[1].close()
-                reader, writer = self.idle.pop() if self.idle else await asyncio.open_connection("127.0.0.1", self.port)
+                reader, writer = await self.connect(request.source)
                 writer.write(self.head(request))
                 head = await reader.readuntil(b"\r\n\r\n")
+                if request.path == "/stream" and head[9:12] == b"200":
+                    await reader.read()
         except (OSError, EOFError):
             pass
-        if request.user is not None and (cookie := re.search(rb"(?i)set-cookie: ([^;\r]*)", head)):
-            self.cookies[request.user] = f"; {cookie[1].decode()}"
+        has_lost_session = request.user is not None and self.keep_cookies(request.user, head)
         if writer and b"content-length: 0" in head.lower() and b": close" not in head.lower():
-            self.idle.append((reader, writer))
+            self.idle[request.source].append((reader, writer))
         elif writer:
             writer.close()
-        return Outcome(head[9:12] == b"200", monotonic() - request.due)
+        return Outcome(head[9:12] == b"200", monotonic() - request.due, has_lost_session)
 
     async def send_all(self, requests: list[Request]) -> dict[Request, Outcome]:
         tasks: dict[Request, asyncio.Task[Outcome]] = {}

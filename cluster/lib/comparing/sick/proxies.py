@@ -2,7 +2,7 @@
 
 import json
 import subprocess
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from pathlib import Path
 
 PORT = 8000
@@ -17,11 +17,14 @@ class Options:
     # The servers get no more requests than they have threads.
     is_limited: bool = False
     is_sticky: bool = False
+    # Only for Triad: its workers, and further keys of its backend.
+    workers: int = 2
+    backend_keys: dict[str, object] = field(default_factory=dict)
 
 
 def triad(addresses: list[str], options: Options, is_adaptive: bool) -> str:
     """What `triad init` writes, and the key that the fault is about."""
-    backend: dict[str, object] = {"name": "web", "servers": addresses}
+    backend: dict[str, object] = {"name": "web", "servers": addresses, **options.backend_keys}
     if options.has_http_check:
         backend["check"] = {"type": "http", "path": "/health"}
     if options.is_limited:
@@ -29,7 +32,7 @@ def triad(addresses: list[str], options: Options, is_adaptive: bool) -> str:
     file: dict[str, object] = {
         "cluster": "web",
         "data": "data",
-        "workers": 2,
+        "workers": options.workers,
         "nodes": [{"id": "n1", "address": "127.0.0.1"}],
         "frontends": [{"name": "http", "port": PORT, "backend": "web"}],
         "backends": [backend],

@@ -1,5 +1,6 @@
 """The servers as processes, and their faults."""
 
+import asyncio
 import json
 import os
 import signal
@@ -82,18 +83,31 @@ class Server:
     def thaw(self) -> None:
         os.killpg(self.process.pid, signal.SIGCONT)
 
+    def close_connections(self) -> None:
+        """Only for the kind `threads`."""
+        self.process.send_signal(signal.SIGUSR1)
+
+    def serve_connections(self) -> None:
+        self.process.send_signal(signal.SIGUSR2)
+
 
 @dataclass(frozen=True)
 class Fault:
     title: str
     # By the second: what happens to the first server.
     steps: dict[float, Callable[[Server], None]]
-    # The steps happen to all servers, and concern their HTTP check.
+    hits_all_servers: bool = False
+    # The steps concern the HTTP check.
     is_of_checks: bool = False
     is_overload: bool = False
     # A path that behaves alike on all servers, and its share of the requests.
     odd_path: str = "/"
     odd_share: float = 0
+
+    def schedule(self, servers: list[Server], start: float) -> None:
+        for second, step in self.steps.items():
+            for server in servers if self.hits_all_servers else servers[:1]:
+                asyncio.get_running_loop().call_at(start + second, step, server)
 
 
 FAULTS = {
@@ -102,7 +116,9 @@ FAULTS = {
     "frozen": Fault("one is frozen", {0: Server.freeze}),
     "pauses": Fault("one pauses twice for 2s", {0: Server.freeze, 2: Server.thaw, 10: Server.freeze, 12: Server.thaw}),
     "cold": Fault("one restarts, and is slow for 10s", {0: Server.kill, 3: Server.start_cold}),
-    "checks": Fault("all fail their HTTP check", {0: lambda server: server.change(health=503)}, is_of_checks=True),
+    "checks": Fault(
+        "all fail their HTTP check", {0: lambda server: server.change(health=503)}, hits_all_servers=True, is_of_checks=True
+    ),
     "overload": Fault("twice the capacity", {}, is_overload=True),
     "bad-url": Fault("control: one URL fails on all servers", {}, odd_path="/bad", odd_share=0.3),
     "long-url": Fault("control: 3% of requests take 3s", {}, odd_path="/long", odd_share=0.03),

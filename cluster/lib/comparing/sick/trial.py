@@ -4,7 +4,6 @@ import asyncio
 import json
 import math
 import random
-import resource
 import subprocess
 import sys
 from collections import defaultdict
@@ -12,6 +11,7 @@ from dataclasses import asdict, dataclass
 from pathlib import Path
 from time import monotonic
 
+import isolation
 import proxies
 import situations
 from client import Client, Outcome, Request, wait_for
@@ -42,10 +42,10 @@ class Result:
     figure: float = 0
 
 
-async def start_site(trial: Trial, servers: list[Server], options: proxies.Options) -> None:
+async def start_site(system: str, binary: str, servers: list[Server], options: proxies.Options) -> None:
     await asyncio.gather(*(wait_for(server.port) for server in servers))
     addresses = [f"127.0.0.1:{server.port}" for server in servers]
-    subprocess.Popen(proxies.prepare(trial.system, trial.binary, addresses, options), stdout=sys.stderr)
+    subprocess.Popen(proxies.prepare(system, binary, addresses, options), stdout=sys.stderr)
     await wait_for(proxies.PORT)
 
 
@@ -58,14 +58,13 @@ async def run_fault(trial: Trial) -> Result:
         threads = 4
     seconds = 2 * trial.servers * threads / trial.rate if fault.is_overload else 0.02
     servers = [Server(trial.kind, 9000 + number, threads, seconds) for number in range(trial.servers)]
-    await start_site(trial, servers, proxies.Options(threads, has_http_check=fault.is_of_checks, is_limited=fault.is_overload))
+    options = proxies.Options(threads, has_http_check=fault.is_of_checks, is_limited=fault.is_overload)
+    await start_site(trial.system, trial.binary, servers, options)
 
     chance = random.Random(trial.seed)
     due = monotonic()
     start = due + WARM_UP + chance.random()
-    for second, step in fault.steps.items():
-        for server in servers if fault.is_of_checks else servers[:1]:
-            asyncio.get_running_loop().call_at(start + second, step, server)
+    fault.schedule(servers, start)
     requests: list[Request] = []
     while due < start + SECONDS:
         path = fault.odd_path if due >= start and chance.random() < fault.odd_share else "/"
@@ -90,7 +89,7 @@ async def run_situation(trial: Trial) -> Result:
     for server in servers:
         server.fill_cache(situation.cached_pages)
     options = proxies.Options(situation.threads, is_limited=situation.is_limited, is_sticky=situation.users > 0)
-    await start_site(trial, servers, options)
+    await start_site(trial.system, trial.binary, servers, options)
     start = monotonic() + situations.WARM_UP
     for second, step in situation.steps.items():
         asyncio.get_running_loop().call_at(start + second, step, servers)
@@ -113,8 +112,6 @@ def read_arrivals() -> dict[int, list[int]]:
 
 
 if __name__ == "__main__":
-    subprocess.run(["ip", "link", "set", "lo", "up"], check=True)
-    files = resource.getrlimit(resource.RLIMIT_NOFILE)[1]
-    resource.setrlimit(resource.RLIMIT_NOFILE, (files, files))
+    isolation.prepare()
     given = Trial(**json.loads(sys.argv[1]))
     print(json.dumps(asdict(asyncio.run(run_fault(given) if given.fault in FAULTS else run_situation(given)))))
