@@ -58,7 +58,9 @@ class Client:
         idle = self.idle[source]
         while idle and (idle[-1][0].at_eof() or idle[-1][0].exception()):
             idle.pop()[1].close()
-        return idle.pop() if idle else await asyncio.open_connection("127.0.0.1", self.port, local_addr=(source, 0))
+        # A socket that is bound before it connects can't reuse a port in TIME_WAIT.
+        local = None if source == "127.0.0.1" else (source, 0)
+        return idle.pop() if idle else await asyncio.open_connection("127.0.0.1", self.port, local_addr=local)
 
     async def send(self, request: Request) -> Outcome:
         head = b""
