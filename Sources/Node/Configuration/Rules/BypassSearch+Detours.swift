@@ -36,101 +36,112 @@ extension BypassSearch {
         var isExact = false
     }
 
-    /// The most rewrites and suffixes that are tried for one origin.
-    private static var triedMax: Int { 8 }
+    /// An origin that meets a guard, and where it leads behind that.
+    private struct GuardedRequest {
+        let origin: Origin
+        let passed: GuardPlace
+        let wanted: Target
+    }
 
     /// At most one for each guard and kind.
     mutating func detours() -> [Detour] {
         limit = nil
         let backendsRewrite = backends.contains { $0.requestRules.contains { $0.path != nil } }
         var found: [Detour] = []
-        for frontend in frontends.indices {
+        var kinds: [GuardPlace: Set<Detour.Kind>] = [:]
+        func add(_ detour: Detour?) {
+            if let detour, kinds[detour.passed, default: []].insert(detour.kind).inserted { found.append(detour) }
+        }
+        var rewritten: [(GuardedRequest, RewriteIndex.Rewrite)] = []
+        for frontend in frontends.indices where !frontends[frontend].requiresCertificates {
             let rules = frontends[frontend].settings.requestRules
             let suffixes = rules.compactMap(\.exampleSuffix)
             let mayRewrite = backendsRewrite || rules.contains { $0.path != nil }
-            for origin in origins(of: frontend) where budget > 0 {
-                var detours: [Detour?] = []
-                if mayRewrite { detours.append(rewrittenDetour(to: origin)) }
-                if origin.isExact { detours.append(detour(.slash, to: origin, adding: ["/"])) }
+            var seen: Set<Origin> = []
+            for origin in origins(of: frontend, onlyExact: !mayRewrite && suffixes.isEmpty) {
+                guard budget > 0 else { break }
+                guard seen.insert(origin).inserted else { continue }
+                if mayRewrite, let request = guardedRequest(origin) {
+                    let candidates = rewrites.rewrites(to: request.wanted, behind: frontend)
+                    let sources = candidates.flatMap { $0.sources(of: request.wanted.path, prefixes: $0.prefixes) }
+                    add(rewrittenDetour(to: request, from: sources))
+                    rewritten += candidates.map { (request, $0) }
+                }
+                if origin.isExact { add(detour(.slash, to: origin, adding: ["/"])) }
                 if !suffixes.isEmpty {
                     var below = origin
                     below.path = origin.path.withoutFinalSlash + "/any"
-                    detours.append(detour(.suffix, to: below, adding: suffixes))
-                }
-                for case let detour? in detours
-                where !found.contains(where: { $0.kind == detour.kind && $0.passed == detour.passed }) {
-                    found.append(detour)
+                    add(detour(.suffix, to: below, adding: suffixes))
                 }
             }
+        }
+        // WHY last: a pattern with many alternatives must not use up the budget before all guards have had their turn.
+        for (request, rewrite) in rewritten where budget > 0 && kinds[request.passed]?.contains(.rewrite) != true {
+            let sources = rewrite.sources(of: request.wanted.path, prefixes: rewrite.otherPrefixes)
+            add(rewrittenDetour(to: request, from: sources))
         }
         return found
     }
 
-    /// One request for each guard of a frontend, and for each of its ways to a backend's guards.
-    private mutating func origins(of frontend: Int) -> [Origin] {
+    /// One request for each guard of a frontend, and for each of its ways to a backend's guards. The sequence is lazy.
+    /// - Parameter onlyExact: skips the ways that have no exact origin.
+    private mutating func origins(of frontend: Int, onlyExact: Bool) -> some Sequence<Origin> {
         let ways = routesByFrontend[frontend] ?? []
-        let own = frontends[frontend].settings.requestRules.filter(\.keepsClientsOut)
-        var found: [Origin] = []
-        for rule in own {
+        var own: [Origin] = []
+        for rule in frontends[frontend].settings.requestRules where rule.keepsClientsOut {
             let hosts = rule.example(of: .host).map { [$0] } ?? ways.prefix(Self.triedMax).map(\.someHost)
-            found += hosts.map { Origin(frontend: frontend, host: $0, path: rule.somePath ?? "/") }
+            own += hosts.map { Origin(frontend: frontend, host: $0, path: rule.somePath ?? "/") }
         }
-        for way in ways {
+        let guards = backendGuards
+        let behind = ways.lazy.map { way -> [Origin] in
             let path = way.examplePath ?? way.choosingRule?.somePath ?? "/"
             let isExact = (way.requests.path.fit == .exact || way.choosingRule != nil) && !path.hasSuffix("/")
-            for rule in backends[way.backendIndex].requestRules where rule.keepsClientsOut {
+            guard isExact || !onlyExact else { return [] }
+            var found: [Origin] = []
+            for rule in guards[way.backendIndex] {
                 let host = way.exampleHost ?? rule.example(of: .host) ?? Self.unknownHost
                 found.append(Origin(frontend: frontend, host: host, path: path, isExact: isExact))
                 if let guarded = rule.somePath { found.append(Origin(frontend: frontend, host: host, path: guarded)) }
             }
+            return found
         }
-        var seen: Set<Origin> = []
-        return found.filter { seen.insert($0).inserted }
+        return [AnySequence(own), AnySequence(AnySequence(behind).joined())].joined()
     }
 
     /// Tries the origin's path with each of these ends.
     private mutating func detour(_ kind: Detour.Kind, to origin: Origin, adding ends: [String]) -> Detour? {
-        guard let (passed, wanted) = guardedTarget(of: origin) else { return nil }
+        guard let request = guardedRequest(origin) else { return nil }
         for end in ends.prefix(Self.triedMax) {
             let path = origin.path + end
-            guard let backend = openBackend(origin, path, to: Target(backend: wanted.backend, path: wanted.path + end))
-            else { continue }
-            // A guard's own exception is no accident.
-            if case .backend(backend, _) = passed { continue }
-            return detour(kind, past: passed, origin, path, through: backend)
-        }
-        return nil
-    }
-
-    /// Tries the paths that a rule of the frontend, or of a backend with the same servers, rewrites to the origin's.
-    private mutating func rewrittenDetour(to origin: Origin) -> Detour? {
-        guard let (passed, wanted) = guardedTarget(of: origin) else { return nil }
-        let sharing = Set(routes(toServersOf: wanted.backend).map(\.backendIndex)).sorted()
-        let rules = frontends[origin.frontend].settings.requestRules + sharing.flatMap { backends[$0].requestRules }
-        let paths = rules.lazy.map { $0.exampleSources(of: wanted.path) }.filter { !$0.isEmpty }
-        for path in Array(paths.prefix(Self.triedMax)).joined() {
+            let wanted = Target(backend: request.wanted.backend, path: request.wanted.path + end)
             guard let backend = openBackend(origin, path, to: wanted) else { continue }
-            return detour(.rewrite, past: passed, origin, path, through: backend)
+            // A guard's own exception is no accident.
+            if case .backend(backend, _) = request.passed { continue }
+            return detour(kind, of: request, path, through: backend)
         }
         return nil
     }
 
-    private func detour(
-        _ kind: Detour.Kind, past passed: GuardPlace, _ origin: Origin, _ path: String, through backend: Int
-    )
-        -> Detour
-    {
-        let url = frontends[origin.frontend].url(origin.host, path)
-        return Detour(kind: kind, passed: passed, url: url, backend: backends[backend].name)
+    /// Tries the paths that a rule may rewrite to the request's.
+    private mutating func rewrittenDetour(to request: GuardedRequest, from paths: [String]) -> Detour? {
+        for path in paths {
+            guard let backend = openBackend(request.origin, path, to: request.wanted) else { continue }
+            return detour(.rewrite, of: request, path, through: backend)
+        }
+        return nil
     }
 
-    /// The guard that the origin meets, and where it leads behind that.
-    private mutating func guardedTarget(of origin: Origin) -> (GuardPlace, Target)? {
-        if case .required = frontends[origin.frontend].tls?.clientCertificates { return nil }
+    private func detour(_ kind: Detour.Kind, of request: GuardedRequest, _ path: String, through backend: Int) -> Detour
+    {
+        let url = frontends[request.origin.frontend].url(request.origin.host, path)
+        return Detour(kind: kind, passed: request.passed, url: url, backend: backends[backend].name)
+    }
+
+    private mutating func guardedRequest(_ origin: Origin) -> GuardedRequest? {
         guard let passed = firstGuard(in: run(guarded, origin.frontend, origin.host, origin.path), origin.frontend),
             let wanted = target(origin.frontend, origin.host, origin.path), !logins.contains(wanted.backend)
         else { return nil }
-        return (passed, wanted)
+        return GuardedRequest(origin: origin, passed: passed, wanted: wanted)
     }
 
     /// The backend through which a path reaches the target's path on one of its servers, if it meets no guard.
@@ -138,7 +149,7 @@ extension BypassSearch {
         let trace = run(guarded, origin.frontend, origin.host, path)
         guard case .forwarded(_, let rewritten) = trace.outcome, rewritten ?? path == wanted.path,
             let backend = trace.backend, firstGuard(in: trace, origin.frontend) == nil,
-            routes(toServersOf: wanted.backend).contains(where: { $0.backendIndex == backend })
+            servers.haveCommonServer(backend, wanted.backend)
         else { return nil }
         return backend
     }
@@ -156,15 +167,11 @@ extension BypassSearch {
     }
 }
 
-extension FileRoute {
-    fileprivate var someHost: String { exampleHost ?? BypassSearch.unknownHost }
-}
-
 extension RequestRule {
     /// Whether the rule admits only some clients, or denies a path to all.
-    fileprivate var keepsClientsOut: Bool { admitsOnlySome || effect == .denies && isSearched }
+    var keepsClientsOut: Bool { admitsOnlySome || effect == .denies && isSearched }
 
-    private var pathPattern: String? {
+    var pathPattern: String? {
         for case .expression(.path, let expressions) in conditions { return expressions.first?.text }
         return nil
     }
@@ -182,22 +189,5 @@ extension RequestRule {
             if let pattern = patterns.first(where: { $0.fit == .end || $0.fit == .within }) { return pattern.text }
         }
         return pathPattern.map { PatternExample.text(for: $0[...]) }
-    }
-
-    /// Paths that the rule may rewrite to this one, if it replaces the beginning of paths.
-    fileprivate func exampleSources(of wanted: String) -> [String] {
-        guard let change = path else { return [] }
-        var prefixes = [change.from]
-        var replacement = change.to
-        if let template = change.template {
-            guard let pattern = pathPattern, !template.captures.isEmpty,
-                let rest = (pattern.ranges(of: ".*") + pattern.ranges(of: ".+")).map(\.lowerBound).max()
-            else { return [] }
-            prefixes = [false, true].map { PatternExample.text(for: pattern[..<rest], takingLast: $0) }
-            replacement = if case .text(let start) = template.pieces.first { start } else { "" }
-        }
-        guard wanted.hasPrefix(replacement.withoutFinalSlash) else { return [] }
-        let rest = String(wanted.dropFirst(replacement.withoutFinalSlash.count))
-        return prefixes.map { $0.withoutFinalSlash + rest }.filter { $0.hasPrefix("/") }
     }
 }

@@ -4,6 +4,8 @@
 // It uses two dry runs: one of the configuration, and one without those guards. The second says which backend and path
 // a guarded request leads to. Every other way to that backend's servers is then tried in both. So each finding is a real
 // request, but the search may miss some: it derives no request from a header or a query, and few from patterns.
+//
+// Only dry runs spend the budget. So a loop over routes or rules must make one in each turn, or use an index.
 
 package import Proxy
 
@@ -25,9 +27,18 @@ struct BypassSearch {
         let path: String
     }
 
+    /// The routes of a frontend, and the parts of a request that a guard leaves to them.
+    private struct Examples: Hashable {
+        let frontend: Int
+        let needsHost: Bool
+        let needsPath: Bool
+    }
+
     /// Reserved for benchmarks (RFC 2544), so no allow list is likely to have it.
     private static let outsider = SocketAddress(address: "198.18.0.1", port: 0) ?? .unspecified
     static let unknownHost = "unknown.example"
+    /// The most rewrites and suffixes that are tried for one request.
+    static let triedMax = 8
 
     let frontends: [Configuration.Frontend]
     let backends: [BackendSettings]
@@ -36,15 +47,17 @@ struct BypassSearch {
     private var limits = ProxyLimits()
     /// Bounds the time for a large site: a request costs one, and one more for every 64 rules.
     private(set) var budget = 10_000
+    /// How many routes the search has considered. Tests compare that with the spent budget.
+    private(set) var steps = 0
     /// The rule of the current search, if it only limits the rate of a path.
     var limit: RequestRule?
     private(set) lazy var guarded: DryRun = dryRun(keepsGuards: true)
     private lazy var unguarded: DryRun = dryRun(keepsGuards: false)
     private(set) lazy var routesByFrontend: [Int: [FileRoute]] = Dictionary(grouping: routes, by: \.frontendIndex)
-    private lazy var routesByBackend: [Int: [FileRoute]] = Dictionary(grouping: routes, by: \.backendIndex)
-    private lazy var backendsByServer: [ServerTarget: [Int]] = routesByBackend.reduce(into: [:]) { found, entry in
-        for server in entry.value.first?.servers ?? [] { found[server, default: []].append(entry.key) }
-    }
+    private(set) lazy var servers = ServerGroups(routes, backendCount: backends.count)
+    private(set) lazy var rewrites = RewriteIndex(frontends, backends, servers, countMax: Self.triedMax)
+    private(set) lazy var backendGuards: [[RequestRule]] = backends.map { $0.requestRules.filter(\.keepsClientsOut) }
+    private var distinctRoutes: [Examples: [FileRoute]] = [:]
     /// A login service must be reachable without a login.
     private(set) lazy var logins: Set<Int> = Set(
         (frontends.flatMap(\.settings.requestRules) + backends.flatMap(\.requestRules)).compactMap(
@@ -84,20 +97,25 @@ struct BypassSearch {
         let exceptsHosts = rule.exceptions.joined().contains { if case .text(.host, _) = $0 { true } else { false } }
         var found: [Bypass] = []
         var searched: [String: Set<Target>] = [:]
-        var tried: Set<[String]> = []
-        for origin in routesByFrontend[frontend] ?? [] where budget > 0 {
-            let host = host ?? origin.exampleHost ?? Self.unknownHost
+        for origin in routes(for: Examples(frontend: frontend, needsHost: host == nil, needsPath: path == nil)) {
+            guard budget > 0 else { break }
+            steps += 1
+            let host = host ?? origin.someHost
             let path = path ?? origin.examplePath ?? "/"
-            guard tried.insert([host, path]).inserted, let target = target(frontend, host, path),
-                !logins.contains(target.backend), Self.applies(number, in: run(guarded, frontend, host, path))
+            guard let target = target(frontend, host, path), !logins.contains(target.backend),
+                Self.applies(number, in: run(guarded, frontend, host, path))
             else { continue }
             // Many hosts often lead to one target.
             guard searched[path, default: []].insert(target).inserted else { continue }
-            for other in routes(toServersOf: target.backend) where budget > 0 {
+            let others = servers.routes(toServersOf: target.backend) { [frontends] other in
                 // Another frontend often serves a denied path on purpose, such as metrics on an internal port.
-                if other.frontendIndex == frontend ? exceptsHosts : !rule.admitsOnlySome { continue }
+                (other == frontend ? !exceptsHosts : rule.admitsOnlySome) && !frontends[other].requiresCertificates
+            }
+            for other in others {
+                guard budget > 0 else { break }
+                steps += 1
                 let open = openRequests(
-                    to: target, at: path, on: other.exampleHost ?? Self.unknownHost, through: other,
+                    to: target, at: path, on: other.someHost, through: other,
                     rewrites: other.entrance.settings.requestRules.lazy.compactMap(\.path))
                 found += open.map { Bypass(passed: passed, url: $0.url, frontend: other.entrance.name, way: $0.way) }
                 if stopsAtFirst, !found.isEmpty { return found }
@@ -106,11 +124,18 @@ struct BypassSearch {
         return found
     }
 
-    /// The ways to a backend, followed by those to other backends that have one of its servers.
-    mutating func routes(toServersOf backend: Int) -> [FileRoute] {
-        let servers = routesByBackend[backend]?.first?.servers ?? []
-        let others = Set(servers.flatMap { backendsByServer[$0] ?? [] }).subtracting([backend])
-        return ([backend] + others.sorted()).flatMap { routesByBackend[$0] ?? [] }
+    /// The first route for each distinct example.
+    private mutating func routes(for examples: Examples) -> [FileRoute] {
+        if let known = distinctRoutes[examples] { return known }
+        let all = routesByFrontend[examples.frontend] ?? []
+        steps += all.count
+        var seen: Set<[String]> = []
+        let found = all.filter {
+            seen.insert([examples.needsHost ? $0.someHost : "", examples.needsPath ? $0.examplePath ?? "/" : ""])
+                .inserted
+        }
+        distinctRoutes[examples] = found
+        return found
     }
 
     /// A rule that matches doesn't apply if an earlier one has chosen a backend, as for an ACME path on another server.
@@ -126,9 +151,8 @@ struct BypassSearch {
         rewrites: some Sequence<PathChange>
     ) -> [(url: String, way: GuardFinding.Way)] {
         let frontend = route.entrance
-        if case .required = frontend.tls?.clientCertificates { return [] }
         let reached = Target(backend: route.backendIndex, path: wanted.path)
-        let prefixes = rewrites.prefix(8).map(\.from)
+        let prefixes = rewrites.prefix(Self.triedMax).map(\.from)
         var prefixByPath = [guardedPath: ""]
         for prefix in (prefixes + [route.examplePath ?? "", ""]).map(\.withoutFinalSlash) {
             prefixByPath[prefix + wanted.path] = prefix
@@ -191,6 +215,8 @@ struct BypassSearch {
 }
 
 extension Configuration.Frontend {
+    var requiresCertificates: Bool { if case .required = self.tls?.clientCertificates { true } else { false } }
+
     func url(_ host: String, _ path: String) -> String {
         let isStandard = self.port == (self.tls == nil ? 80 : 443)
         return "\(self.tls == nil ? "http" : "https")://\(host)\(isStandard ? "" : ":\(self.port)")\(path)"
@@ -203,6 +229,7 @@ extension FileRoute {
     var examplePath: String? {
         requests.path == RequestSet.anyPath ? choosingRule?.example(of: .path) : requests.path.text
     }
+    var someHost: String { exampleHost ?? BypassSearch.unknownHost }
 }
 
 extension RequestRule {

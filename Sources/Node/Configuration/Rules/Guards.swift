@@ -15,10 +15,11 @@ extension ConfigurationReader {
         let routes = FileRoute.all(of: served.map(\.frontend), to: backends.map(\.backend))
         let routesByBackend = Dictionary(grouping: routes, by: \.backendIndex)
         let start = report.guardFindings.count
+        let backendRules = backends.map { $0.backend.requestRules.isEmpty ? [] : elements($0.rules) }
         for (index, backend) in backends.enumerated() where !backend.backend.requestRules.isEmpty {
             let list = RuleList(
                 owner: .backend(backend.backend.name), rules: settings[index].requestRules,
-                origins: elements(backend.rules))
+                origins: backendRules[index])
             checkArrival(list, through: routesByBackend[index] ?? [])
             checkRules(list)
             checkRewrites(list)
@@ -42,19 +43,21 @@ extension ConfigurationReader {
         }
         report.isBypassSearchComplete = search.isComplete
         report.warnOfGuardFindings(from: start)
+        let findings = Dictionary(grouping: report.guardFindings, by: \.key)
         for detour in search.detours() {
-            switch detour.passed {
-            case .frontend(let index, let rule): warn(of: detour, at: rule, in: lists[index].origins)
-            case .backend(let index, let rule): warn(of: detour, at: rule, in: elements(backends[index].rules))
-            }
+            let origin =
+                switch detour.passed {
+                case .frontend(let index, let rule): lists[index].origins.dropFirst(rule).first
+                case .backend(let index, let rule): backendRules[index].dropFirst(rule).first
+                }
+            guard let origin, !findings[origin.path, default: []].contains(where: { detour.kind.repeats($0.kind) })
+            else { continue }
+            warn(of: detour, at: origin)
         }
     }
 
     // WHY no `GuardFinding`: a new finding needs consent, and released versions apply such a file without it.
-    private mutating func warn(of detour: BypassSearch.Detour, at rule: Int, in rules: [Setting]) {
-        guard rule < rules.count else { return }
-        let origin = rules[rule]
-        if report.guardFindings.contains(where: { $0.key == origin.path && detour.kind.repeats($0.kind) }) { return }
+    private mutating func warn(of detour: BypassSearch.Detour, at origin: Setting) {
         let reached = "reaches the same server through backend \"\(detour.backend)\""
         let way =
             switch detour.kind {
@@ -183,8 +186,7 @@ extension ConfigurationReader {
     /// Warns of a pattern that `/Admin` passes, although the guard's other path keys would cover it.
     private mutating func checkCase(_ rule: Setting) {
         for (origin, text) in texts(rule.member("pathMatches")) {
-            // Another case meets a negated pattern all the more.
-            let isSettled = ["(?i", "(?-i", "(?!", "(?<!"].contains { text.contains($0) }
+            let isSettled = ["(?i", "(?-i"].contains { text.contains($0) }
             guard !isSettled, PatternExample.hasLiteralLetter(text) else { continue }
             report.warn(
                 origin,

@@ -3,20 +3,24 @@
 // It knows only the usual syntax, so a caller must try the text. The pattern may be cut off within a group.
 
 struct PatternExample {
+    /// Selects the last of each group's alternatives, and of each class's characters.
+    static var last: Int { .max }
+
     private var rest: Substring
-    private var takesLast = false
+    private var alternative = 0
+    private var barsRead = 0
     private var hasReadLetter = false
 
     private init(rest: Substring) { self.rest = rest }
 
-    /// - Parameter takingLast: uses the last of each group's alternatives and of each class's characters, not the first.
-    static func text(for pattern: Substring, takingLast: Bool = false) -> String {
+    /// - Parameter alternative: the text uses the one after this many `|`. Earlier groups use their last, later ones their first.
+    static func text(for pattern: Substring, alternative: Int = 0) -> String {
         var example = PatternExample(rest: pattern)
-        example.takesLast = takingLast
+        example.alternative = alternative
         return example.alternatives()
     }
 
-    /// Whether any alternative has a letter outside of classes, escapes and the names of groups.
+    /// Whether any alternative has a letter outside of classes, escapes, the names of groups and negative assertions.
     static func hasLiteralLetter(_ pattern: String) -> Bool {
         var example = PatternExample(rest: pattern[...])
         _ = example.alternatives()
@@ -25,9 +29,14 @@ struct PatternExample {
 
     /// Reads up to the end of the group, and returns the text for one of its alternatives.
     private mutating func alternatives() -> String {
-        var texts = [sequence()]
-        while rest.popFirst() == "|" { texts.append(sequence()) }
-        return texts[takesLast ? texts.count - 1 : 0]
+        var text = sequence()
+        while rest.popFirst() == "|" {
+            barsRead += 1
+            let isTaken = barsRead <= alternative
+            let next = sequence()
+            if isTaken { text = next }
+        }
+        return text
     }
 
     private mutating func sequence() -> String {
@@ -67,12 +76,16 @@ struct PatternExample {
         while let next = rest.popFirst(), next != "]" || members.isEmpty {
             members.append(next == "\\" ? escaped() : String(next))
         }
-        return members.first == "^" ? "a" : (takesLast ? members.last : members.first) ?? ""
+        return members.first == "^" ? "a" : (alternative == Self.last ? members.last : members.first) ?? ""
     }
 
     private mutating func group() -> String {
-        if ["?=", "?!", "?<=", "?<!"].contains(where: rest.hasPrefix) {
+        let isNegative = ["?!", "?<!"].contains(where: rest.hasPrefix)
+        if isNegative || ["?=", "?<="].contains(where: rest.hasPrefix) {
+            let hadReadLetter = hasReadLetter
             _ = alternatives()
+            // A text in another case meets a negative assertion all the more.
+            if isNegative { hasReadLetter = hadReadLetter }
             return ""
         }
         if rest.hasPrefix("?") {
