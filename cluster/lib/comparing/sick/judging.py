@@ -66,7 +66,9 @@ MEASURES = {
 
 def losses(old: Figures, new: Figures) -> set[str]:
     """The measures in which `new` is clearly worse."""
-    return {name for name, measure in MEASURES.items() if measure.is_worse(old, new)}
+    worse = {name for name, measure in MEASURES.items() if measure.is_worse(old, new)}
+    # Without a response, there is no latency to compare with.
+    return worse - {"p99_ms"} if old.failed == old.requests else worse
 
 
 def applies(trade: Trade, loss: str, site: Site, old: Figures, new: Figures) -> bool:
