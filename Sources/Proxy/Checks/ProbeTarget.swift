@@ -139,8 +139,10 @@ public struct ProbeView: Sendable, Equatable {
     /// Whether a failed check's reason says that the server accepted the connection, and then didn't respond in time.
     public static func isUnanswered(_ reason: String) -> Bool { reason.hasPrefix(noResponseMark) }
 
-    /// The server has answered the last check with 503, by which it says that it can't serve.
-    public var isUnavailable: Bool { verdict == .down && reason.hasPrefix(Self.statusMark(503)) }
+    /// Whether a failed check's reason is status 503, by which the server says that it can't serve.
+    public static func isUnavailable(_ reason: String) -> Bool { reason.hasPrefix(statusMark(503)) }
+
+    public var isUnavailable: Bool { verdict == .down && Self.isUnavailable(reason) }
 
     /// Whether a failed check's reason says that the server works, but has another role than the check asks for.
     public static func isStandby(_ reason: String) -> Bool {

@@ -1,9 +1,11 @@
 // ProblemTests: what people are told when something is wrong, made from facts, without a node: what comes first, why, and what helps.
 
 import Gossip
+import NodeConfiguration
 import Proxy
 import Testing
 
+@testable import ConfigurationTestSupport
 @testable import NodeStatus
 
 @Suite struct ProblemTests {
@@ -49,6 +51,18 @@ import Testing
         #expect(backend([flaky, server("b", 100)]).map(\.what) == ["retries hide errors of server web/a"])
         flaky.avoidance = .errors
         #expect(backend([flaky, server("b", 100)]).map(\.what) == ["server web/a is avoided"])
+    }
+
+    @Test(arguments: [(0, "HTTP 503", true), (3_000, "HTTP 500", true), (3_000, "HTTP 503", false)])
+    func anOutageSaysWhetherRequestsAreStillTried(serverWaitMs: Int, reason: String, areTried: Bool) throws {
+        let configuration = try Example.least.with(backend: "adaptive: true, check: { path: \"/health\" }").load()
+        var fact = BackendFact(name: "web", servers: [.init(id: "a", isDown: true, reason: reason)])
+        fact.outage = "all servers are down"
+        fact.serverWaitMs = serverWaitMs
+        fact.addAdaptive(
+            configuration.backends[0], of: configuration, [], ClusterMetrics(nodeCount: 1), now: Instant(nanoseconds: 1)
+        )
+        #expect(fact.outage?.contains("still tried") == areTried)
     }
 
     // MARK: The list

@@ -50,6 +50,11 @@ extension BackendFact {
             + "stay in use; see whether the check is wrong or the servers are overloaded"
     }
 
+    /// With `waitForServer`, a server that answers its check with 503 gets no requests (`ServerList`).
+    private func mayBeLastResort(_ server: Server) -> Bool {
+        server.isDown && !(serverWaitMs > 0 && ProbeView.isUnavailable(server.reason))
+    }
+
     /// Adds what the nodes report of adaptive balancing.
     /// - Parameter active: the backend's servers, in the order of `servers`.
     mutating func addAdaptive(
@@ -59,7 +64,7 @@ extension BackendFact {
         lacksAdaptive = configuration.lacksAdaptive(backend)
         hasStickyClients = backend.stickCookie != nil
         let isAdaptive = configuration.isAdaptive(backend)
-        if let why = outage, backend.gainsFromFailingOpen, servers.contains(where: \.isDown) {
+        if let why = outage, backend.gainsFromFailingOpen, servers.contains(where: mayBeLastResort) {
             if isAdaptive { outage = "\(why); requests are still tried on the last servers" }
             if lacksAdaptive { outage = "\(why); if only the checks fail, `adaptive: true` keeps the servers in use" }
         }
