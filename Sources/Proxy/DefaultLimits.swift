@@ -19,12 +19,11 @@ struct DefaultLimits: Sendable {
     func applied(to settings: ProxySettings) -> ProxySettings {
         var settings = settings
         settings.limits.nominalWorkers = cores
-        if settings.limits.connectionsMax == ProxyLimits().connectionsMax {
+        if !settings.limits.areConnectionsExplicit {
             settings.limits.connectionsMax = min(scaled(settings.limits.connectionsMax), Self.connectionsMax)
         }
-        for index in settings.backends.indices where settings.backends[index].rules.queueMax == BackendRules().queueMax
-        {
-            settings.backends[index].rules.queueMax = queueMax
+        for index in settings.backends.indices where !settings.backends[index].isQueueExplicit {
+            settings.backends[index].rules.queueMax = scaled(settings.backends[index].rules.queueMax)
         }
         return settings
     }

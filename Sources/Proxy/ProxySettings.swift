@@ -163,6 +163,8 @@ public struct BackendSettings: Sendable, Equatable {
     public var requestRules: [RequestRule] = []
     public var compression = BackendCompression.inherited
     public var rules = BackendRules()
+    /// The operator has chosen `rules.queueMax`: see `DefaultLimits`.
+    public var isQueueExplicit = false
 
     public subscript<Value>(dynamicMember path: WritableKeyPath<BackendRules, Value>) -> Value {
         get { rules[keyPath: path] }
@@ -353,6 +355,8 @@ public struct ProxyLimits: Sendable, Equatable {
     /// Client connections per worker. At the limit, accepting pauses. A reload can raise it only to its startup value
     /// or to `connectionSlotsMin`, whichever is larger.
     public var connectionsMax = 20_000
+    /// The operator has chosen `connectionsMax`: see `DefaultLimits`.
+    public var areConnectionsExplicit = false
     /// Retries on other servers after the first attempt.
     public var retriesMax = 2
     /// The size of a pooled buffer. A connection has at most three buffers, and none while idle. Fixed at startup.

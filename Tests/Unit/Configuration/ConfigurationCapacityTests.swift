@@ -12,6 +12,15 @@ import Testing
         .with(frontend: "maxConnections: 5000", backend: "maxConnections: 100, queue: 50")
         .with("weight: 3", "weight: 3, maxConnections: 7").adding("queue: \"2s\"", to: "timeouts")
 
+    @Test func aDefaultValueInTheFileIsExplicit() throws {
+        let written = Example.least.with(backend: "queue: 1024").with(top: "limits: { connections: 20000 }")
+        let explicit = try written.load().proxySettings(workers: 1)
+        #expect(explicit.backends[0].isQueueExplicit && explicit.limits.areConnectionsExplicit)
+        let plain = try Example.least.load().proxySettings(workers: 1)
+        #expect(!plain.backends[0].isQueueExplicit && !plain.limits.areConnectionsExplicit)
+        #expect(try written.load().digest == Example.least.load().digest)
+    }
+
     @Test func limitsReachTheDataPlane() throws {
         let configuration = try Self.limited.load()
         let settings = configuration.proxySettings(workers: 1)

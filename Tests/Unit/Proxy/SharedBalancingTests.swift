@@ -81,15 +81,24 @@ import Testing
         #expect(shared.countClose(by: 0, client: 1, sentUs: 31, nowUs: 40) == 1)
     }
 
+    @Test func silencesEndWithAResponseOrAfterAMinute() {
+        let shared = Balancer(.first).shared
+        shared.beginSilences(of: 12, for: 0, nowMs: 1_000)
+        _ = shared.countClose(by: 0, client: 1, sentUs: 10, nowUs: 20)
+        #expect([1_000, 60_999, 61_000].map { shared.silenceMs(for: 0, nowMs: $0) } == [12, 12, 0])
+        shared.forgetCloses(by: 0)
+        #expect(shared.silenceMs(for: 0, nowMs: 1_000) == 0)
+    }
+
     @Test(arguments: [(1, 16, 16), (4, 16, 4), (16, 16, 1), (4, nil, 1)] as [(Int, Int?, Int)])
     func fewerWorkersThanCoresKeepTheDefaultTotals(workers: Int, cores: Int?, factor: Int) {
-        var settings = ProxySettings(frontends: [], backends: ["usual", "short"].map { BackendSettings(name: $0) })
-        settings.backends[1].rules.queueMax = 5
+        var settings = ProxySettings(frontends: [], backends: ["usual", "chosen"].map { BackendSettings(name: $0) })
+        settings.backends[1].isQueueExplicit = true
         let scaled = DefaultLimits(workers: workers, cores: cores).applied(to: settings)
-        #expect(scaled.backends.map(\.rules.queueMax) == [1_024 * factor, 5])
+        #expect(scaled.backends.map(\.rules.queueMax) == [1_024 * factor, 1_024])
         #expect(scaled.limits.connectionsMax == 20_000 * factor && scaled.limits.nominalWorkers == workers * factor)
-        settings.limits.connectionsMax = 100
-        #expect(DefaultLimits(workers: workers, cores: cores).applied(to: settings).limits.connectionsMax == 100)
+        settings.limits.areConnectionsExplicit = true
+        #expect(DefaultLimits(workers: workers, cores: cores).applied(to: settings).limits.connectionsMax == 20_000)
     }
 
     @Test func theOtherServersShareTheTurnsOfALoadedOneEvenly() {

@@ -132,7 +132,7 @@ extension Configuration {
                 .number(0...65_536, "a queue length per worker (0 for no queue)"),
                 "The maximum number of requests per worker that wait while all servers are at `maxConnections`, or for `waitForServer`. Further requests get 503. The default grows if CPU limits reduce the `workers`.",
                 onChange: .canary
-            )
+            ).marking { $0.settings.isQueueExplicit = true }
             Key(
                 "waitForServer", \.settings.rules.serverWaitMs, .longDelay,
                 "While no server is up or accepts connections, requests of all methods and TCP connections wait in the queue for this long. Off by default.",

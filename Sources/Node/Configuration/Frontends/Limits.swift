@@ -20,7 +20,8 @@ extension ProxyLimits {
         Key(
             "connections", \.connectionsMax, .number(1...1_000_000, "a limit"),
             "The maximum number of client connections per worker thread. The default grows if CPU limits reduce the `workers`.",
-            onChange: .canary)
+            onChange: .canary
+        ).marking { $0.areConnectionsExplicit = true }
         Key(
             "retries", \.retriesMax, .number(0...7, "a limit"),
             "The maximum number of retries on other servers for a failed request. `backends[].retries.max` overrides it.",

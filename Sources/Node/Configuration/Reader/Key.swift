@@ -22,7 +22,7 @@ struct Key<Owner: Sendable>: Sendable {
     /// The value in configuration syntax; nil if there is no default to show, or `meaning` describes it.
     private(set) var written: @Sendable (Owner) -> String?
     /// nil: the code beside the table reads it.
-    let read: (@Sendable (Setting, inout Owner, inout ConfigurationReader) -> Void)?
+    private(set) var read: (@Sendable (Setting, inout Owner, inout ConfigurationReader) -> Void)?
     let isSame: @Sendable (Owner, Owner) -> Bool
     let digested: @Sendable (Owner) -> DigestValue
     /// All nodes should have the same value, so it is part of the digest.
@@ -137,6 +137,16 @@ extension Key {
     func required(_ example: String) -> Key { changed { $0.example = example } }
 
     var privileged: Key { changed { $0.isPrivileged = true } }
+
+    /// Sets a flag if the file has the key, even with the default value.
+    func marking(_ mark: @escaping @Sendable (inout Owner) -> Void) -> Key {
+        changed { [read] key in
+            key.read = { setting, owner, reader in
+                read?(setting, &owner, &reader)
+                mark(&owner)
+            }
+        }
+    }
 
     /// Hides the default in the manual, because `meaning` describes it.
     var defaultInMeaning: Key { changed { $0.written = { _ in nil } } }
