@@ -13,7 +13,7 @@
 //
 // A server whose connection just failed is avoided for a while, as long as another one is left. So a dead server costs
 // only a few retries a second, whatever the load, until the health checks agree that it is down. Pinned requests ignore
-// some of these backoffs: see `Worker.blame`.
+// some of these backoffs: see Worker+Closes.
 //
 // Slow start: a server that came up begins at a tenth of its weight, and reaches full weight at the end of the period.
 

@@ -23,17 +23,20 @@ final class BalancingTable: @unchecked Sendable {
 struct SharedBalancing {
     static var backoffMs: UInt64 { 250 }
     static var backoffMsMax: UInt64 { 4_000 }
+    /// Silences end after this long, so that a server that doesn't tolerate them gets a request again.
+    static var silencesMs: UInt64 { 60_000 }
 
     // Layout. Per backend: its turn counters, on cache lines of their own. Then per backend: the end of its servers'
     // last backoff. Then per server: its backoff, likewise that for unpinned requests, its run of closed connections,
-    // that run's last client, and the start of its oldest unanswered request.
+    // that run's last client and its silences, and the start of its oldest unanswered request.
     private static var turnWords: Int { 16 }
     private static var backendsAt: Int { turnWords * ProxyLimits.backendsMax }
     private static var backoffsAt: Int { backendsAt + ProxyLimits.backendsMax }
     private static var unpinnedBackoffsAt: Int { backoffsAt + ProxyLimits.serversMax }
     private static var closesAt: Int { unpinnedBackoffsAt + ProxyLimits.serversMax }
     private static var closedClientsAt: Int { closesAt + ProxyLimits.serversMax }
-    private static var oldestAt: Int { closedClientsAt + ProxyLimits.serversMax }
+    private static var silencesAt: Int { closedClientsAt + ProxyLimits.serversMax }
+    private static var oldestAt: Int { silencesAt + ProxyLimits.serversMax }
     fileprivate static var wordCount: Int { oldestAt + ProxyLimits.serversMax }
     /// A backoff's word has its end in milliseconds, above this many bits for the failures in a row. A run's word has
     /// the time of its last failure in microseconds there.
@@ -119,6 +122,19 @@ struct SharedBalancing {
         let closes = min((seen & Self.failuresMax) + 1, Self.failuresMax)
         _ = words[at].compareExchange(expected: seen, desired: nowUs << Self.failureBits | closes, ordering: .relaxed)
         return Int(closes)
+    }
+
+    /// Makes new connections to the server stay silent for this long, until its run of closed connections ends.
+    func beginSilences(of silenceMs: UInt8, for server: Int, nowMs: UInt64) {
+        let word = (nowMs + Self.silencesMs) << UInt8.bitWidth | UInt64(silenceMs)
+        words[Self.silencesAt + checked(server: server)].store(word, ordering: .relaxed)
+    }
+
+    /// 0 if a new connection sends its request at once.
+    @inline(__always) func silenceMs(for server: Int, nowMs: UInt64) -> UInt8 {
+        if words[Self.closesAt + checked(server: server)].load(ordering: .relaxed) == 0 { return 0 }
+        let word = words[Self.silencesAt + server].load(ordering: .relaxed)
+        return nowMs < word >> UInt8.bitWidth ? UInt8(truncatingIfNeeded: word) : 0
     }
 
     @inline(__always) func forgetCloses(by server: Int) {

@@ -95,12 +95,18 @@ public enum System {
         }
     }
 
-    /// Whether a connected socket is open with nothing to read. Consumes no data.
-    public static func isQuiet(_ descriptor: Int32) -> Bool {
+    public enum Input { case nothing, bytes, ended }
+
+    /// What the next read of a connected socket would find. Consumes no data.
+    public static func peek(_ descriptor: Int32) -> Input {
         var byte: UInt8 = 0
         let count = recv(descriptor, &byte, 1, Int32(MSG_PEEK) | Int32(MSG_DONTWAIT))
-        return count < 0 && clinux_errno() == EAGAIN
+        if count < 0, clinux_errno() == EAGAIN { return .nothing }
+        return count > 0 ? .bytes : .ended
     }
+
+    /// Whether a connected socket is open with nothing to read.
+    public static func isQuiet(_ descriptor: Int32) -> Bool { peek(descriptor) == .nothing }
 
     /// SO_ERROR: why a non-blocking connect failed, 0 when it succeeded.
     public static func pendingError(_ descriptor: Int32) -> Int32 {

@@ -6,6 +6,7 @@
 //   collecting  the body, or memory for it         client         408 or 503, closed
 //   queued      a server below its limit           queue          503
 //   connecting  the server's accept                connect        another server, or 504
+//               a possible close (Worker+Closes)   a moment       the request is sent
 //   exchanging  request body and response          client/server  408, 504 or closed; see below
 //   tunnel      bytes either way (TCP, after 101)  tunnel         reset
 //

@@ -39,14 +39,24 @@ struct ServerLink: BitwiseCopyable {
     var idleSinceMs: UInt64 = 0
     /// The longest idle time, derived from the server's `Keep-Alive` header; 0 if it sent none.
     var idleMaxMs: Int32 = 0
-    /// Part of connecting to a server behind a relay.
-    var relay: RelayHandshake?
+    var opening = LinkOpening()
 
     init(_ channel: Channel, server: Int, epoch: UInt32) {
         self.channel = channel
         self.server = Int32(server)
         self.epoch = epoch
     }
+}
+
+/// The steps between a server's accept and the first request.
+struct LinkOpening: BitwiseCopyable {
+    /// For a server behind a relay.
+    var relay: RelayHandshake?
+    /// How long the link sends nothing, to see whether the server closes it anyway: see Worker+Closes.
+    var silenceMs: UInt8 = 0
+
+    /// Valid until the link `isConnected`.
+    var isSilent: Bool { silenceMs > 0 }
 }
 
 /// A worker's state for one server.

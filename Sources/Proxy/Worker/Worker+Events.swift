@@ -187,6 +187,7 @@ extension Worker {
         case .queued:
             queueTimedOut(slot)
         case .connecting:
+            if links[exchanges[slot].link].opening.isSilent { return endSilence(exchanges[slot].link) }
             retireParent(of: exchanges[slot].link)
             connectFailed(exchanges[slot].link, .connectTimeout)
         case .exchanging:

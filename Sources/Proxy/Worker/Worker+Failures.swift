@@ -3,10 +3,10 @@
 
 /// How a server has failed an attempt.
 enum ServerFault {
-    /// The connection attempt was refused or has timed out.
+    /// The connection attempt was refused or has timed out, or the server closed a connection that carried no request.
     case notConnected
-    /// The server closed the connection before its response.
-    case closed
+    /// The server closed the connection before its response, this long after the request.
+    case closed(afterMs: UInt64)
     /// A response timed out or was cut off, or a tunnel broke.
     case interrupted
     case invalidResponse
@@ -31,8 +31,8 @@ extension Worker {
             backOff(server)
             recordError(server, client: 0)
             suspect(server)
-        case .closed:
-            backOff(afterCloseBy: server, slot)
+        case .closed(let afterMs):
+            backOff(afterCloseBy: server, afterMs: afterMs, slot)
             recordError(server, client: exchanges[slot].watch.client)
             suspect(server)
         case .interrupted:
@@ -44,23 +44,10 @@ extension Worker {
         }
     }
 
-    private mutating func backOff(_ server: Int) {
+    mutating func backOff(_ server: Int) {
         let backend = Int(servers[server].backend)
         if backend >= 0 { backends[backend].balancer.failed(server, nowMs: nowMs) }
     }
-
-    /// The request may be the cause, so clients with a session leave only a server that closes on one client after another.
-    private mutating func backOff(afterCloseBy server: Int, _ slot: ExchangeSlot) {
-        let backend = Int(servers[server].backend)
-        if backend >= 0 { balancing.backOffUnpinned(server, backend: backend, nowMs: nowMs) }
-        guard isPinned(slot, to: server) else { return }
-        // An IPv6 client may use any address of its /64.
-        let client = exchanges[slot].client.high
-        let closes = balancing.countClose(by: server, client: client, sentUs: exchanges[slot].chosenUs, nowUs: nowUs)
-        if closes >= Self.closesMax { backOff(server) }
-    }
-
-    private static var closesMax: Int { 3 }
 
     /// Requests an immediate health check of this server, at most ten times a second.
     mutating func suspect(_ server: Int) {
@@ -94,6 +81,7 @@ extension Worker {
         let isStartingUp =
             backends[Int(exchanges[slot].backend)].rules.serverWaitMs > 0 && isClosed && !isStale
             && (isReset || links[link].channel.unsentBytes > 0)
+        let fault = faultOfClose(link, slot)
         recordFailedAttempt(slot, on: server, cause)
         // Keep the exchange counted against the server's limit, in case it reconnects to the same server.
         let permitServer = exchanges[slot].permitServer
@@ -107,7 +95,7 @@ extension Worker {
             isStale ? .staleConnection(isRepeatable: isRepeatable) : .closed(isRepeatable: isRepeatable)
         if isStartingUp, isRepeatable { failure = .notConnected(hasTimedOut: false) }
         let step = nextStep(slot, after: failure, on: server)
-        if step != .sameServer { blame(server, for: .closed, slot) }
+        if step != .sameServer { blame(server, for: fault, slot) }
         take(step, slot, from: server)
     }
 

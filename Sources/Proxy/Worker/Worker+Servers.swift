@@ -145,7 +145,7 @@ extension Worker {
     /// - Parameter channel: a socket on which a connect has started.
     mutating func addLink(_ channel: Channel, to server: Int) -> LinkSlot {
         var link = ServerLink(channel, server: server, epoch: servers[server].epoch)
-        if let key = serverNames[server].relayKey { link.relay = RelayHandshake(key) }
+        if let key = serverNames[server].relayKey { link.opening.relay = RelayHandshake(key) }
         return links.insert(link)
     }
 
@@ -188,9 +188,11 @@ extension Worker {
     /// Handles a readiness event on a link that is still connecting.
     mutating func connectionEvent(_ link: LinkSlot, _ readiness: Readiness) {
         if !links[link].channel.isClear { return shakeHands(link) }
+        if links[link].opening.isSilent { return silentLinkEvent(link, readiness) }
         guard let isAccepted = isAccepted(link, readiness) else { return }
         guard isAccepted else { return connectFailed(link, .connectFailed) }
-        if backends[Int(exchanges[links[link].exchange].backend)].isSecure { openTLS(link) } else { connected(link) }
+        if backends[Int(exchanges[links[link].exchange].backend)].isSecure { return openTLS(link) }
+        connectedOrSilent(link)
     }
 
     /// Whether the server accepted a connection; nil while that isn't known.
@@ -199,9 +201,9 @@ extension Worker {
         guard links[link].channel.pendingError == 0 else { return false }
         links[link].channel.update(readiness)
         links[link].channel.isWritable = true
-        guard var handshake = links[link].relay else { return true }
+        guard var handshake = links[link].opening.relay else { return true }
         let progress = handshake.advance(on: &links[link].channel)
-        links[link].relay = handshake
+        links[link].opening.relay = handshake
         return progress == .pending ? nil : progress == .passed
     }
 

@@ -1,5 +1,6 @@
 // StickingTests: clients with cookies through running data planes, over real sockets: who answers, and what each side sees.
 
+import Synchronization
 import Testing
 
 @testable import Proxy
@@ -196,6 +197,52 @@ private final class Visitor {
             return try user.ask("POST / HTTP/1.1", on: Wire(port: plane.port, from: source)) == "s1" && user.given == 1
         }
         #expect(hasMoved && servers[0].requests.count >= 3)
+    }
+
+    /// A published port whose application is dead.
+    private static func deadServer() throws -> TestServer {
+        try TestServer { wire, _, _ in _ = wire.hasArrivals(within: 2) }
+    }
+
+    @Test(arguments: [1, 4], [false, true])
+    func clientsOfOneAddressLeaveAServerThatClosesSilentConnections(workers: Int, hasCookie: Bool) throws {
+        let servers = [try Self.deadServer(), try Self.server(1)]
+        let plane = try Self.plane(Self.routes(servers), hasCookie ? .roundRobin : .first, workers: workers)
+        let jar = hasCookie ? Self.jar("api/s0") : nil
+        #expect(try eventually { try Visitor(plane, jar: jar).ask("POST / HTTP/1.1") == "s1" })
+        #expect(servers[1].requests.count == 1)
+    }
+
+    @Test func clientsOfOneAddressLeaveAnHTTP2ServerThatSendsNoSettings() throws {
+        let servers = [try Self.deadServer(), try Self.deadServer()]
+        let plane = try Self.plane(Self.routes(servers), .first) {
+            $0.backends[0].rules.speaksHTTP2 = true
+            $0.backends[0].rules.retries.max = 0
+        }
+        #expect(try eventually { try Visitor(plane).ask("POST / HTTP/1.1") == "502" && servers[1].log.connections > 0 })
+    }
+
+    @Test(arguments: [1, 4]) func aRequestThatIsClosedUnreadMovesNoOtherClient(workers: Int) throws {
+        let isScanning = Mutex(true)
+        let picky = try TestServer { wire, _, log in
+            guard wire.hasArrivals(), isScanning.withLock({ !$0 }) else { return }
+            try log.record(wire.readMessage())
+            try wire.send("HTTP/1.1 200 OK\r\nX-Server: s0\r\nContent-Length: 0\r\n\r\n")
+        }
+        let other = try Self.server(1)
+        let plane = try Self.plane(Self.routes([picky, other]), .first, workers: workers)
+        for _ in 0..<8 { #expect(try Visitor(plane).ask("POST /scan HTTP/1.1") == "502") }
+        isScanning.withLock { $0 = false }
+        #expect(try Visitor(plane).ask("POST / HTTP/1.1") == "s0" && other.log.connections == 0)
+    }
+
+    @Test func aResponseToASilentConnectionReachesTheClient() throws {
+        let busy = try TestServer { wire, number, _ in
+            if number > 1 { try wire.send("HTTP/1.1 503 Busy\r\nConnection: close\r\nContent-Length: 0\r\n\r\n") }
+            _ = try wire.readMessage()
+        }
+        let plane = try Self.plane(Self.routes([busy]), .first)
+        #expect(try (0..<2).map { _ in try Visitor(plane).ask("POST / HTTP/1.1") } == ["502", "503"])
     }
 
     /// Two servers that take one request each. They hold a request for `/hold` until its client leaves, and `s1` closes
