@@ -388,6 +388,7 @@ public final class DataPlane: Sendable {
         for backend in backends { metrics.backends[backend.name] = self.metrics(ofBackend: backend.slot) }
         let nowMs = System.bootNanoseconds() / 1_000_000
         for (slot, id) in ids.enumerated() { metrics.servers[id] = self.metrics(ofServer: slot, nowMs: nowMs) }
+        if metrics.backends.values.contains(where: { $0[.queued] > 0 }) { addServerQueues(of: ids, to: &metrics) }
         shared.withLock { $0.forwarded }.add(to: &metrics)
         return metrics
     }
@@ -416,11 +417,21 @@ public final class DataPlane: Sendable {
         for block in counters { block.add(to: &metrics.counted, backend: slot) }
         let isUsed = metrics[.served] + metrics[.failed] + metrics[.abandoned] > 0
         for block in counters where isUsed { block.add(to: &metrics.clients, backend: slot) }
-        if let first = concurrency.limits.first(.backend(slot)) {
-            let now = System.bootNanoseconds() / 1_000
-            metrics.longestWaitMs = Int((now - min(now, first.sinceUs)) / 1_000)
-        }
+        metrics.longestWaitMs = longestWaitMs(in: .backend(slot))
         return metrics
+    }
+
+    /// - Parameter ids: by server slot, such as `api/api_1`.
+    private func addServerQueues(of ids: [String], to metrics: inout Metrics) {
+        for (slot, id) in ids.enumerated() where concurrency.limits.isAwaited(.server(slot)) {
+            let backend = String(id.prefix { $0 != "/" })
+            let longestMs = max(metrics.backends[backend]?.longestWaitMs ?? 0, longestWaitMs(in: .server(slot)))
+            metrics.backends[backend]?.longestWaitMs = longestMs
+        }
+    }
+
+    private func longestWaitMs(in line: ConcurrencyLimits.Line) -> Int {
+        concurrency.limits.first(line).map { Int((System.bootNanoseconds() / 1_000 -| $0.sinceUs) / 1_000) } ?? 0
     }
 
     private func metrics(ofServer slot: Int, nowMs: UInt64) -> ServerMetrics {

@@ -299,6 +299,15 @@ struct Balancer {
         return nil
     }
 
+    /// Whether an eligible server has no request in its own queue that has waited since this time.
+    mutating func hasServer(outside closed: Closed, withoutWaiterSinceUs sinceUs: UInt64, nowMs: UInt64) -> Bool {
+        advance(to: nowMs)
+        for index in candidates.indices where isInUse(index) && isOpen(index, closed) {
+            if shared.concurrency.first(.server(Int(slots[index])))?.sinceUs ?? .max > sinceUs { return true }
+        }
+        return false
+    }
+
     /// Whether `left` has fewer requests in flight per share than `right`. Cross-multiplies to avoid a division.
     @inline(__always) func isLessLoaded(_ left: Int, than right: Int) -> Bool {
         load(left) * Int(candidates[right].share) < load(right) * Int(candidates[left].share)

@@ -1,11 +1,9 @@
-// QueueOrder: decides whether a backend's queue serves its newest request first. Pure.
+// QueueOrder: decides whether a backend's queues serve their newest request first. Pure.
 //
 // Under overload, the oldest request in the queue is the next to be given up, and servers work for clients who have
 // left. A long queue alone is no reason: if its clients wait, the reversed order would only make the oldest time out.
 
 struct QueueOrder: BitwiseCopyable {
-    /// A queue whose waits are shorter than this only absorbs a burst.
-    static var backlogUs: UInt64 { 100_000 }
     /// The order returns to normal when no request has left the queue unserved for this long.
     private static var holdMs: UInt64 { 2_000 }
 

@@ -30,12 +30,14 @@ private struct BackendCell: ~Copyable {
     let restrictedUntilMs: Atomic<UInt64>
     let repeatableUntilMs: Atomic<UInt64>
     let reversedUntilMs: Atomic<UInt64>
+    let futileUntilMs: Atomic<UInt64>
     /// As in `RetryYield`.
     let retriedMs: Atomic<UInt64>
     let futileRetries: Atomic<Int>
     let keepsAlive: Atomic<Bool>
     var baseline: BackendBaseline
     var queueOrder: QueueOrder
+    var stickyWaits: StickyWaits
 }
 
 /// Lets one worker at a time update a table. A worker that finds it taken drops its update.
@@ -193,6 +195,7 @@ struct Ratings {
         let own = cell(backend: backend)
         own.pointee.baseline = BackendBaseline()
         own.pointee.queueOrder = QueueOrder()
+        own.pointee.stickyWaits = StickyWaits()
         own.pointee.medianMs.store(0, ordering: .relaxed)
         own.pointee.keepsAlive.store(false, ordering: .relaxed)
         updateRetryYield(of: backend) { $0 = RetryYield() }
@@ -252,10 +255,20 @@ struct Ratings {
         lock.unlock()
     }
 
-    /// Whether the backend's queue serves its newest request next.
-    /// - Parameter oldestUs: when its oldest request was queued.
-    func isQueueReversed(_ backend: Int, oldestUs: UInt64, nowUs: UInt64) -> Bool {
-        nowUs >= oldestUs + QueueOrder.backlogUs
-            && nowUs / 1_000 < cell(backend: backend).pointee.reversedUntilMs.load(ordering: .relaxed)
+    func noteStickyWait(in backend: Int, of client: UInt32, isInVain: Bool, nowMs: UInt64) {
+        guard lock.tryLock() else { return }
+        let own = cell(backend: backend)
+        own.pointee.stickyWaits.noteWait(of: client, isInVain: isInVain, nowMs: nowMs)
+        own.pointee.futileUntilMs.store(own.pointee.stickyWaits.futileUntilMs, ordering: .relaxed)
+        lock.unlock()
+    }
+
+    func areStickyWaitsFutile(in backend: Int, nowMs: UInt64) -> Bool {
+        nowMs < cell(backend: backend).pointee.futileUntilMs.load(ordering: .relaxed)
+    }
+
+    func servingOrder(_ backend: Int, nowUs: UInt64) -> ServingOrder {
+        let reversedUntilMs = cell(backend: backend).pointee.reversedUntilMs.load(ordering: .relaxed)
+        return nowUs / 1_000 < reversedUntilMs ? .newestFirst(nowUs: nowUs) : .oldestFirst
     }
 }

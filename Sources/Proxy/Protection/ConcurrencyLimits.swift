@@ -70,6 +70,7 @@ struct ConcurrencyLimits {
     fileprivate let workers: Int
     /// See `forRequest`.
     fileprivate var requestSinceUs = UInt64.max
+    fileprivate var order = ServingOrder.oldestFirst
 
     @inline(__always) private func at(_ owner: Owner) -> Int {
         switch owner {
@@ -109,16 +110,18 @@ struct ConcurrencyLimits {
         return most > 0 && words[offset].load(ordering: .sequentiallyConsistent) >= most
     }
 
-    /// Whether the server has a free slot for which no older request waits in the server's own line.
+    /// Whether the server has a free slot, and no request in the server's own line goes first.
     @inline(__always) func hasRoom(server slot: Int) -> Bool {
         if isFull(.server(slot)) { return false }
-        return !isAwaited(.server(slot)) || first(.server(slot))?.sinceUs ?? .max >= requestSinceUs
+        guard isAwaited(.server(slot)), let next = next(.server(slot), order) else { return true }
+        return !order.prefers(next.sinceUs, to: requestSinceUs)
     }
 
-    /// A handle whose `hasRoom` is that for a request of this age. Other handles take it for the newest.
-    @inline(__always) func forRequest(waitingSinceUs: UInt64) -> ConcurrencyLimits {
+    /// A handle whose `hasRoom` is that for a queued request. With other handles, every waiter goes first.
+    @inline(__always) func forRequest(waitingSinceUs: UInt64, _ order: ServingOrder) -> ConcurrencyLimits {
         var limits = self
         limits.requestSinceUs = waitingSinceUs
+        limits.order = order
         return limits
     }
 
@@ -210,22 +213,24 @@ struct ConcurrencyLimits {
         if before > 0, sinceUs == 0 { words[offset].subtract(1, ordering: .sequentiallyConsistent) }
     }
 
-    /// Publishes since when a worker's newest waiter has waited; 0: nobody waits.
-    func announceNewest(_ line: Line, worker: Int, sinceUs: UInt64) {
-        words[at(line) + 1 + workers + worker].store(Int(sinceUs), ordering: .relaxed)
+    /// Publishes since when a worker's oldest and newest waiter have waited.
+    func announce(_ line: Line, worker: Int, _ ages: (oldestUs: UInt64, newestUs: UInt64)) {
+        words[at(line) + 1 + workers + worker].store(Int(ages.newestUs), ordering: .relaxed)
+        announce(line, worker: worker, sinceUs: ages.oldestUs)
     }
 
-    /// The worker with the newest waiter; nil if there are no waiters.
-    func newest(_ line: Line) -> Int? {
-        var found: Int?
-        var latestUs = 0
+    /// The waiter whose turn it is; nil if there are no waiters.
+    func next(_ line: Line, _ order: ServingOrder) -> (worker: Int, sinceUs: UInt64, isNewest: Bool)? {
+        guard let first = first(line) else { return nil }
+        var next = (worker: first.worker, sinceUs: first.sinceUs, isNewest: order.isReversed(oldestUs: first.sinceUs))
+        guard next.isNewest else { return next }
         for worker in 0..<workers {
-            let sinceUs = words[at(line) + 1 + workers + worker].load(ordering: .relaxed)
-            guard sinceUs > latestUs else { continue }
-            found = worker
-            latestUs = sinceUs
+            let sinceUs = UInt64(words[at(line) + 1 + workers + worker].load(ordering: .relaxed))
+            guard sinceUs > next.sinceUs else { continue }
+            next.worker = worker
+            next.sinceUs = sinceUs
         }
-        return found
+        return next
     }
 
     /// Whether any worker has a waiter in this line.

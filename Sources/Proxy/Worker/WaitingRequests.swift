@@ -1,5 +1,6 @@
 // WaitingRequests: the exchanges that wait for a server, in one queue per backend, and which queues are to be served.
-// The queues are doubly linked lists in one table, so any exchange can leave in constant time. Pure; owned by one worker.
+// The queues are doubly linked lists in one table, sorted by age, so any exchange can leave in constant time. Pure; owned
+// by one worker.
 
 /// All queues of a worker.
 struct RequestQueues {
@@ -29,6 +30,8 @@ struct WaitingRequests {
     private struct Queue: BitwiseCopyable {
         var first = ExchangeSlot.missing
         var last = ExchangeSlot.missing
+        /// The latest exchange that was inserted before the end. When a whole queue moves here, the next one belongs near it.
+        var moved = ExchangeSlot.missing
         var count = 0
         var isDue = false
         /// See `isHeldUp`.
@@ -52,14 +55,25 @@ struct WaitingRequests {
 
     // MARK: the queues
 
-    mutating func append(_ slot: ExchangeSlot, to backend: Int, nowUs: UInt64) {
+    /// Inserts the exchange behind all that have waited as long.
+    mutating func insert(_ slot: ExchangeSlot, into backend: Int, sinceUs: UInt64) {
         while entries.count <= slot.index { entries.append(Entry()) }
-        let last = queues[backend].last
-        entries[slot.index] = Entry(previous: last, sinceUs: nowUs)
-        if last.isThere { entries[last.index].next = slot } else { queues[backend].first = slot }
-        queues[backend].last = slot
+        let next = firstNewer(than: sinceUs, in: backend)
+        let previous = next.isThere ? entries[next.index].previous : queues[backend].last
+        entries[slot.index] = Entry(next: next, previous: previous, sinceUs: sinceUs)
+        if previous.isThere { entries[previous.index].next = slot } else { queues[backend].first = slot }
+        if next.isThere { entries[next.index].previous = slot } else { queues[backend].last = slot }
+        if next.isThere { queues[backend].moved = slot }
         queues[backend].count += 1
         count += 1
+    }
+
+    private func firstNewer(than startUs: UInt64, in backend: Int) -> ExchangeSlot {
+        guard sinceUs(queues[backend].last) > startUs else { return .missing }
+        var slot = queues[backend].moved.isThere ? queues[backend].moved : queues[backend].first
+        while sinceUs(previous(before: slot)) > startUs { slot = previous(before: slot) }
+        while sinceUs(slot) <= startUs { slot = next(after: slot) }
+        return slot
     }
 
     /// - Precondition: the exchange is in this backend's queue.
@@ -68,6 +82,7 @@ struct WaitingRequests {
         let previous = entries[slot.index].previous
         if previous.isThere { entries[previous.index].next = next } else { queues[backend].first = next }
         if next.isThere { entries[next.index].previous = previous } else { queues[backend].last = previous }
+        if queues[backend].moved == slot { queues[backend].moved = .missing }
         queues[backend].count -= 1
         count -= 1
     }
@@ -78,11 +93,18 @@ struct WaitingRequests {
 
     func newest(of backend: Int) -> ExchangeSlot { queues[backend].last }
 
+    func end(of backend: Int, newest: Bool) -> ExchangeSlot { newest ? queues[backend].last : queues[backend].first }
+
+    /// When the oldest and the newest exchange began to wait; 0 for an empty queue.
+    func ages(in backend: Int) -> (oldestUs: UInt64, newestUs: UInt64) {
+        (sinceUs(queues[backend].first), sinceUs(queues[backend].last))
+    }
+
     func next(after slot: ExchangeSlot) -> ExchangeSlot { entries[slot.index].next }
 
     func previous(before slot: ExchangeSlot) -> ExchangeSlot { entries[slot.index].previous }
 
-    /// When an exchange entered its queue; 0 for a missing one.
+    /// When an exchange began to wait; 0 for a missing one.
     func sinceUs(_ slot: ExchangeSlot) -> UInt64 { slot.isThere ? entries[slot.index].sinceUs : 0 }
 
     // MARK: serving

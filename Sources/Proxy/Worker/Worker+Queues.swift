@@ -7,8 +7,8 @@
 // (`ConcurrencyLimits`). Queues are served at the end of the loop's turn, never while another request is being handled.
 // Methods that balance by load count permits too. Otherwise the cost without limits is one flag test.
 //
-// A request that can't use every server would hold up that queue, so it first waits in a server's own (Worker+ServerQueues).
-// An adaptive backend may serve the newest request first: see `QueueOrder`.
+// A request that can't use every server would hold up that queue, so it waits in a server's own (Worker+ServerQueues).
+// All queues of a backend serve in the same order, which may be newest first if it is adaptive: see `QueueOrder`.
 
 extension Worker {
     // MARK: server permits
@@ -70,30 +70,26 @@ extension Worker {
             return refuseWithoutServer(slot, .queueFull)
         }
         exchanges[slot].state = .queued
-        exchanges[slot].wasQueued = backends[backend].isAdaptive && !exchanges[slot].isTCP
+        exchanges[slot].wasQueued = (backends[backend].isAdaptive || server != nil) && !exchanges[slot].isTCP
         waiting.totals[backend] += 1
         counters.add(.queued, backend: backend)
         counters.add(.everQueued, backend: backend)
-        let policy = retryPolicy(backend)
-        var deadlineMs = exchanges[slot].attempts.queueDeadline(policy, nowMs: nowMs)
         if let server {
-            joinQueue(slot, ofServer: server)
-            // The other half of the time is for any server.
-            deadlineMs = min(deadlineMs, nowMs + policy.queueMs / 2)
+            joinQueue(slot, ofServer: server, sinceUs: nowUs)
         } else {
-            joinBackendQueue(slot)
+            joinBackendQueue(slot, sinceUs: nowUs)
         }
-        timers.set(slot.timer, deadlineMs: deadlineMs)
+        let policy = retryPolicy(backend)
+        timers.set(slot.timer, deadlineMs: exchanges[slot].attempts.queueDeadline(policy, nowMs: nowMs))
         awaitClient(connection)
     }
 
-    mutating func joinBackendQueue(_ slot: ExchangeSlot) {
+    mutating func joinBackendQueue(_ slot: ExchangeSlot, sinceUs: UInt64) {
         let backend = Int(exchanges[slot].backend)
         // If other requests are waiting, the next release of a permit already triggers a wake-up.
         let isFirst = !concurrency.isAwaited(.backend(backend))
-        waiting.forAny.append(slot, to: backend, nowUs: nowUs)
-        if waiting.forAny.count(of: backend) == 1 { announceFirst(backend) }
-        announceNewest(backend)
+        waiting.forAny.insert(slot, into: backend, sinceUs: sinceUs)
+        announceQueue(ofBackend: backend)
         // A permit may have been released before other workers could see that this request is waiting.
         if isFirst { waiting.forAny.markDue(backend) }
     }
@@ -105,18 +101,22 @@ extension Worker {
         waiting.totals[backend] -= 1
         counters.add(.queued, backend: backend, -1)
         if exchanges[slot].awaitedServer >= 0 { return leaveServerQueue(slot) }
-        let wasFirst = waiting.forAny.oldest(of: backend) == slot
         waiting.forAny.remove(slot, from: backend)
-        if wasFirst { announceFirst(backend) }
-        announceNewest(backend)
+        announceQueue(ofBackend: backend)
     }
 
-    /// The age by which the exchange competes with the requests of another queue; `.max` if it is in none.
-    mutating func waitingSinceUs(_ slot: ExchangeSlot) -> UInt64 {
-        guard exchanges[slot].state == .queued else { return .max }
-        if exchanges[slot].awaitedServer >= 0 { return waiting.forOne.sinceUs(slot) }
-        // The backend's queue may serve its newest request first.
-        return concurrency.first(.backend(Int(exchanges[slot].backend)))?.sinceUs ?? .max
+    mutating func servingOrder(_ backend: Int) -> ServingOrder { adaptive.ratings.servingOrder(backend, nowUs: nowUs) }
+
+    /// The limits as they apply to the exchange, which may go ahead of a server's queue if it is queued itself.
+    mutating func permits(for slot: ExchangeSlot) -> ConcurrencyLimits {
+        guard exchanges[slot].state == .queued else { return concurrency }
+        let backend = Int(exchanges[slot].backend)
+        let order = servingOrder(backend)
+        // A request of the backend's queue may stand in for one that can't proceed.
+        let sinceUs =
+            exchanges[slot].awaitedServer >= 0
+            ? waiting.forOne.sinceUs(slot) : concurrency.next(.backend(backend), order)?.sinceUs ?? 0
+        return concurrency.forRequest(waitingSinceUs: sinceUs, order)
     }
 
     /// Removes an unserved exchange from its queue. A permit that was freed for it goes to the next request.
@@ -124,6 +124,7 @@ extension Worker {
         let backend = Int(exchanges[slot].backend)
         if exchanges[slot].wasQueued {
             adaptive.ratings.updateQueueOrder(of: backend) { [nowMs] in $0.noteUnserved(nowMs: nowMs) }
+            noteStickyWait(slot, for: exchanges[slot].awaitedServer, isInVain: true)
         }
         leaveQueue(slot)
         waiting.forAny.markDue(backend)
@@ -132,24 +133,23 @@ extension Worker {
     /// Records whether a server has worked in vain on a request that had waited in the queue.
     mutating func endQueuedRequest(_ slot: ExchangeSlot, isInVain: Bool) {
         exchanges[slot].wasQueued = false
-        adaptive.ratings.updateQueueOrder(of: Int(exchanges[slot].backend)) { [nowMs] in
-            $0.noteResponse(isInVain: isInVain, nowMs: nowMs)
-        }
+        noteStickyWait(slot, for: links[exchanges[slot].link].server, isInVain: isInVain)
+        let backend = Int(exchanges[slot].backend)
+        guard backends[backend].isAdaptive else { return }
+        adaptive.ratings.updateQueueOrder(of: backend) { [nowMs] in $0.noteResponse(isInVain: isInVain, nowMs: nowMs) }
     }
 
-    private mutating func announceNewest(_ backend: Int) {
-        concurrency.announceNewest(
-            .backend(backend), worker: index, sinceUs: waiting.forAny.sinceUs(waiting.forAny.newest(of: backend)))
-    }
-
-    private mutating func announceFirst(_ backend: Int) {
-        concurrency.announce(
-            .backend(backend), worker: index, sinceUs: waiting.forAny.sinceUs(waiting.forAny.oldest(of: backend)))
+    private mutating func announceQueue(ofBackend backend: Int) {
+        concurrency.announce(.backend(backend), worker: index, waiting.forAny.ages(in: backend))
     }
 
     /// Refuses an exchange whose queue timeout has expired.
     mutating func queueTimedOut(_ slot: ExchangeSlot) {
-        if exchanges[slot].awaitedServer >= 0 { return awaitAnyServer(slot) }
+        // A short timeout may expire before a tick has offered the request another server.
+        if exchanges[slot].awaitedServer >= 0, case .server(let server) = choose(slot) {
+            leaveQueue(slot)
+            return send(slot, to: server)
+        }
         let policy = retryPolicy(Int(exchanges[slot].backend))
         if let deadlineMs = exchanges[slot].attempts.extendedDeadline(policy, nowMs: nowMs) {
             return timers.set(slot.timer, deadlineMs: deadlineMs)
@@ -208,18 +208,16 @@ extension Worker {
     }
 
     private mutating func serve(_ backend: Int, inOrder: Bool) {
-        while let first = concurrency.first(.backend(backend)) {
-            let newestFirst = adaptive.ratings.isQueueReversed(backend, oldestUs: first.sinceUs, nowUs: nowUs)
-            let next = newestFirst ? concurrency.newest(.backend(backend)) ?? first.worker : first.worker
-            if inOrder, next != index { return System.signal(wakes[next]) }
-            guard serveNext(backend, newestFirst: newestFirst) else { return }
+        while let next = concurrency.next(.backend(backend), servingOrder(backend)) {
+            if inOrder, next.worker != index { return System.signal(wakes[next.worker]) }
+            guard serveNext(backend, newestFirst: next.isNewest) else { return }
         }
     }
 
     /// Dispatches the first queued request that can proceed. Requests that have already tried all servers with free
     /// capacity are skipped.
     private mutating func serveNext(_ backend: Int, newestFirst: Bool) -> Bool {
-        var slot = newestFirst ? waiting.forAny.newest(of: backend) : waiting.forAny.oldest(of: backend)
+        var slot = waiting.forAny.end(of: backend, newest: newestFirst)
         while slot.isThere {
             switch choose(slot) {
             case .none:

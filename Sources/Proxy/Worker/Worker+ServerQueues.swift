@@ -1,8 +1,12 @@
 // Worker+ServerQueues: the queue of one full server, for the clients of its sticky cookie and for retries that can't use
 // every server. In the backend's queue (Worker+Queues), they would hold up requests that another server could take.
 //
-// A free permit goes to the older of the two queues' first requests. After half of `timeouts.queue`, a request moves to
-// the backend's queue, so a server that stays full locks no client out.
+// A free permit goes to the server's queue or to the backend's, by the backend's `ServingOrder`. A request keeps its age
+// and its deadline in every queue. It leaves a server that stays full, because a lost session is better than an error:
+//
+//   after this share of `timeouts.queue`   the request also takes
+//   a half; see also `StickyWaits`         another server's room that nobody waits for
+//   four fifths                            any server, if one has a queue in which nobody has waited for half the time
 
 extension Worker {
     /// False if the request has moved to the backend's queue, or if it would find no room in a queue.
@@ -12,10 +16,10 @@ extension Worker {
         return waiting.totals[backend] < backends[backend].rules.queueMax
     }
 
-    mutating func joinQueue(_ slot: ExchangeSlot, ofServer server: Int) {
+    mutating func joinQueue(_ slot: ExchangeSlot, ofServer server: Int, sinceUs: UInt64) {
         exchanges[slot].awaitedServer = Int32(server)
-        waiting.forOne.append(slot, to: server, nowUs: nowUs)
-        announceFirst(server: server)
+        waiting.forOne.insert(slot, into: server, sinceUs: sinceUs)
+        announceQueue(ofServer: server)
         // A permit may have been released before other workers could see that this request is waiting.
         waiting.forOne.markDue(server)
     }
@@ -24,49 +28,56 @@ extension Worker {
         let server = Int(exchanges[slot].awaitedServer)
         exchanges[slot].awaitedServer = -1
         waiting.forOne.remove(slot, from: server)
-        announceFirst(server: server)
+        announceQueue(ofServer: server)
         offerRoom(of: server)
     }
 
-    /// Moves a request from a server's queue to the end of the backend's, for the rest of its time.
-    mutating func awaitAnyServer(_ slot: ExchangeSlot) {
+    /// Moves a request from a server's queue to another server's; for nil, to the backend's.
+    private mutating func move(_ slot: ExchangeSlot, toQueueOf server: Int?) {
+        let sinceUs = waiting.forOne.sinceUs(slot)
         leaveServerQueue(slot)
-        joinBackendQueue(slot)
-        timers.set(slot.timer, deadlineMs: exchanges[slot].attempts.queueEndMs)
+        guard let server else { return joinBackendQueue(slot, sinceUs: sinceUs) }
+        joinQueue(slot, ofServer: server, sinceUs: sinceUs)
     }
 
-    private mutating func announceFirst(server: Int) {
-        let sinceUs = waiting.forOne.sinceUs(waiting.forOne.oldest(of: server))
-        concurrency.announce(.server(server), worker: index, sinceUs: sinceUs)
+    private mutating func announceQueue(ofServer server: Int) {
+        concurrency.announce(.server(server), worker: index, waiting.forOne.ages(in: server))
     }
+
+    // MARK: serving
 
     /// Gives the server's free permits to its queue, or wakes the worker whose turn it is.
     mutating func serveInOrder(server: Int) {
         let backend = Int(servers[server].backend)
-        while !concurrency.isFull(.server(server)), let first = concurrency.first(.server(server)) {
-            if backend >= 0, let other = concurrency.first(.backend(backend)), other.sinceUs < first.sinceUs { return }
-            if first.worker != index { return System.signal(wakes[first.worker]) }
-            guard serveOldest(ofServer: server) else { return }
+        let order = servingOrder(backend)
+        while !concurrency.isFull(.server(server)), let next = concurrency.next(.server(server), order) {
+            if let other = concurrency.next(.backend(backend), order), order.prefers(other.sinceUs, to: next.sinceUs) {
+                return
+            }
+            if next.worker != index { return System.signal(wakes[next.worker]) }
+            guard serve(waiting.forOne.end(of: server, newest: next.isNewest), awaiting: server) else { return }
         }
     }
 
     /// Finds the permits that no wake-up has announced, and the servers that are no longer worth waiting for.
     mutating func tickServerQueues() {
-        for server in servers.indices {
-            while serveOldest(ofServer: server) {}
+        for server in servers.indices where waiting.forOne.count(of: server) > 0 {
+            let order = servingOrder(Int(servers[server].backend))
+            while concurrency.next(.server(server), order)?.isNewest == true,
+                serve(waiting.forOne.newest(of: server), awaiting: server)
+            {}
+            while serve(waiting.forOne.oldest(of: server), awaiting: server) {}
+            moveExpiringRequests(of: server)
         }
     }
 
-    /// Returns false if the queue is empty, or if its first request keeps waiting for the server.
-    private mutating func serveOldest(ofServer server: Int) -> Bool {
-        let slot = waiting.forOne.oldest(of: server)
+    /// Returns false if the slot is missing, or if the request keeps waiting for the server.
+    private mutating func serve(_ slot: ExchangeSlot, awaiting server: Int) -> Bool {
         guard slot.isThere else { return false }
         switch choose(slot) {
         case .awaits(server): return false
-        case .awaits(let other):
-            leaveServerQueue(slot)
-            joinQueue(slot, ofServer: other)
-        case .full: awaitAnyServer(slot)
+        case .awaits(let other): move(slot, toQueueOf: other)
+        case .full: move(slot, toQueueOf: nil)
         case .none:
             leaveQueue(slot)
             giveUp(slot)
@@ -75,5 +86,54 @@ extension Worker {
             send(slot, to: chosen)
         }
         return true
+    }
+
+    // MARK: leaving a server that stays full
+
+    /// Whether a request that waits for its cookie's server may take room that nobody waits for.
+    mutating func mayTakeSpareRoom(_ slot: ExchangeSlot) -> Bool {
+        let backend = Int(exchanges[slot].backend)
+        guard exchanges[slot].state == .queued, !concurrency.isAwaited(.backend(backend)) else { return false }
+        let isPastHalf = waiting.forOne.sinceUs(slot) <= startUs(ofWait: 50, in: backend)
+        guard isPastHalf || adaptive.ratings.areStickyWaitsFutile(in: backend, nowMs: nowMs) else { return false }
+        // Cheaper than a choice that finds nothing, which walks the whole ring of `hash`.
+        let full = Balancer.Closed(tried: exchanges[slot].attempts.tried, avoids: false, concurrency: concurrency)
+        return backends[backend].balancer.hasServers(1, outside: full, nowMs: nowMs)
+    }
+
+    /// Records the end of a wait, if it was for the server of the request's cookie.
+    mutating func noteStickyWait(_ slot: ExchangeSlot, for server: Int32, isInVain: Bool) {
+        let stick = exchanges[slot].stick
+        guard server >= 0, server == stick.server else { return }
+        adaptive.ratings.noteStickyWait(
+            in: Int(exchanges[slot].backend), of: UInt32(truncatingIfNeeded: stick.nonce), isInVain: isInVain,
+            nowMs: nowMs)
+    }
+
+    /// Long connections may keep one server full while the others are always busy. In a rush, all queues are long.
+    private mutating func moveExpiringRequests(of server: Int) {
+        let oldest = waiting.forOne.oldest(of: server)
+        guard oldest.isThere else { return }
+        let backend = Int(exchanges[oldest].backend)
+        let expiringUs = startUs(ofWait: 80, in: backend)
+        guard waiting.forOne.sinceUs(oldest) <= expiringUs, hasServerWithShortQueue(for: oldest) else { return }
+        while case let slot = waiting.forOne.oldest(of: server), slot.isThere,
+            waiting.forOne.sinceUs(slot) <= expiringUs
+        {
+            move(slot, toQueueOf: nil)
+        }
+    }
+
+    private mutating func hasServerWithShortQueue(for slot: ExchangeSlot) -> Bool {
+        let backend = Int(exchanges[slot].backend)
+        let halfwayUs = startUs(ofWait: 50, in: backend)
+        guard concurrency.first(.backend(backend))?.sinceUs ?? .max > halfwayUs else { return false }
+        let closed = closedServers(for: slot, isPinned: false)
+        return backends[backend].balancer.hasServer(outside: closed, withoutWaiterSinceUs: halfwayUs, nowMs: nowMs)
+    }
+
+    /// When a wait began that has now lasted for this percentage of the backend's `timeouts.queue`.
+    private mutating func startUs(ofWait percent: UInt64, in backend: Int) -> UInt64 {
+        nowUs -| UInt64(backends[backend].timeouts.queueMs) * 10 * percent
     }
 }

@@ -43,7 +43,7 @@ extension Worker {
         }
         // A request to an HTTP/2 server needs no descriptor of its own.
         if lacksDescriptor, !canEvict, !backends[backend].rules.speaksHTTP2, !closeIdleClient() { return .full }
-        let limits = backends[backend].isLimited ? concurrency.forRequest(waitingSinceUs: waitingSinceUs(slot)) : nil
+        let limits = backends[backend].isLimited ? permits(for: slot) : nil
         if limits != nil, nowMs < backends[backend].reconnectAtMs { return .full }
         if backends[backend].failsOpen, !triesLastResort(slot) {
             guard backends[backend].rules.serverWaitMs > 0 else { return isStarting ? .full : .none }
@@ -52,12 +52,13 @@ extension Worker {
             guard triesAgain, triesLastResort(slot) else { return .full }
         }
         if let limits, let own = limitedStickyServer(slot) {
-            if limits.hasRoom(server: own), acquirePermit(slot, own) {
-                exchanges[slot].stick.keepsCookie = false
-                return .server(own)
+            if limits.hasRoom(server: own), acquirePermit(slot, own) { return .server(own) }
+            if mayAwaitOneServer(slot) {
+                guard mayTakeSpareRoom(slot), let other = askBalancer(slot, backend, limits: concurrency),
+                    acquirePermit(slot, other)
+                else { return .awaits(own) }
+                return .server(other)
             }
-            if mayAwaitOneServer(slot) { return .awaits(own) }
-            exchanges[slot].stick.keepsCookie = true
         }
         while true {
             if let chosen = askBalancer(slot, backend, limits: limits) {

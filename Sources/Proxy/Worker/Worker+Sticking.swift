@@ -3,8 +3,8 @@
 //
 // A cookie is honoured only while its server receives requests. If the server is down, drained, in maintenance,
 // removed, currently failing or an inactive backup, the request is balanced as if it had no cookie. The client then gets
-// the cookie of the server that responded. A request waits for a server that is only full, and keeps its cookie if it
-// gives up (Worker+Queues). For a backend without a cookie, the cost is one comparison.
+// the cookie of the server that responded. A request waits for a server that is only full (Worker+ServerQueues).
+// For a backend without a cookie, the cost is one comparison.
 
 /// What a request's sticky cookie says.
 struct RequestStick: BitwiseCopyable {
@@ -14,8 +14,6 @@ struct RequestStick: BitwiseCopyable {
     var server: Int32 = -1
     /// The cookie need not be replaced if that server responds.
     var isFresh = false
-    /// The request has left that server only because it was full.
-    var keepsCookie = false
 }
 
 extension Worker {
@@ -57,12 +55,18 @@ extension Worker {
         guard backends[backend].stickName.hasBuffer, stuck >= 0, servers[Int(stuck)].isLimited,
             !backends[backend].isSingle, !backends[backend].failsOpen
         else { return nil }
+        let closed = closedServers(for: slot, isPinned: true)
+        return backends[backend].balancer.keeps(stuck, closed, nowMs: nowMs) ? Int(stuck) : nil
+    }
+
+    /// The servers that the request avoids, whether or not they are full.
+    mutating func closedServers(for slot: ExchangeSlot, isPinned: Bool) -> Balancer.Closed {
+        let backend = Int(exchanges[slot].backend)
         var filter = Balancer.RatingFilter(ratings: adaptive.ratings, nowMs: nowMs)
-        filter.demand.pinnedForMs = UInt64(backends[backend].timeouts.serverMs)
-        let closed = Balancer.Closed(
+        if isPinned { filter.demand.pinnedForMs = UInt64(backends[backend].timeouts.serverMs) }
+        return Balancer.Closed(
             tried: exchanges[slot].attempts.tried, avoids: true,
             cohort: backends[backend].newPercent == 0 ? nil : shunnedCohort(slot), filter: filter)
-        return backends[backend].balancer.keeps(stuck, closed, nowMs: nowMs) ? Int(stuck) : nil
     }
 
     /// Decodes the first sticky cookie whose server receives requests. A browser sends two if one was set for a
@@ -92,8 +96,7 @@ extension Worker {
         let backend = Int(exchanges[slot].backend)
         // Interim responses such as 100 and 103 get no cookie.
         guard backends[backend].stickName.hasBuffer, !head.isInterim || head.status == 101 else { return CookieOrder() }
-        let server = Int(
-            exchanges[slot].stick.keepsCookie ? exchanges[slot].stick.server : links[exchanges[slot].link].server)
+        let server = Int(links[exchanges[slot].link].server)
         var order = CookieOrder(
             name: backends[backend].stickName, isSecure: backends[backend].isStickSecure,
             sameSite: backends[backend].stickSite)

@@ -316,30 +316,38 @@ import Testing
         #expect(server.requests.map(\.startLine) == (0..<4).map { "GET /\($0) HTTP/1.1" })
     }
 
-    @Test func aQueueServesTheNewestFirstOnceItsServerWorksInVain() throws {
+    @Test(arguments: [(false, false), (true, true), (true, false), (false, true)])
+    func allQueuesServeTheNewestFirstOnceTheServerWorksInVain(isOldSticky: Bool, isNewSticky: Bool) throws {
         let gate = Gate()
         let server = try Self.holding(gate)
         var route = server.route
         route.connectionsMax = 1
         let plane = try TestPlane([route]) {
             $0.backends[0].isAdaptive = true
+            $0.backends[0].stickCookie = StickCookie(name: "srv", keys: [StickCookieTests.key(3)])
             $0.timeouts.queueMs = 60_000
         }
-        func enqueue(_ path: String, position: Int) throws -> Wire {
-            let client = try send("GET", path, to: plane)
+        let value = StickCookieTests.key(3).value(for: StableHash.of(route.id.utf8), nonce: 42)
+        let cookie = String(decoding: (0..<StickValue.characters).map(value.character), as: UTF8.self)
+        func enqueue(_ path: String, position: Int, isSticky: Bool) throws -> Wire {
+            let client = try plane.connect()
+            try client.send("GET \(path) HTTP/1.1\r\nHost: a\r\n\(isSticky ? "Cookie: srv=\(cookie)\r\n" : "")\r\n")
             #expect(eventually { plane.plane.metrics.backends["api"]?[.queued] == position })
             return client
         }
         var served = try send("GET", to: plane)
         #expect(eventually { server.requests.count == 1 })
         for number in 2...24 {
-            let next = try enqueue("/", position: 1)
+            let next = try enqueue("/", position: 1, isSticky: isOldSticky)
             served.shutdownWrite()
             gate.open()
             #expect(eventually { server.requests.count == number })
             served = next
         }
-        let clients = [try enqueue("/old", position: 1), try enqueue("/new", position: 2)]
+        let clients = [
+            try enqueue("/old", position: 1, isSticky: isOldSticky),
+            try enqueue("/new", position: 2, isSticky: isNewSticky),
+        ]
         served.shutdownWrite()
         #expect(eventually { plane.plane.metrics.backends["api"]?.longestWaitMs ?? 0 > 200 })
         gate.open(3)

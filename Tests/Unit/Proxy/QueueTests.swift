@@ -388,11 +388,31 @@ final class Gate: Sendable {
         withExtendedLifetime(table) {}
     }
 
+    @Test func aQueueStaysSortedByAge() {
+        var waiting = WaitingRequests()
+        waiting.addQueue()
+        var expected: [(slot: Int, sinceUs: UInt64)] = []
+        for slot in 0..<500 {
+            let sinceUs = UInt64(1 + slot * slot % 97)
+            waiting.insert(ExchangeSlot(slot), into: 0, sinceUs: sinceUs)
+            expected.insert((slot, sinceUs), at: expected.firstIndex { $0.sinceUs > sinceUs } ?? expected.count)
+            if slot % 3 == 0 {
+                waiting.remove(ExchangeSlot(expected.remove(at: slot * 7 % expected.count).slot), from: 0)
+            }
+        }
+        let forward = sequence(first: waiting.oldest(of: 0)) { waiting.next(after: $0) }.prefix { $0.isThere }
+        let backward = sequence(first: waiting.newest(of: 0)) { waiting.previous(before: $0) }.prefix { $0.isThere }
+        #expect(
+            forward.map(\.index) == expected.map(\.slot) && backward.reversed().map(\.index) == expected.map(\.slot))
+    }
+
     @Test("who waits keeps its turn, whoever leaves before it") func table() {
         var waiting = WaitingRequests()
         for _ in 0..<2 { waiting.addQueue() }
-        for slot in [4, 1, 9, 2] { waiting.append(ExchangeSlot(slot), to: 0, nowUs: UInt64(slot)) }
-        waiting.append(ExchangeSlot(3), to: 1, nowUs: 5)
+        for (slot, sinceUs) in [(4, 4), (1, 6), (9, 6), (2, 7)] {
+            waiting.insert(ExchangeSlot(slot), into: 0, sinceUs: UInt64(sinceUs))
+        }
+        waiting.insert(ExchangeSlot(3), into: 1, sinceUs: 5)
         func order() -> [Int] {
             var (order, slot) = ([Int](), waiting.oldest(of: 0))
             while slot.isThere {
@@ -406,9 +426,9 @@ final class Gate: Sendable {
         waiting.remove(ExchangeSlot(9), from: 0)
         #expect(order() == [4, 1, 2])
         waiting.remove(ExchangeSlot(4), from: 0)
-        #expect(order() == [1, 2] && since(0) == 1)
+        #expect(order() == [1, 2] && since(0) == 6)
         waiting.remove(ExchangeSlot(2), from: 0)
-        waiting.append(ExchangeSlot(7), to: 0, nowUs: 8)
+        waiting.insert(ExchangeSlot(7), into: 0, sinceUs: 8)
         #expect(order() == [1, 7] && waiting.count(of: 0) == 2)
         for slot in order() { waiting.remove(ExchangeSlot(slot), from: 0) }
         #expect(order() == [] && since(0) == 0 && since(1) == 5 && waiting.count == 1)

@@ -139,8 +139,8 @@ private final class Visitor {
     }
 
     /// What a node gives for this server.
-    private static func jar(_ id: String, key: StickKey = key) -> String {
-        let value = key.value(for: StableHash.of(id.utf8), nonce: 42)
+    private static func jar(_ id: String, key: StickKey = key, nonce: UInt64 = 42) -> String {
+        let value = key.value(for: StableHash.of(id.utf8), nonce: nonce)
         return String(decoding: (0..<StickValue.characters).map(value.character), as: UTF8.self)
     }
 
@@ -268,6 +268,8 @@ private final class Visitor {
             plane = try StickingTests.plane(routes, workers: workers, adjust: adjust)
         }
 
+        var longestWaitMs: Int { plane.plane.metrics.backends["api"]?.longestWaitMs ?? 0 }
+
         func send(_ path: String, stuckTo number: Int?) throws -> Wire {
             let wire = try plane.connect()
             let cookie = number.map { "Cookie: srv=\(StickingTests.jar("api/s\($0)"))\r\n" } ?? ""
@@ -322,15 +324,64 @@ private final class Visitor {
         withExtendedLifetime(held) {}
     }
 
-    @Test(arguments: [0, 10]) func aServerThatStaysFullCostsNoCookie(queueMax: Int) throws {
+    @Test(arguments: [(0, 4_000), (10, 4_000), (10, 1)])
+    func aClientLeavesAServerThatStaysFullOnlyOnce(queueMax: Int, queueMs: Int) throws {
         let site = try FullSite {
             $0.backends[0].rules.queueMax = queueMax
-            $0.timeouts.queueMs = 4_000
+            $0.timeouts.queueMs = queueMs
         }
         let held = try site.hold(0)
         let user = Visitor(site.plane, jar: Self.jar("api/s0"))
-        #expect(try user.ask() == "s1" && user.given == 0)
+        #expect(try user.ask() == "s1" && user.given == 1)
+        #expect(eventually { site.plane.plane.metrics.servers["api/s1"]?[.sessions] == 0 })
+        #expect(try user.ask() == "s1" && user.given == 1)
         withExtendedLifetime(held) {}
+    }
+
+    @Test(arguments: [false, true]) func clientsStopWaitingWhenManyGiveUp(isOneClient: Bool) throws {
+        let site = try FullSite { $0.timeouts.queueMs = 600_000 }
+        var held = [try site.hold(0)]
+        let patient = try site.queue("/", stuckTo: 0, asNumber: 1)
+        var queued: Int? { site.plane.plane.metrics.backends["api"]?[.queued] }
+        for number in 1...30 where queued == 1 {
+            let wire = try site.plane.connect()
+            let jar = Self.jar("api/s0", nonce: isOneClient ? 1 : UInt64(number))
+            try wire.send("GET / HTTP/1.1\r\nHost: a\r\nCookie: srv=\(jar)\r\n\r\n")
+            #expect(eventually { queued == 2 || site.servers[1].requests.count > 0 })
+            wire.shutdownWrite()
+            #expect(eventually { queued ?? 0 <= 1 })
+        }
+        if isOneClient { held.removeAll() }
+        #expect(try patient.readMessage()["X-Server"] == [isOneClient ? "s0" : "s1"])
+        withExtendedLifetime(held) {}
+    }
+
+    @Test func whileAllServersAreFullARequestKeepsItsPlaceAndItsServer() throws {
+        let site = try FullSite { $0.timeouts.queueMs = 20_000 }
+        var held = [try site.hold(0), try site.hold(1)]
+        let old = try site.queue("/old", stuckTo: 0, asNumber: 1)
+        #expect(eventually { site.longestWaitMs > 10_200 })
+        let younger = [
+            try site.queue("/new", stuckTo: 0, asNumber: 2), try site.queue("/hold", stuckTo: 1, asNumber: 3),
+        ]
+        held.removeLast()
+        #expect(eventually { site.servers[1].requests.count == 2 })
+        held.removeAll()
+        #expect(try old.readMessage()["X-Server"] == ["s0"] && younger[0].readMessage().status == 200)
+        #expect(site.servers[0].requests.dropFirst().map(\.startLine) == ["GET /old HTTP/1.1", "GET /new HTTP/1.1"])
+    }
+
+    @Test func aRequestThatIsAboutToExpireGoesAheadOfAShortQueue() throws {
+        let site = try FullSite { $0.timeouts.queueMs = 25_000 }
+        var held = [try site.hold(0), try site.hold(1)]
+        let old = try site.queue("/old", stuckTo: 0, asNumber: 1)
+        #expect(eventually { site.longestWaitMs > 13_000 })
+        let younger = try site.queue("/hold", stuckTo: 1, asNumber: 2)
+        #expect(eventually { site.longestWaitMs > 22_000 })
+        held.removeLast()
+        let response = try old.readMessage()
+        #expect(response["X-Server"] == ["s1"] && response["Set-Cookie"].count == 1)
+        withExtendedLifetime((held, younger)) {}
     }
 
     @Test func aWaitingClientLeavesAServerThatIsDrained() throws {

@@ -201,7 +201,8 @@ final class SiteRun {
     private func serveQueue() {
         while let oldest = queue.first {
             let isReversed =
-                isAdaptive && adaptive.ratings.isQueueReversed(Self.backend, oldestUs: oldest.sinceUs, nowUs: nowUs)
+                isAdaptive
+                && adaptive.ratings.servingOrder(Self.backend, nowUs: nowUs).isReversed(oldestUs: oldest.sinceUs)
             let position = isReversed ? queue.count - 1 : 0
             let choice = choose(queue[position].exchange)
             if case .full = choice { return }
