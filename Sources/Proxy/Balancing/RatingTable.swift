@@ -17,12 +17,15 @@ private struct ServerCell: ~Copyable {
     /// As in `LastResort`.
     let firstSentMs: Atomic<UInt64>
     let lastSentMs: Atomic<UInt64>
+    /// As in `StickyWaits`.
+    let futileUntilMs: Atomic<UInt64>
     let cause: Atomic<UInt8>
     let ignoresLaterRequests: Atomic<Bool>
     let isReported: Atomic<Bool>
     /// False: `rating` has to be initialized before its next use.
     let isCurrent: Atomic<Bool>
     var rating: ServerRating
+    var stickyWaits: StickyWaits
 }
 
 private struct BackendCell: ~Copyable {
@@ -30,14 +33,12 @@ private struct BackendCell: ~Copyable {
     let restrictedUntilMs: Atomic<UInt64>
     let repeatableUntilMs: Atomic<UInt64>
     let reversedUntilMs: Atomic<UInt64>
-    let futileUntilMs: Atomic<UInt64>
     /// As in `RetryYield`.
     let retriedMs: Atomic<UInt64>
     let futileRetries: Atomic<Int>
     let keepsAlive: Atomic<Bool>
     var baseline: BackendBaseline
     var queueOrder: QueueOrder
-    var stickyWaits: StickyWaits
 }
 
 /// Lets one worker at a time update a table. A worker that finds it taken drops its update.
@@ -195,7 +196,6 @@ struct Ratings {
         let own = cell(backend: backend)
         own.pointee.baseline = BackendBaseline()
         own.pointee.queueOrder = QueueOrder()
-        own.pointee.stickyWaits = StickyWaits()
         own.pointee.medianMs.store(0, ordering: .relaxed)
         own.pointee.keepsAlive.store(false, ordering: .relaxed)
         updateRetryYield(of: backend) { $0 = RetryYield() }
@@ -255,16 +255,16 @@ struct Ratings {
         lock.unlock()
     }
 
-    func noteStickyWait(in backend: Int, of client: UInt32, isInVain: Bool, nowMs: UInt64) {
+    func noteStickyWait(for server: Int, ofMs waitMs: UInt64, isInVain: Bool, nowMs: UInt64) {
         guard lock.tryLock() else { return }
-        let own = cell(backend: backend)
-        own.pointee.stickyWaits.noteWait(of: client, isInVain: isInVain, nowMs: nowMs)
+        let own = cell(server: server)
+        own.pointee.stickyWaits.noteWait(ofMs: waitMs, isInVain: isInVain, nowMs: nowMs)
         own.pointee.futileUntilMs.store(own.pointee.stickyWaits.futileUntilMs, ordering: .relaxed)
         lock.unlock()
     }
 
-    func areStickyWaitsFutile(in backend: Int, nowMs: UInt64) -> Bool {
-        nowMs < cell(backend: backend).pointee.futileUntilMs.load(ordering: .relaxed)
+    func areStickyWaitsFutile(for server: Int, nowMs: UInt64) -> Bool {
+        nowMs < cell(server: server).pointee.futileUntilMs.load(ordering: .relaxed)
     }
 
     func servingOrder(_ backend: Int, nowUs: UInt64) -> ServingOrder {

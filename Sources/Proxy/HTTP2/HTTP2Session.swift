@@ -124,7 +124,6 @@ struct HTTP2Session: BitwiseCopyable, Equatable {
     var usedCount: Int { streamCount - state.pointee.forgottenStreams }
     var fault: HTTP2Fault? { state.pointee.fault }
     var isLeaving: Bool { state.pointee.isLeaving }
-    var hasPeerSettings: Bool { state.pointee.supportsTunnels != nil }
 
     /// Nothing is to be sent.
     var isQuiet: Bool { state.pointee.output.isEmpty }

@@ -17,13 +17,9 @@ extension Worker {
     /// Added to the silence, for a machine that is busy.
     private static var silenceMarginMs: UInt64 { 10 }
 
-    /// Classifies the close of a connection to which the exchange has sent its request.
-    mutating func faultOfClose(_ link: LinkSlot, _ slot: ExchangeSlot) -> ServerFault {
-        // An HTTP/2 server sends its SETTINGS before it looks at any request (RFC 9113, 3.4).
-        let parent = links[link].parent
-        if parent.isThere, links[parent].session?.hasPeerSettings == false { return .notConnected }
-        let attemptMs = (nowUs -| exchanges[slot].chosenUs) / 1_000
-        return .closed(afterMs: attemptMs -| UInt64(links[link].opening.silenceMs))
+    /// The time since the exchange sent its request on this link.
+    mutating func msSinceRequest(_ link: LinkSlot, _ slot: ExchangeSlot) -> UInt64 {
+        (nowUs -| exchanges[slot].chosenUs) / 1_000 -| UInt64(links[carrier(of: link)].opening.silenceMs)
     }
 
     /// - Parameter afterMs: the time from the request to the close.
@@ -40,12 +36,19 @@ extension Worker {
         if closes >= Self.closesMax { backOff(server) }
     }
 
-    /// Continues with a cleartext connection that the server has just accepted.
-    mutating func connectedOrSilent(_ link: LinkSlot) {
-        let slot = links[link].exchange
+    // MARK: silent connections
+
+    /// The link that has the socket: for an HTTP/2 stream, its parent.
+    mutating func carrier(of link: LinkSlot) -> LinkSlot { links[link].parent.isThere ? links[link].parent : link }
+
+    /// Continues with a cleartext connection that the server has just accepted. It may be an HTTP/2 parent.
+    mutating func beginSilenceOrSend(_ link: LinkSlot) {
         let server = Int(links[link].server)
         let silenceMs = balancing.silenceMs(for: server, nowMs: nowMs)
-        guard silenceMs > 0, !exchanges[slot].isTCP else { return connected(link) }
+        guard silenceMs > 0 else { return beginSending(link) }
+        let stream = links[link].session?.anyStream.map { LinkSlot(Token(raw: $0.owner).slot) }
+        let slot = links[stream ?? link].exchange
+        guard slot.isThere, !exchanges[slot].isTCP else { return beginSending(link) }
         links[link].opening.silenceMs = silenceMs
         // No health check will end this server's backoffs, so they must not grow.
         recordConnected(server)
@@ -58,9 +61,13 @@ extension Worker {
         if links[link].channel.isReadable { endSilence(link) }
     }
 
-    /// Sends the request, unless the server has closed the connection without a byte.
+    /// Sends the requests, unless the server has closed the connection without a byte.
     mutating func endSilence(_ link: LinkSlot) {
-        if System.peek(links[link].channel.descriptor) == .ended { return connectFailed(link, .serverClosed) }
-        connected(link)
+        guard System.peek(links[link].channel.descriptor) == .ended else { return beginSending(link) }
+        if links[link].session == nil { connectFailed(link, .serverClosed) } else { parentFailed(link) }
+    }
+
+    @inline(__always) private mutating func beginSending(_ link: LinkSlot) {
+        if links[link].session == nil { connected(link) } else { parentConnected(link) }
     }
 }

@@ -187,7 +187,8 @@ extension Worker {
         case .queued:
             queueTimedOut(slot)
         case .connecting:
-            if links[exchanges[slot].link].opening.isSilent { return endSilence(exchanges[slot].link) }
+            let link = carrier(of: exchanges[slot].link)
+            if links[link].opening.isSilent { return endSilence(link) }
             retireParent(of: exchanges[slot].link)
             connectFailed(exchanges[slot].link, .connectTimeout)
         case .exchanging:

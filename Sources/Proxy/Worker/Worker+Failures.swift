@@ -81,7 +81,7 @@ extension Worker {
         let isStartingUp =
             backends[Int(exchanges[slot].backend)].rules.serverWaitMs > 0 && isClosed && !isStale
             && (isReset || links[link].channel.unsentBytes > 0)
-        let fault = faultOfClose(link, slot)
+        let afterMs = msSinceRequest(link, slot)
         recordFailedAttempt(slot, on: server, cause)
         // Keep the exchange counted against the server's limit, in case it reconnects to the same server.
         let permitServer = exchanges[slot].permitServer
@@ -95,7 +95,7 @@ extension Worker {
             isStale ? .staleConnection(isRepeatable: isRepeatable) : .closed(isRepeatable: isRepeatable)
         if isStartingUp, isRepeatable { failure = .notConnected(hasTimedOut: false) }
         let step = nextStep(slot, after: failure, on: server)
-        if step != .sameServer { blame(server, for: fault, slot) }
+        if step != .sameServer { blame(server, for: .closed(afterMs: afterMs), slot) }
         take(step, slot, from: server)
     }
 

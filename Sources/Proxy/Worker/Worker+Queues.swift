@@ -124,7 +124,7 @@ extension Worker {
         let backend = Int(exchanges[slot].backend)
         if exchanges[slot].wasQueued {
             adaptive.ratings.updateQueueOrder(of: backend) { [nowMs] in $0.noteUnserved(nowMs: nowMs) }
-            noteStickyWait(slot, for: exchanges[slot].awaitedServer, isInVain: true)
+            noteStickyWait(slot, for: exchanges[slot].awaitedServer, untilMs: nowMs, isInVain: true)
         }
         leaveQueue(slot)
         waiting.forAny.markDue(backend)
@@ -133,7 +133,8 @@ extension Worker {
     /// Records whether a server has worked in vain on a request that had waited in the queue.
     mutating func endQueuedRequest(_ slot: ExchangeSlot, isInVain: Bool) {
         exchanges[slot].wasQueued = false
-        noteStickyWait(slot, for: links[exchanges[slot].link].server, isInVain: isInVain)
+        let server = links[exchanges[slot].link].server
+        noteStickyWait(slot, for: server, untilMs: exchanges[slot].chosenUs / 1_000, isInVain: isInVain)
         let backend = Int(exchanges[slot].backend)
         guard backends[backend].isAdaptive else { return }
         adaptive.ratings.updateQueueOrder(of: backend) { [nowMs] in $0.noteResponse(isInVain: isInVain, nowMs: nowMs) }

@@ -88,11 +88,12 @@ extension Worker {
             links[parent].channel.update(readiness)
             return serveParent(parent)
         }
+        if links[parent].opening.isSilent { return silentLinkEvent(parent, readiness) }
         let backend = Int(servers[Int(links[parent].server)].backend)
         if links[parent].channel.isClear {
             guard let isAccepted = isAccepted(parent, readiness) else { return }
             guard isAccepted else { return parentFailed(parent) }
-            guard backend >= 0, backends[backend].isSecure else { return parentConnected(parent) }
+            guard backend >= 0, backends[backend].isSecure else { return beginSilenceOrSend(parent) }
             let server = Int(links[parent].server)
             let session = securedBackends[backend]?.client.open(
                 links[parent].channel.descriptor, server: server, address: servers[server].address,
@@ -110,7 +111,7 @@ extension Worker {
         }
     }
 
-    private mutating func parentConnected(_ parent: LinkSlot) {
+    mutating func parentConnected(_ parent: LinkSlot) {
         guard let session = links[parent].session else { return }
         links[parent].isConnected = true
         links[parent].channel.isWritable = true
@@ -124,7 +125,7 @@ extension Worker {
         }
     }
 
-    private mutating func parentFailed(_ parent: LinkSlot, _ failure: TLSFailure? = nil) {
+    mutating func parentFailed(_ parent: LinkSlot, _ failure: TLSFailure? = nil) {
         guard let session = links[parent].session else { return }
         links[parent].isRetired = true
         let server = Int(links[parent].server)
@@ -227,7 +228,8 @@ extension Worker {
         links[parent].isReused = true
         guard let session = links[parent].session, session.streamCount == 0 else { return }
         guard links[parent].isConnected else {
-            if links[parent].isRetired { closeLink(parent) }
+            // Only the timer of an exchange ends a silence.
+            if links[parent].isRetired || links[parent].opening.isSilent { closeLink(parent) }
             return
         }
         links[parent].idleSinceMs = nowMs

@@ -6,7 +6,7 @@
 //
 //   after this share of `timeouts.queue`   the request also takes
 //   a half; see also `StickyWaits`         another server's room that nobody waits for
-//   four fifths                            any server, if one has a queue in which nobody has waited for half the time
+//   three quarters                         any server, if the queue of one is shorter by 15% of that timeout
 
 extension Worker {
     /// False if the request has moved to the backend's queue, or if it would find no room in a queue.
@@ -91,23 +91,22 @@ extension Worker {
     // MARK: leaving a server that stays full
 
     /// Whether a request that waits for its cookie's server may take room that nobody waits for.
-    mutating func mayTakeSpareRoom(_ slot: ExchangeSlot) -> Bool {
+    mutating func mayTakeSpareRoom(_ slot: ExchangeSlot, insteadOf server: Int) -> Bool {
         let backend = Int(exchanges[slot].backend)
         guard exchanges[slot].state == .queued, !concurrency.isAwaited(.backend(backend)) else { return false }
-        let isPastHalf = waiting.forOne.sinceUs(slot) <= startUs(ofWait: 50, in: backend)
-        guard isPastHalf || adaptive.ratings.areStickyWaitsFutile(in: backend, nowMs: nowMs) else { return false }
+        let isPastHalf = nowUs >= waiting.forOne.sinceUs(slot) + timeoutUs(percent: 50, in: backend)
+        guard isPastHalf || adaptive.ratings.areStickyWaitsFutile(for: server, nowMs: nowMs) else { return false }
         // Cheaper than a choice that finds nothing, which walks the whole ring of `hash`.
         let full = Balancer.Closed(tried: exchanges[slot].attempts.tried, avoids: false, concurrency: concurrency)
         return backends[backend].balancer.hasServers(1, outside: full, nowMs: nowMs)
     }
 
     /// Records the end of a wait, if it was for the server of the request's cookie.
-    mutating func noteStickyWait(_ slot: ExchangeSlot, for server: Int32, isInVain: Bool) {
-        let stick = exchanges[slot].stick
-        guard server >= 0, server == stick.server else { return }
-        adaptive.ratings.noteStickyWait(
-            in: Int(exchanges[slot].backend), of: UInt32(truncatingIfNeeded: stick.nonce), isInVain: isInVain,
-            nowMs: nowMs)
+    mutating func noteStickyWait(_ slot: ExchangeSlot, for server: Int32, untilMs: UInt64, isInVain: Bool) {
+        guard server >= 0, server == exchanges[slot].stick.server else { return }
+        let queueMs = UInt64(backends[Int(exchanges[slot].backend)].timeouts.queueMs)
+        let waitMs = (untilMs + queueMs) -| exchanges[slot].attempts.queueEndMs
+        adaptive.ratings.noteStickyWait(for: Int(server), ofMs: waitMs, isInVain: isInVain, nowMs: nowMs)
     }
 
     /// Long connections may keep one server full while the others are always busy. In a rush, all queues are long.
@@ -115,8 +114,8 @@ extension Worker {
         let oldest = waiting.forOne.oldest(of: server)
         guard oldest.isThere else { return }
         let backend = Int(exchanges[oldest].backend)
-        let expiringUs = startUs(ofWait: 80, in: backend)
-        guard waiting.forOne.sinceUs(oldest) <= expiringUs, hasServerWithShortQueue(for: oldest) else { return }
+        let expiringUs = nowUs -| timeoutUs(percent: 75, in: backend)
+        guard waiting.forOne.sinceUs(oldest) <= expiringUs, hasServerWithShorterQueue(for: oldest) else { return }
         while case let slot = waiting.forOne.oldest(of: server), slot.isThere,
             waiting.forOne.sinceUs(slot) <= expiringUs
         {
@@ -124,16 +123,16 @@ extension Worker {
         }
     }
 
-    private mutating func hasServerWithShortQueue(for slot: ExchangeSlot) -> Bool {
+    private mutating func hasServerWithShorterQueue(for slot: ExchangeSlot) -> Bool {
         let backend = Int(exchanges[slot].backend)
-        let halfwayUs = startUs(ofWait: 50, in: backend)
-        guard concurrency.first(.backend(backend))?.sinceUs ?? .max > halfwayUs else { return false }
+        let laterUs = waiting.forOne.sinceUs(slot) + timeoutUs(percent: 15, in: backend)
+        guard concurrency.first(.backend(backend))?.sinceUs ?? .max > laterUs else { return false }
         let closed = closedServers(for: slot, isPinned: false)
-        return backends[backend].balancer.hasServer(outside: closed, withoutWaiterSinceUs: halfwayUs, nowMs: nowMs)
+        return backends[backend].balancer.hasServer(outside: closed, withoutWaiterSinceUs: laterUs, nowMs: nowMs)
     }
 
-    /// When a wait began that has now lasted for this percentage of the backend's `timeouts.queue`.
-    private mutating func startUs(ofWait percent: UInt64, in backend: Int) -> UInt64 {
-        nowUs -| UInt64(backends[backend].timeouts.queueMs) * 10 * percent
+    /// A share of the backend's `timeouts.queue`.
+    private mutating func timeoutUs(percent: UInt64, in backend: Int) -> UInt64 {
+        UInt64(backends[backend].timeouts.queueMs) * 10 * percent
     }
 }

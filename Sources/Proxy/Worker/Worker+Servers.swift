@@ -54,7 +54,8 @@ extension Worker {
         if let limits, let own = limitedStickyServer(slot) {
             if limits.hasRoom(server: own), acquirePermit(slot, own) { return .server(own) }
             if mayAwaitOneServer(slot) {
-                guard mayTakeSpareRoom(slot), let other = askBalancer(slot, backend, limits: concurrency),
+                guard mayTakeSpareRoom(slot, insteadOf: own),
+                    let other = askBalancer(slot, backend, limits: concurrency),
                     acquirePermit(slot, other)
                 else { return .awaits(own) }
                 return .server(other)
@@ -193,7 +194,7 @@ extension Worker {
         guard let isAccepted = isAccepted(link, readiness) else { return }
         guard isAccepted else { return connectFailed(link, .connectFailed) }
         if backends[Int(exchanges[links[link].exchange].backend)].isSecure { return openTLS(link) }
-        connectedOrSilent(link)
+        beginSilenceOrSend(link)
     }
 
     /// Whether the server accepted a connection; nil while that isn't known.

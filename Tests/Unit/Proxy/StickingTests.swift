@@ -139,8 +139,8 @@ private final class Visitor {
     }
 
     /// What a node gives for this server.
-    private static func jar(_ id: String, key: StickKey = key, nonce: UInt64 = 42) -> String {
-        let value = key.value(for: StableHash.of(id.utf8), nonce: nonce)
+    private static func jar(_ id: String, key: StickKey = key) -> String {
+        let value = key.value(for: StableHash.of(id.utf8), nonce: 42)
         return String(decoding: (0..<StickValue.characters).map(value.character), as: UTF8.self)
     }
 
@@ -213,7 +213,7 @@ private final class Visitor {
         #expect(servers[1].requests.count == 1)
     }
 
-    @Test func clientsOfOneAddressLeaveAnHTTP2ServerThatSendsNoSettings() throws {
+    @Test func clientsOfOneAddressLeaveADeadHTTP2Server() throws {
         let servers = [try Self.deadServer(), try Self.deadServer()]
         let plane = try Self.plane(Self.routes(servers), .first) {
             $0.backends[0].rules.speaksHTTP2 = true
@@ -338,22 +338,26 @@ private final class Visitor {
         withExtendedLifetime(held) {}
     }
 
-    @Test(arguments: [false, true]) func clientsStopWaitingWhenManyGiveUp(isOneClient: Bool) throws {
+    @Test func clientsStopWaitingWhenManyGiveUp() throws {
         let site = try FullSite { $0.timeouts.queueMs = 600_000 }
-        var held = [try site.hold(0)]
+        let held = try site.hold(0)
         let patient = try site.queue("/", stuckTo: 0, asNumber: 1)
-        var queued: Int? { site.plane.plane.metrics.backends["api"]?[.queued] }
-        for number in 1...30 where queued == 1 {
-            let wire = try site.plane.connect()
-            let jar = Self.jar("api/s0", nonce: isOneClient ? 1 : UInt64(number))
-            try wire.send("GET / HTTP/1.1\r\nHost: a\r\nCookie: srv=\(jar)\r\n\r\n")
-            #expect(eventually { queued == 2 || site.servers[1].requests.count > 0 })
-            wire.shutdownWrite()
-            #expect(eventually { queued ?? 0 <= 1 })
+        for _ in 1...20 where site.servers[1].requests.isEmpty {
+            let impatient = try site.send("/", stuckTo: 0)
+            _ = impatient.hasArrivals(within: 700)
         }
-        if isOneClient { held.removeAll() }
-        #expect(try patient.readMessage()["X-Server"] == [isOneClient ? "s0" : "s1"])
+        #expect(try patient.readMessage()["X-Server"] == ["s1"])
         withExtendedLifetime(held) {}
+    }
+
+    /// Of every `period` waits, one is in vain.
+    @Test(arguments: [(1_000, 200, 1, true), (400, 200, 1, false), (1_000, 1, 1, false), (1_000, 200, 4, false)])
+    func onlyManyLongWaitsInVainAreFutile(waitMs: Int, gapMs: Int, period: Int, isFutile: Bool) {
+        var waits = StickyWaits()
+        for number in 0..<100 {
+            waits.noteWait(ofMs: UInt64(waitMs), isInVain: number % period == 0, nowMs: UInt64(1_000 + number * gapMs))
+        }
+        #expect((waits.futileUntilMs > 0) == isFutile)
     }
 
     @Test func whileAllServersAreFullARequestKeepsItsPlaceAndItsServer() throws {
@@ -371,11 +375,11 @@ private final class Visitor {
         #expect(site.servers[0].requests.dropFirst().map(\.startLine) == ["GET /old HTTP/1.1", "GET /new HTTP/1.1"])
     }
 
-    @Test func aRequestThatIsAboutToExpireGoesAheadOfAShortQueue() throws {
+    @Test func aRequestThatIsAboutToExpireGoesAheadOfAShorterQueue() throws {
         let site = try FullSite { $0.timeouts.queueMs = 25_000 }
         var held = [try site.hold(0), try site.hold(1)]
         let old = try site.queue("/old", stuckTo: 0, asNumber: 1)
-        #expect(eventually { site.longestWaitMs > 13_000 })
+        #expect(eventually { site.longestWaitMs > 5_000 })
         let younger = try site.queue("/hold", stuckTo: 1, asNumber: 2)
         #expect(eventually { site.longestWaitMs > 22_000 })
         held.removeLast()
