@@ -37,4 +37,19 @@ SPELLING_CHOOSES_NO_SERVER = Correction(
 )
 
 # By the name that `cluster/compare` prints.
-TRADES: dict[str, Trade] = {}
+TRADES: dict[str, Trade] = {
+    "USERS_WAIT_FOR_THEIR_SERVER": Trade(
+        "0.2.1660",
+        "A user lost the session whenever the server was full for a moment. Waiting for it is slower, as in 0.2.1761.",
+        loses=("p99_ms", "timely"),
+        gains="lost_sessions",
+        where={"has_cookie": (True,), "is_limited": (True,)},
+    ),
+    "UNAVAILABLE_SERVER_GETS_NO_REQUEST": Trade(
+        "0.2.1660",
+        "With waitForServer, a server that answered its check with 503 got requests, and so wrote orders during a migration.",
+        loses=("failed", "timely"),
+        gains=None,
+        where={"waits_for_server": (True,), "is_adaptive": (True,), "fault": ("checks",)},
+    ),
+}
