@@ -45,6 +45,13 @@ TRADES: dict[str, Trade] = {
         gains="lost_sessions",
         where={"has_cookie": (True,), "is_limited": (True,)},
     ),
+    "IMPATIENT_USERS_WAIT_TOO": Trade(
+        "0.2.1660",
+        "Every user of a full server lost the session. Nothing shows that a client will give up until some have, as in 0.2.1761.",
+        loses=("failed", "timely"),
+        gains=None,
+        where={"has_cookie": (True,), "is_limited": (True,), "impatient_share": (0.1, 1), "fault": ("exports", "streams", "slow")},
+    ),
     "UNAVAILABLE_SERVER_GETS_NO_REQUEST": Trade(
         "0.2.1660",
         "With waitForServer, a server that answered its check with 503 got requests, and so wrote orders during a migration.",
