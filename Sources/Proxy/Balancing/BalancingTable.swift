@@ -25,6 +25,8 @@ struct SharedBalancing {
     static var backoffMsMax: UInt64 { 4_000 }
     /// Silences end after this long, so that a server that doesn't tolerate them gets a request again.
     static var silencesMs: UInt64 { 60_000 }
+    /// A server that has responded after a close is believed for this long, so that a scanner delays few other clients.
+    static var trustMs: UInt64 { 2_000 }
 
     // Layout. Per backend: its turn counters, on cache lines of their own. Then per backend: the end of its servers'
     // last backoff. Then per server: its backoff, likewise that for unpinned requests, its run of closed connections,
@@ -39,7 +41,7 @@ struct SharedBalancing {
     private static var oldestAt: Int { silencesAt + ProxyLimits.serversMax }
     fileprivate static var wordCount: Int { oldestAt + ProxyLimits.serversMax }
     /// A backoff's word has its end in milliseconds, above this many bits for the failures in a row. A run's word has
-    /// the time of its last failure in microseconds there.
+    /// the time of its last failure in microseconds there. The silences' word has its expiry above a byte for their length.
     private static var failureBits: UInt64 { 4 }
     private static var failuresMax: UInt64 { 1 << failureBits - 1 }
 
@@ -126,8 +128,11 @@ struct SharedBalancing {
 
     /// Makes new connections to the server stay silent for this long, until its run of closed connections ends.
     func beginSilences(of silenceMs: UInt8, for server: Int, nowMs: UInt64) {
-        let word = (nowMs + Self.silencesMs) << UInt8.bitWidth | UInt64(silenceMs)
-        words[Self.silencesAt + checked(server: server)].store(word, ordering: .relaxed)
+        let at = Self.silencesAt + checked(server: server)
+        let seen = words[at].load(ordering: .relaxed)
+        let isTrusted = UInt8(truncatingIfNeeded: seen) == 0 && nowMs < seen >> UInt8.bitWidth
+        if isTrusted { return }
+        words[at].store((nowMs + Self.silencesMs) << UInt8.bitWidth | UInt64(silenceMs), ordering: .relaxed)
     }
 
     /// 0 if a new connection sends its request at once.
@@ -137,9 +142,11 @@ struct SharedBalancing {
         return nowMs < word >> UInt8.bitWidth ? UInt8(truncatingIfNeeded: word) : 0
     }
 
-    @inline(__always) func forgetCloses(by server: Int) {
+    @inline(__always) func forgetCloses(by server: Int, nowMs: UInt64) {
         let at = Self.closesAt + checked(server: server)
-        if words[at].load(ordering: .relaxed) != 0 { words[at].store(0, ordering: .relaxed) }
+        if words[at].load(ordering: .relaxed) == 0 { return }
+        words[at].store(0, ordering: .relaxed)
+        words[Self.silencesAt + server].store((nowMs + Self.trustMs) << UInt8.bitWidth, ordering: .relaxed)
     }
 
     // MARK: the request that may block a server

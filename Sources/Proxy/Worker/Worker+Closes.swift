@@ -41,7 +41,7 @@ extension Worker {
     /// The link that has the socket: for an HTTP/2 stream, its parent.
     mutating func carrier(of link: LinkSlot) -> LinkSlot { links[link].parent.isThere ? links[link].parent : link }
 
-    /// Continues with a cleartext connection that the server has just accepted. It may be an HTTP/2 parent.
+    /// Continues with a connection that is ready for its first request. It may be an HTTP/2 parent.
     mutating func beginSilenceOrSend(_ link: LinkSlot) {
         let server = Int(links[link].server)
         let silenceMs = balancing.silenceMs(for: server, nowMs: nowMs)
@@ -53,17 +53,21 @@ extension Worker {
         // No health check will end this server's backoffs, so they must not grow.
         recordConnected(server)
         timers.set(slot.timer, deadlineMs: nowMs + UInt64(silenceMs))
-        if links[link].channel.isReadable { endSilence(link) }
+        silentLinkEvent(link, [])
     }
 
     mutating func silentLinkEvent(_ link: LinkSlot, _ readiness: Readiness) {
         links[link].channel.update(readiness)
-        if links[link].channel.isReadable { endSilence(link) }
+        // With TLS, bytes may be session tickets, which a terminator sends for a dead application too.
+        let hasSpoken = links[link].channel.isClear && links[link].channel.isReadable
+        if hasSpoken || links[link].channel.peerClosed { endSilence(link) }
     }
 
     /// Sends the requests, unless the server has closed the connection without a byte.
     mutating func endSilence(_ link: LinkSlot) {
-        guard System.peek(links[link].channel.descriptor) == .ended else { return beginSending(link) }
+        let channel = links[link].channel
+        let hasEnded = channel.isClear ? System.peek(channel.descriptor) == .ended : channel.peerClosed
+        guard hasEnded else { return beginSending(link) }
         if links[link].session == nil { connectFailed(link, .serverClosed) } else { parentFailed(link) }
     }
 

@@ -93,7 +93,7 @@ extension Worker {
         counters.answered(slot: server, status: status, us: nowUs &- exchanges[slot].chosenUs)
         endWait(slot, exchanges[slot].link, hasFailed: status >= 500)
         recordStatus(server, status)
-        balancing.forgetCloses(by: server)
+        balancing.forgetCloses(by: server, nowMs: nowMs)
         rateResponse(slot, server, response.head)
         if exchanges[slot].wasQueued {
             endQueuedRequest(slot, isInVain: connections[exchanges[slot].connection].channel.peerClosed)

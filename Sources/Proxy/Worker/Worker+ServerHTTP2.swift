@@ -106,7 +106,7 @@ extension Worker {
         case .complete:
             links[parent].channel.acknowledgeAtOnce()
             guard links[parent].channel.session?.isHTTP2 == true else { return parentFailed(parent, .noCommonProtocol) }
-            parentConnected(parent)
+            beginSilenceOrSend(parent)
         case .failed(let failure): parentFailed(parent, failure)
         }
     }

@@ -74,7 +74,7 @@ extension Worker {
             // Session tickets follow. A server that uses Nagle's algorithm delays its response until they are
             // acknowledged.
             links[link].channel.acknowledgeAtOnce()
-            connected(link)
+            beginSilenceOrSend(link)
         case .failed(let failure):
             notice(links[link].exchange, .handshake(failure), server: Int(links[link].server))
             connectFailed(link, .serverHandshake)

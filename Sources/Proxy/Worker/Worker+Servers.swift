@@ -189,8 +189,8 @@ extension Worker {
 
     /// Handles a readiness event on a link that is still connecting.
     mutating func connectionEvent(_ link: LinkSlot, _ readiness: Readiness) {
-        if !links[link].channel.isClear { return shakeHands(link) }
         if links[link].opening.isSilent { return silentLinkEvent(link, readiness) }
+        if !links[link].channel.isClear { return shakeHands(link) }
         guard let isAccepted = isAccepted(link, readiness) else { return }
         guard isAccepted else { return connectFailed(link, .connectFailed) }
         if backends[Int(exchanges[links[link].exchange].backend)].isSecure { return openTLS(link) }

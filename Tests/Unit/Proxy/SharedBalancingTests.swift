@@ -77,7 +77,7 @@ import Testing
         #expect([10, 11, 12].map { shared.countClose(by: 0, client: $0, sentUs: $0, nowUs: 20) } == [1, 0, 0])
         #expect(shared.countClose(by: 0, client: 1, sentUs: 21, nowUs: 25) == 2)
         #expect(shared.countClose(by: 0, client: 1, sentUs: 26, nowUs: 30) == 0)
-        shared.forgetCloses(by: 0)
+        shared.forgetCloses(by: 0, nowMs: 1_000)
         #expect(shared.countClose(by: 0, client: 1, sentUs: 31, nowUs: 40) == 1)
     }
 
@@ -86,8 +86,13 @@ import Testing
         shared.beginSilences(of: 12, for: 0, nowMs: 1_000)
         _ = shared.countClose(by: 0, client: 1, sentUs: 10, nowUs: 20)
         #expect([1_000, 60_999, 61_000].map { shared.silenceMs(for: 0, nowMs: $0) } == [12, 12, 0])
-        shared.forgetCloses(by: 0)
+        shared.forgetCloses(by: 0, nowMs: 1_000)
         #expect(shared.silenceMs(for: 0, nowMs: 1_000) == 0)
+        _ = shared.countClose(by: 0, client: 1, sentUs: 30, nowUs: 40)
+        for (nowMs, expected) in [(UInt64(2_999), UInt8(0)), (3_000, 12)] {
+            shared.beginSilences(of: 12, for: 0, nowMs: nowMs)
+            #expect(shared.silenceMs(for: 0, nowMs: nowMs) == expected)
+        }
     }
 
     @Test(arguments: [(1, 16, 16), (4, 16, 4), (16, 16, 1), (4, nil, 1)] as [(Int, Int?, Int)])
