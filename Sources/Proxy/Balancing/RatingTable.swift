@@ -255,10 +255,10 @@ struct Ratings {
         lock.unlock()
     }
 
-    func noteStickyWait(for server: Int, ofMs waitMs: UInt64, isInVain: Bool, nowMs: UInt64) {
+    func noteStickyWait(for server: Int, isInVain: Bool, nowMs: UInt64) {
         guard lock.tryLock() else { return }
         let own = cell(server: server)
-        own.pointee.stickyWaits.noteWait(ofMs: waitMs, isInVain: isInVain, nowMs: nowMs)
+        own.pointee.stickyWaits.noteWait(isInVain: isInVain, nowMs: nowMs)
         own.pointee.futileUntilMs.store(own.pointee.stickyWaits.futileUntilMs, ordering: .relaxed)
         lock.unlock()
     }

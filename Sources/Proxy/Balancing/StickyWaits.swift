@@ -1,27 +1,31 @@
-// StickyWaits: notices that clients give up while they wait for their cookie's server. Pure.
+// StickyWaits: notices that clients keep giving up while they wait for their cookie's server. Pure.
 //
-// Such clients never reach half of `timeouts.queue`, so they would keep failing beside an idle server.
+// Such clients never reach half of `timeouts.queue`, so they would keep failing beside an idle server. A short blockage
+// moves nobody, and neither does a browser that cancels all requests of a page.
 
 struct StickyWaits: BitwiseCopyable {
     /// A client that leaves after a shorter wait has changed its mind, as a search field does with each key.
-    private static var patienceMinMs: UInt64 { 500 }
-    /// Requests that end within this time count once, because a browser cancels all requests of a page together.
-    private static var togetherMs: UInt64 { 100 }
-    private static var holdMs: UInt64 { 2_000 }
+    static var patienceMinMs: UInt64 { 500 }
+    /// How long clients must keep giving up, and how long that evidence then holds.
+    private static var lastingMs: UInt64 { 2_000 }
+    /// A series of waits in vain ends with a pause of this length in which a wait has succeeded.
+    private static var pauseMs: UInt64 { 1_000 }
 
     /// Until this time, a request leaves the full server as soon as another has room.
     private(set) var futileUntilMs: UInt64 = 0
     /// The share of the last 16 waits that were in vain.
     private var vainShare: Float = 0
+    private var firstVainMs: UInt64 = 0
     private var lastVainMs: UInt64 = 0
+    private var wasLastInVain = false
 
     /// - Parameter isInVain: the client didn't get the server's response.
-    mutating func noteWait(ofMs waitMs: UInt64, isInVain: Bool, nowMs: UInt64) {
-        if isInVain {
-            guard waitMs >= Self.patienceMinMs, nowMs >= lastVainMs + Self.togetherMs else { return }
-            lastVainMs = nowMs
-        }
+    mutating func noteWait(isInVain: Bool, nowMs: UInt64) {
+        defer { wasLastInVain = isInVain }
         vainShare += ((isInVain ? 1 : 1e-6) - vainShare) / 16
-        if isInVain, vainShare >= 0.4 { futileUntilMs = nowMs + Self.holdMs }
+        guard isInVain else { return }
+        if !wasLastInVain, nowMs >= lastVainMs + Self.pauseMs { firstVainMs = nowMs }
+        lastVainMs = nowMs
+        if vainShare >= 0.4, nowMs >= firstVainMs + Self.lastingMs { futileUntilMs = nowMs + Self.lastingMs }
     }
 }

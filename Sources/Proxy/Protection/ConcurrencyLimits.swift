@@ -222,15 +222,23 @@ struct ConcurrencyLimits {
     /// The waiter whose turn it is; nil if there are no waiters.
     func next(_ line: Line, _ order: ServingOrder) -> (worker: Int, sinceUs: UInt64, isNewest: Bool)? {
         guard let first = first(line) else { return nil }
-        var next = (worker: first.worker, sinceUs: first.sinceUs, isNewest: order.isReversed(oldestUs: first.sinceUs))
-        guard next.isNewest else { return next }
+        guard order.isReversed(oldestUs: first.sinceUs) else { return (first.worker, first.sinceUs, false) }
+        let last = newest(line) ?? first
+        return (last.worker, last.sinceUs, true)
+    }
+
+    /// Since when the oldest and the newest waiter of all workers have waited; nil if there are no waiters.
+    func ages(in line: Line) -> (oldestUs: UInt64, newestUs: UInt64)? {
+        first(line).map { ($0.sinceUs, newest(line)?.sinceUs ?? $0.sinceUs) }
+    }
+
+    private func newest(_ line: Line) -> (worker: Int, sinceUs: UInt64)? {
+        var newest: (worker: Int, sinceUs: UInt64)?
         for worker in 0..<workers {
-            let sinceUs = UInt64(words[at(line) + 1 + workers + worker].load(ordering: .relaxed))
-            guard sinceUs > next.sinceUs else { continue }
-            next.worker = worker
-            next.sinceUs = sinceUs
+            let since = UInt64(words[at(line) + 1 + workers + worker].load(ordering: .relaxed))
+            if since > newest?.sinceUs ?? 0 { newest = (worker, since) }
         }
-        return next
+        return newest
     }
 
     /// Whether any worker has a waiter in this line.

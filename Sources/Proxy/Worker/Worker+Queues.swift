@@ -134,9 +134,9 @@ extension Worker {
     mutating func endQueuedRequest(_ slot: ExchangeSlot, isInVain: Bool) {
         exchanges[slot].wasQueued = false
         let server = links[exchanges[slot].link].server
-        noteStickyWait(slot, for: server, untilMs: exchanges[slot].chosenUs / 1_000, isInVain: isInVain)
+        let counts = noteStickyWait(slot, for: server, untilMs: exchanges[slot].chosenUs / 1_000, isInVain: isInVain)
         let backend = Int(exchanges[slot].backend)
-        guard backends[backend].isAdaptive else { return }
+        guard counts, backends[backend].isAdaptive else { return }
         adaptive.ratings.updateQueueOrder(of: backend) { [nowMs] in $0.noteResponse(isInVain: isInVain, nowMs: nowMs) }
     }
 

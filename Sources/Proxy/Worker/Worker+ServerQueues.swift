@@ -6,7 +6,7 @@
 //
 //   after this share of `timeouts.queue`   the request also takes
 //   a half; see also `StickyWaits`         another server's room that nobody waits for
-//   three quarters                         any server, if the queue of one is shorter by 15% of that timeout
+//   two thirds                             any server, if the queue of one is shorter by 15% of that timeout
 
 extension Worker {
     /// False if the request has moved to the backend's queue, or if it would find no room in a queue.
@@ -94,7 +94,7 @@ extension Worker {
     mutating func mayTakeSpareRoom(_ slot: ExchangeSlot, insteadOf server: Int) -> Bool {
         let backend = Int(exchanges[slot].backend)
         guard exchanges[slot].state == .queued, !concurrency.isAwaited(.backend(backend)) else { return false }
-        let isPastHalf = nowUs >= waiting.forOne.sinceUs(slot) + timeoutUs(percent: 50, in: backend)
+        let isPastHalf = nowUs >= waiting.forOne.sinceUs(slot) + timeoutUs(percent: 50, of: slot)
         guard isPastHalf || adaptive.ratings.areStickyWaitsFutile(for: server, nowMs: nowMs) else { return false }
         // Cheaper than a choice that finds nothing, which walks the whole ring of `hash`.
         let full = Balancer.Closed(tried: exchanges[slot].attempts.tried, avoids: false, concurrency: concurrency)
@@ -102,19 +102,22 @@ extension Worker {
     }
 
     /// Records the end of a wait, if it was for the server of the request's cookie.
-    mutating func noteStickyWait(_ slot: ExchangeSlot, for server: Int32, untilMs: UInt64, isInVain: Bool) {
-        guard server >= 0, server == exchanges[slot].stick.server else { return }
+    /// - Returns: false if the client left that wait too soon to show anything.
+    @discardableResult
+    mutating func noteStickyWait(_ slot: ExchangeSlot, for server: Int32, untilMs: UInt64, isInVain: Bool) -> Bool {
+        guard server >= 0, server == exchanges[slot].stick.server else { return true }
         let queueMs = UInt64(backends[Int(exchanges[slot].backend)].timeouts.queueMs)
         let waitMs = (untilMs + queueMs) -| exchanges[slot].attempts.queueEndMs
-        adaptive.ratings.noteStickyWait(for: Int(server), ofMs: waitMs, isInVain: isInVain, nowMs: nowMs)
+        if isInVain, waitMs < StickyWaits.patienceMinMs { return false }
+        adaptive.ratings.noteStickyWait(for: Int(server), isInVain: isInVain, nowMs: nowMs)
+        return true
     }
 
     /// Long connections may keep one server full while the others are always busy. In a rush, all queues are long.
     private mutating func moveExpiringRequests(of server: Int) {
         let oldest = waiting.forOne.oldest(of: server)
         guard oldest.isThere else { return }
-        let backend = Int(exchanges[oldest].backend)
-        let expiringUs = nowUs -| timeoutUs(percent: 75, in: backend)
+        let expiringUs = nowUs -| timeoutUs(percent: 67, of: oldest)
         guard waiting.forOne.sinceUs(oldest) <= expiringUs, hasServerWithShorterQueue(for: oldest) else { return }
         while case let slot = waiting.forOne.oldest(of: server), slot.isThere,
             waiting.forOne.sinceUs(slot) <= expiringUs
@@ -125,14 +128,19 @@ extension Worker {
 
     private mutating func hasServerWithShorterQueue(for slot: ExchangeSlot) -> Bool {
         let backend = Int(exchanges[slot].backend)
-        let laterUs = waiting.forOne.sinceUs(slot) + timeoutUs(percent: 15, in: backend)
-        guard concurrency.first(.backend(backend))?.sinceUs ?? .max > laterUs else { return false }
+        let laterUs = waiting.forOne.sinceUs(slot) + timeoutUs(percent: 15, of: slot)
+        // The backend's queue stands before every server, unless it has only old requests that have moved there.
+        if let waits = concurrency.ages(in: .backend(backend)), waits.oldestUs <= laterUs {
+            guard nowUs >= waits.newestUs + timeoutUs(percent: 50, of: slot) else { return false }
+        }
         let closed = closedServers(for: slot, isPinned: false)
         return backends[backend].balancer.hasServer(outside: closed, withoutWaiterSinceUs: laterUs, nowMs: nowMs)
     }
 
-    /// A share of the backend's `timeouts.queue`.
-    private mutating func timeoutUs(percent: UInt64, in backend: Int) -> UInt64 {
-        UInt64(backends[backend].timeouts.queueMs) * 10 * percent
+    /// A share of `timeouts.queue` for a request in a server's queue. A reload doesn't extend its deadline.
+    private mutating func timeoutUs(percent: UInt64, of slot: ExchangeSlot) -> UInt64 {
+        let ownUs = exchanges[slot].attempts.queueEndMs * 1_000 -| waiting.forOne.sinceUs(slot)
+        let queueUs = UInt64(backends[Int(exchanges[slot].backend)].timeouts.queueMs) * 1_000
+        return min(ownUs, queueUs) / 100 * percent
     }
 }

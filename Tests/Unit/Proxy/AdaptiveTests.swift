@@ -338,7 +338,7 @@ import Testing
         var served = try send("GET", to: plane)
         #expect(eventually { server.requests.count == 1 })
         for number in 2...24 {
-            let next = try enqueue("/", position: 1, isSticky: isOldSticky)
+            let next = try enqueue("/", position: 1, isSticky: false)
             served.shutdownWrite()
             gate.open()
             #expect(eventually { server.requests.count == number })

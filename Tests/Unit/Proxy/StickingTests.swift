@@ -350,21 +350,36 @@ private final class Visitor {
         withExtendedLifetime(held) {}
     }
 
-    /// Of every `period` waits, one is in vain.
-    @Test(arguments: [(1_000, 200, 1, true), (400, 200, 1, false), (1_000, 1, 1, false), (1_000, 200, 4, false)])
-    func onlyManyLongWaitsInVainAreFutile(waitMs: Int, gapMs: Int, period: Int, isFutile: Bool) {
+    /// In each pattern, `x` is a wait in vain, `.` one that succeeds, and a space a pause. Each takes 200 ms.
+    @Test(arguments: [("x", true), ("xx.", true), ("x       ", true), ("x...", false), ("xxxxxxx.      ", false)])
+    func onlyManyLastingWaitsInVainAreFutile(pattern: String, isFutile: Bool) {
         var waits = StickyWaits()
-        for number in 0..<100 {
-            waits.noteWait(ofMs: UInt64(waitMs), isInVain: number % period == 0, nowMs: UInt64(1_000 + number * gapMs))
+        for (number, wait) in String(repeating: pattern, count: 30).enumerated() where wait != " " {
+            waits.noteWait(isInVain: wait == "x", nowMs: UInt64(10_000 + number * 200))
         }
         #expect((waits.futileUntilMs > 0) == isFutile)
     }
 
+    @Test func aReloadThatExtendsTheTimeoutFailsNoWaitingRequest() throws {
+        let site = try FullSite { $0.timeouts.queueMs = 6_000 }
+        let held = try site.hold(0)
+        let waiting = try site.queue("/", stuckTo: 0, asNumber: 1)
+        let loopback = try #require(SocketAddress(address: "127.0.0.1", port: 0))
+        var settings = ProxySettings(
+            frontends: [FrontendSettings(name: "http", address: loopback, backend: 0)],
+            backends: [BackendSettings(name: "api")], timeouts: .endless)
+        settings.backends[0].stickCookie = Self.cookie
+        settings.timeouts.queueMs = 600_000
+        try site.plane.plane.apply(settings)
+        #expect(try waiting.readMessage()["X-Server"] == ["s1"])
+        withExtendedLifetime(held) {}
+    }
+
     @Test func whileAllServersAreFullARequestKeepsItsPlaceAndItsServer() throws {
-        let site = try FullSite { $0.timeouts.queueMs = 20_000 }
+        let site = try FullSite { $0.timeouts.queueMs = 28_000 }
         var held = [try site.hold(0), try site.hold(1)]
         let old = try site.queue("/old", stuckTo: 0, asNumber: 1)
-        #expect(eventually { site.longestWaitMs > 10_200 })
+        #expect(eventually { site.longestWaitMs > 14_200 })
         let younger = [
             try site.queue("/new", stuckTo: 0, asNumber: 2), try site.queue("/hold", stuckTo: 1, asNumber: 3),
         ]
