@@ -58,4 +58,7 @@ package protocol PeerHistories: Sendable {
     func content(
         _ hash: String, _ kind: History.Kind, of peer: NodeSnapshot.Peer, _ configuration: Configuration
     ) throws(PeerRequestError) -> [UInt8]
+    func files(
+        _ paths: [String], of peer: NodeSnapshot.Peer, _ configuration: Configuration
+    ) throws(PeerRequestError) -> UsedFiles?
 }

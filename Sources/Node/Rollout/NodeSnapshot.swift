@@ -90,9 +90,11 @@ package struct NodeSnapshot: Sendable {
     /// A plan for this node's files that starts from the disk and has no changes yet.
     /// - Parameter text: the configuration that the node will use.
     func filePlan(_ text: [UInt8], _ log: RevisionLog, _ record: NodeRecord) -> FilePlan {
-        FilePlan(file: file, text: text, inUse: configuration, log: log, record: record) {
+        var plan = FilePlan(file: file, text: text, inUse: configuration, log: log, record: record) {
             CarriedFiles(try content($0, .files, from: $1))?.files ?? []
         }
+        plan.askPeers = { Array(filesOfPeers($0).values) }
+        return plan
     }
 
     /// The proposed configuration as this node would load it.

@@ -138,6 +138,32 @@ private struct Bench {
         #expect(bench["a"] == "own")
     }
 
+    /// The file has the first revision's content and a later time, as after a copy or the deletion of a user.
+    @Test(arguments: [(0, "2", "1"), (1, "1", "1"), (2, "1", "1"), (2, "2", "2")])
+    func onlyAnUpToDatePeerShowsThatAFreshFileIsOld(peersRevision: Int, peersFile: String, result: String) throws {
+        var bench = try Bench(["users": "1"])
+        try bench.add(["users": "1"])
+        try bench.add(["users": "2"])
+        var plan = bench.plan()
+        let used = UsedFiles(revision: peersRevision, versions: ["users": History.hash(Array(peersFile.utf8))])
+        plan.askPeers = { _ in [used] }
+        try plan.catchUp(after: 1, lastMissed: 2)
+        try plan.net.write(to: bench.scratch.path)
+        #expect(bench["users"] == result)
+    }
+
+    @Test func aRenewedCertificateKeepsItsFormerKey() throws {
+        var bench = try Bench(["key": "-----BEGIN 1", "certificate": "-----BEGIN 3", "page": "1"])
+        bench.text = bench.text.replacing(
+            "cluster:", with: #"certificates: [{ file: "certificate", keyFile: "key" }], cluster:"#)
+        try bench.add(["key": "-----BEGIN 1", "certificate": "-----BEGIN 1", "page": "1"])
+        try bench.add(["key": "-----BEGIN 2", "certificate": "-----BEGIN 2", "page": "2"])
+        var plan = bench.plan()
+        plan.askPeers = { _ in [UsedFiles(revision: 2, versions: [:])] }
+        try plan.catchUp(after: 1, lastMissed: 2)
+        #expect(plan.net.paths == ["page"])
+    }
+
     @Test func aKeyIsNotRestoredWithoutItsCertificate() throws {
         var bench = try Bench(["key": "-----BEGIN 1", "certificate": "-----BEGIN 1", "page": "1"])
         try bench.add()

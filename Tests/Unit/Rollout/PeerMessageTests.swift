@@ -64,6 +64,7 @@ import Testing
             (.content(Self.hash, .text), .content([1, 2])), (.restart, .content([])),
             (.examine(Self.proposal), .examination(examination)), (.binary, .text("1.2")),
             (.fileDigest, .text(Self.hash)), (.hour, .content([1, 2])),
+            (.files(["a", "b/c"]), .files(UsedFiles(revision: 3, versions: ["b/c": Self.hash]))),
             (.progress, .progress(Progress(taken: 3, running: Self.hash, problem: "none"))),
             (.standing, .standing(.init(problem: "none", version: "1.2", index: 9))),
             (.canaryOffer, .offer(CanaryOffer(nodes: ["n2"], skipReason: "quiet", stats: stats))),
@@ -74,6 +75,11 @@ import Testing
         for (request, response) in exchanges + reports {
             #expect(try PeerResponse(PeerResponse.encode(.success(response), to: request), to: request) == response)
         }
+    }
+
+    @Test func aRequestForFilesStaysInTheDirectory() {
+        #expect(PeerRequest(PeerRequest.files(["a", "b/c"]).bytes) == .files(["a", "b/c"]))
+        for path in ["../a", "/a", ""] { #expect(PeerRequest(PeerRequest.files([path]).bytes) == nil) }
     }
 
     @Test func refusalsAndMalformedResponsesAreErrors() {

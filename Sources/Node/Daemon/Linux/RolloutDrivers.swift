@@ -26,9 +26,20 @@ struct HTTPPeerHistories: PeerHistories {
     func content(
         _ hash: String, _ kind: History.Kind, of peer: NodeSnapshot.Peer, _ configuration: Configuration
     ) throws(PeerRequestError) -> [UInt8] {
+        if case .content(let bytes) = try ask(.content(hash, kind), peer, configuration) { bytes } else { [] }
+    }
+
+    func files(
+        _ paths: [String], of peer: NodeSnapshot.Peer, _ configuration: Configuration
+    ) throws(PeerRequestError) -> UsedFiles? {
+        if case .files(let used) = try ask(.files(paths), peer, configuration) { used } else { nil }
+    }
+
+    private func ask(
+        _ request: PeerRequest, _ peer: NodeSnapshot.Peer, _ configuration: Configuration
+    ) throws(PeerRequestError) -> PeerResponse {
         let (wallMs, random) = (System.wallMilliseconds(), UInt64.random(in: 0...UInt64.max))
-        let call = try PeerCall(.content(hash, kind), to: peer, configuration, wallMs: wallMs, random: random)
-        return if case .content(let bytes) = try call.post().get() { bytes } else { [] }
+        return try PeerCall(request, to: peer, configuration, wallMs: wallMs, random: random).post().get()
     }
 }
 

@@ -53,6 +53,9 @@ final class Queries: Component {
         case .content(let hash, let kind):
             inBackground(query, view) { .content($0.file.history.bytes(hash, kind) ?? []) }
         case .fileDigest: inBackground(query, view) { .text($0.fileDigest()) }
+        case .files(let paths):
+            let revision = view.revisions.follower.usedRevision
+            inBackground(query, view) { .files(UsedFiles(revision: revision, versions: $0.versions(of: paths))) }
         case .sample: inBackground(query, view) { .sample(TrafficSample($0.inspectors.dataPlane, $0.configuration)) }
         case .search(let search):
             inBackground(query, view) { node throws(PeerRequestError) in .found(try node.result(of: search)) }

@@ -29,7 +29,7 @@ package struct CarriedFiles: Sendable, Equatable {
     /// The limit for the files of one revision.
     static let countMax = 256
     /// The limit for the files of several revisions together.
-    private static let sumMax = 4_096
+    static let sumMax = 4_096
     private static let pathBytesMax = 1_024
 
     var files: [CarriedFile]

@@ -6,7 +6,9 @@
 // replaced. The admin token and the gossip key are never part of a plan, although revisions of older versions contain
 // them.
 //
-// A revision that the node has missed doesn't replace a file that was modified later, such as a renewed certificate.
+// Nobody has compared a node's files with the revisions that it has missed, so a file may be newer. It stays if an
+// up-to-date peer uses it. Otherwise, content that a revision has replaced is old, and the time decides for other
+// content, such as a renewed certificate.
 
 import Glibc
 import NodeConfiguration
@@ -22,6 +24,8 @@ struct FilePlan {
     var warnings: [String] = []
     /// Whether a revision's file is written if the node lacks it.
     var createsFiles = true
+    /// Returns the versions of these files that the other nodes use.
+    var askPeers: ([String]) -> [UsedFiles] = { _ in [] }
 
     private let file: NodeFile
     private let text: [UInt8]
@@ -31,8 +35,9 @@ struct FilePlan {
     private let fetch: Fetch
     /// The changes of the revisions that `catchUp` has planned.
     private var planned: [Int: FileChanges] = [:]
-    /// The missed revision that is being planned.
-    private var missed: Revision?
+    /// The revision that `catchUp` is planning, and by path the last one that has set each file.
+    private var planning: Revision?
+    private var setBy: [String: Revision] = [:]
 
     /// - Parameter text: the configuration that the node will use with the files.
     init(
@@ -53,15 +58,16 @@ struct FilePlan {
         if let left = record.left, let confirmed = log.confirmed(before: left) {
             replay(log.revisions.filter { $0.number > confirmed.number && $0.number <= left }.map { changes(by: $0) })
         }
-        defer { missed = nil }
+        defer { planning = nil }
         for revision in log.revisions where revision.number > taken {
-            missed = revision.number <= lastMissed ? revision : nil
+            planning = revision
             do { planned[revision.number] = try plan(revision) } catch {
                 // All nodes that had the files of an old revision may have been replaced since.
                 guard record.taken == nil, revision != log.last else { throw error }
                 warnings.append("the files of revision \(revision.number) aren't written: \(error)")
             }
         }
+        keepNewerFiles(than: setBy.filter { $0.value.number <= lastMissed })
         return planned
     }
 
@@ -71,10 +77,38 @@ struct FilePlan {
         return undo(after: target?.number ?? 0, before: revision.number)
     }
 
-    /// Whether the file on disk was modified after the missed revision that is being planned.
-    private func isNewer(_ path: String) -> Bool {
-        guard let missed, net.byPath[path] == nil else { return false }
-        return Disk.modifiedMs("\(file.folder)/\(path)") ?? 0 > missed.atMs
+    /// Drops the changes of files that are newer than the missed revisions. The steps keep them, for later rollbacks.
+    private mutating func keepNewerFiles(than missed: [String: Revision]) {
+        let paths = net.paths.filter { missed[$0] != nil && net.byPath[$0]?.before != nil }
+        if paths.isEmpty { return }
+        let peers = askPeers(paths)
+        lazy var sent = SentFiles(log.revisions) { [fetch] in
+            SentFiles.versions(of: (try? fetch($0, $1.node)) ?? [])
+        }
+        var hasKeptPEM = false
+        for path in paths {
+            guard let own = net.byPath[path]?.before, let revision = missed[path] else { continue }
+            let version = History.hash(own.bytes)
+            let used = peers.filter { $0.revision >= revision.number }.map { $0.versions[path] }
+            if used.contains(version) {
+                keep(own, because: "another node uses it")
+            } else {
+                let isModifiedLater = Disk.modifiedMs("\(file.folder)/\(path)") ?? 0 > revision.atMs
+                // Only peers can show that operators haven't returned to replaced content, as by deleting a user.
+                guard isModifiedLater, used.isEmpty || sent.replaced[path]?.contains(version) != true else { continue }
+                keep(own, because: "it was modified after revision \(revision.number)")
+            }
+            hasKeptPEM = hasKeptPEM || own.isPEM
+        }
+        // A renewal may keep the key. Replacing only one of the two would then break the pair.
+        let certificates = paths.compactMap { net.byPath[$0]?.before }.filter(\.isPEM)
+        guard hasKeptPEM, !certificates.isEmpty, !isLoadable else { return }
+        for own in certificates { keep(own, because: "it may belong to a certificate or key that stays") }
+    }
+
+    private mutating func keep(_ own: CarriedFile, because reason: String) {
+        net.append(own.path, from: own, to: own)
+        warnings.append("\(own.path.printable) stays, because \(reason)")
     }
 
     /// Plans to write the files with this hash. Existing files keep their modes.
@@ -83,10 +117,7 @@ struct FilePlan {
         for var sent in try hash.map({ try fetch($0, node) }) ?? [] where !secrets.includes(sent, in: file.folder) {
             let present = try current(sent.path)
             if present == nil, !createsFiles { continue }
-            if let missed, present?.bytes != sent.bytes, isNewer(sent.path) {
-                warnings.append("\(sent.path.printable) stays, because it was modified after revision \(missed.number)")
-                continue
-            }
+            setBy[sent.path] = planning
             sent.mode = present?.mode ?? sent.mode
             step.append(sent.path, from: present, to: sent)
             net.append(sent.path, from: present, to: sent)
@@ -121,7 +152,8 @@ struct FilePlan {
         for (path, change) in steps.flatMap(\.byPath) where !secrets.includes("\(file.folder)/\(path)") {
             do {
                 let present = try current(path)
-                if present?.bytes == change.before?.bytes, !isNewer(path) {
+                if present?.bytes == change.before?.bytes {
+                    setBy[path] = planning
                     step.append(path, from: present, to: change.after)
                     net.append(path, from: present, to: change.after)
                 } else if present?.bytes != change.after?.bytes {

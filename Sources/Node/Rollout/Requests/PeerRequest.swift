@@ -34,6 +34,8 @@ package enum PeerRequest: Sendable, Equatable {
     case search(RequestSearch)
     /// The records that the node has added to a journal since an earlier response.
     case journal(Journal.Kind, after: JournalCursor)
+    /// Which versions of these files does the node use? The paths are relative to the configuration's directory.
+    case files([String])
 
     /// The requests without arguments. The other codes that begin with 5 belong to earlier versions and must not be
     /// reused.
@@ -71,6 +73,9 @@ package enum PeerRequest: Sendable, Equatable {
             writer.byte(12)
             writer.byte(kind.rawValue)
             writer.raw(cursor.bytes)
+        case .files(let paths):
+            writer.byte(13)
+            writer.strings(paths)
         default: return Self.codes.first { $0.request == self }?.bytes ?? []
         }
         return writer.bytes
@@ -110,6 +115,10 @@ package enum PeerRequest: Sendable, Equatable {
         case 12:
             guard let kind = Journal.Kind(rawValue: reader.byte()) else { return nil }
             self = .journal(kind, after: JournalCursor(reader.raw(JournalCursor.length)))
+        case 13:
+            let paths = reader.strings(countMax: CarriedFiles.sumMax)
+            guard paths.allSatisfy(CarriedFiles.isPath) else { return nil }
+            self = .files(paths)
         default: return nil
         }
         if !reader.finished { return nil }

@@ -16,6 +16,7 @@ package enum PeerResponse: Sendable, Equatable {
     case offer(CanaryOffer)
     case canary(CanaryReport)
     case found(SearchResult)
+    case files(UsedFiles)
 
     package struct Standing: Sendable, Equatable {
         /// Why the node can't serve clients; empty: it can.
@@ -54,6 +55,7 @@ package enum PeerResponse: Sendable, Equatable {
         case .offer(let offer): offer.write(to: &writer)
         case .canary(let report): report.write(to: &writer)
         case .found(let result): result.write(to: &writer)
+        case .files(let used): used.write(to: &writer)
         }
         return writer.bytes
     }
@@ -79,6 +81,7 @@ package enum PeerResponse: Sendable, Equatable {
             case .canaryOffer: .offer(CanaryOffer(from: &reader))
             case .canary: .canary(CanaryReport(from: &reader))
             case .search: .found(SearchResult(from: &reader))
+            case .files: .files(UsedFiles(from: &reader))
             }
         guard let response, !reader.failed else {
             throw PeerRequestError(description: "its response is malformed; run the same version of Triad on all nodes")
@@ -92,8 +95,23 @@ extension PeerRequest {
     fileprivate var canBeRefused: Bool {
         switch self {
         case .content, .examine, .attempt, .progress, .sample, .hour, .journal: false
-        case .binary, .restart, .standing, .fileDigest, .canaryOffer, .canary, .search: true
+        case .binary, .restart, .standing, .fileDigest, .canaryOffer, .canary, .search, .files: true
         }
+    }
+}
+
+extension UsedFiles {
+    fileprivate func write(to writer: inout ByteWriter) {
+        let sorted = versions.sorted { $0.key < $1.key }
+        writer.varint(revision)
+        writer.strings(sorted.map(\.key))
+        writer.strings(sorted.map(\.value))
+    }
+
+    fileprivate init(from reader: inout ByteReader) {
+        revision = reader.count(limit: 1 << 40)
+        let paths = reader.strings(countMax: CarriedFiles.sumMax)
+        versions = Dictionary(zip(paths, reader.strings(countMax: paths.count))) { first, _ in first }
     }
 }
 

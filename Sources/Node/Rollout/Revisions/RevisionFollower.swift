@@ -50,6 +50,9 @@ package struct RevisionFollower: Sendable {
 
         package init() {}
 
+        /// 0 if the node doesn't use the last revision that it took.
+        package var usedRevision: Int { problem == nil && undoneAlone == nil ? taken : 0 }
+
         package func progress(running: String) -> Progress {
             Progress(taken: taken, running: running, problem: problem ?? "")
         }
@@ -253,7 +256,8 @@ package struct RevisionFollower: Sendable {
         var next = record
         for (number, step) in steps {
             // If a node without a record has a revision's files already, only the log knows what they replaced.
-            if record.taken == nil, number != revision.number, step.paths.isEmpty { continue }
+            let hasFilesAlready = step.paths.allSatisfy { plan.net.byPath[$0] == nil }
+            if record.taken == nil, number != revision.number, hasFilesAlready { continue }
             next.fileChanges[number] = try node.file.history.keep(step)
         }
         next.fileChanges = next.fileChanges.filter { log[$0.key] != nil }

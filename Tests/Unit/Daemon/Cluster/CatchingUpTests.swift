@@ -143,6 +143,45 @@ import Testing
         #expect(node.read("office") == "203.0.113.2\n")
     }
 
+    /// The first content was only replaced by a revision, and the second was sent by one.
+    @Test(arguments: [Absence.lostDisk, .off], ["203.0.113.1\n", "203.0.113.2\n"])
+    func aFreshCopyOfAnOldFileIsReplaced(absence: Absence, content: String) throws {
+        try succeed(Self.change(seconds: 21, office: "203.0.113.2\n"))
+        let old = cluster.followers[0]
+        if absence == .lostDisk { try old.loseDisk() } else { old.kill() }
+        try cluster.run(for: .seconds(2))
+        try succeed(Self.change(seconds: 21, office: "203.0.113.3\n"))
+        old.write("office", content)
+        #expect(try start(old.id).read("office") == "203.0.113.3\n")
+    }
+
+    /// Each node renews the file by itself. The last revision stores the leader's version, but doesn't replace it.
+    @Test(arguments: [false, true]) func theTimeDecidesForUnknownContent(isRenewedLater: Bool) throws {
+        try succeed(Self.change(seconds: 21))
+        let old = cluster.followers[0]
+        old.kill()
+        if !isRenewedLater { old.write("office", "203.0.113.7\n") }
+        try cluster.run(for: .seconds(2))
+        try succeed(Self.change(seconds: 22, office: "203.0.113.2\n"))
+        if isRenewedLater { try edit("office", "203.0.113.7\n") }
+        let other = [["path": "other", "base64": "eA=="]]
+        try succeed(.change(.apply, ["text": Self.text(seconds: 23), "files": other, "atOnce": true]))
+        for node in cluster.running { node.write("office", "203.0.113.8\n") }
+        #expect(try start(old.id).read("office") == (isRenewedLater ? "203.0.113.7\n" : "203.0.113.2\n"))
+    }
+
+    @Test func aFileThatHasStayedTakesPartInARollback() throws {
+        try succeed(Self.change(seconds: 21))
+        let old = cluster.followers[0]
+        old.kill()
+        try cluster.run(for: .seconds(2))
+        try succeed(Self.change(seconds: 22, office: "203.0.113.2\n"))
+        try succeed(Self.change(seconds: 23, office: "203.0.113.1\n"))
+        let node = try start(old.id)
+        try succeed(.change(.rollback, ["atOnce": true]))
+        #expect(node.read("office") == "203.0.113.2\n")
+    }
+
     @Test func aRestoredFileIsReplacedAlthoughTheConfigurationIsCurrent() throws {
         try succeed(Self.change(seconds: 21))
         let old = cluster.followers[0]

@@ -50,10 +50,22 @@ final class SimulatedPeers: PeerTransport, PeerHistories, @unchecked Sendable {
     func content(_ hash: String, _ kind: History.Kind, of peer: NodeSnapshot.Peer, _ configuration: Configuration)
         throws(PeerRequestError) -> [UInt8]
     {
+        History(data: try reach(peer).start.configuration.data).bytes(hash, kind) ?? []
+    }
+
+    func files(_ paths: [String], of peer: NodeSnapshot.Peer, _ configuration: Configuration)
+        throws(PeerRequestError) -> UsedFiles?
+    {
+        let node = try reach(peer)
+        let versions = node.view.snapshot(node.drivers.inspectors).versions(of: paths)
+        return UsedFiles(revision: node.view.revisions.follower.usedRevision, versions: versions)
+    }
+
+    private func reach(_ peer: NodeSnapshot.Peer) throws(PeerRequestError) -> SimulatedNode {
         guard let node = process.world.node(peer.id), node.isRunning, !node.process.isFrozen,
             process.world.connects(process.id, peer.id)
         else { throw PeerRequestError(description: "its status port doesn't respond", isUnreachable: true) }
-        return History(data: node.start.configuration.data).bytes(hash, kind) ?? []
+        return node
     }
 }
 
