@@ -11,6 +11,7 @@ struct AlertChannel: Sendable {
     typealias Key = RecentProblems.Key
 
     private static let failoversMax = 64
+    private static let urgentPauseMax = Duration.seconds(3_600)
 
     /// What the cluster's leader does for this destination.
     enum Leader {
@@ -139,7 +140,7 @@ struct AlertChannel: Sendable {
         let hasOwnNews = !attempt.failovers.isEmpty || owesEnd && !attempt.resolved.isEmpty
         guard isDelivered || attempt.hasQuorum && leader == .unable && !hasOwnNews else {
             failure = (now, attempt.hasQuorum)
-            retryPause = min(max(settings.after * 2, retryPause * 4), max(settings.reminder, settings.after))
+            retryPause = min(nextRetryPause(after: settings.after), max(settings.reminder, settings.after))
             return
         }
         // Should this node become the leader, it has to repeat the message.
@@ -148,6 +149,12 @@ struct AlertChannel: Sendable {
         retryNow()
         failovers.removeAll(where: attempt.failovers.contains)
         told = told.filter { $0.value.state != .resolved }.mapValues { Told(headline: $0.headline, state: $0.state) }
+    }
+
+    /// An all-clear is retried more rarely, because a URL with one dead mailbox fails forever.
+    private func nextRetryPause(after: Duration) -> Duration {
+        let hasOpenProblem = told.contains { $0.value.state != .resolved && $0.key.id.kind != .deliveryFails }
+        return hasOpenProblem ? min(max(after, retryPause * 2), Self.urgentPauseMax) : max(after * 2, retryPause * 4)
     }
 
     private func hasNews(_ present: Present) -> Bool {

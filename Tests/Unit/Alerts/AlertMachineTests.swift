@@ -207,7 +207,7 @@ private struct Bench {
         bench.run(11_100, dead)
         #expect(
             zip(bench.failedAt, bench.failedAt.dropFirst()).map { $1 - $0 } == [
-                60, 240, 960, 3_840,
+                30, 60, 120, 240, 480, 960, 1_920, 3_600, 3_600,
             ])
         #expect(bench.sentAt == [30])
         #expect(bench.machine.standing.working == 2 && bench.machine.standing.reporting == 2)
@@ -218,6 +218,17 @@ private struct Bench {
         bench.run(100, dead)
         #expect(bench.sentAt == [30, 11_100])
         #expect(bench.heartbeats == 3)
+    }
+
+    /// Version 0.2.1660 made 30 attempts in such a day, with or without a problem.
+    @Test(arguments: [(86_400, 30), (60, 9)]) func aDeadMailboxGetsFewAttemptsInADay(seconds: Int, attempts: Int) {
+        var fact = AlertsFact(node: "n1")
+        fact.failing = ["URL 1 (ntfy)"]
+        var bench = Bench()
+        bench.broken = [Bench.command]
+        bench.run(seconds, dead, fact.problems[0])
+        bench.run(86_400 - seconds, fact.problems[0])
+        #expect(bench.failedAt.count == attempts)
     }
 
     @Test func aProblemThatEndsBeforeItCanBeDeliveredIsStillNamed() {

@@ -26,6 +26,20 @@ import Testing
         }
     }
 
+    /// The pauses double, so the alert comes at most as long after the destination's return as that was away.
+    @Test(arguments: Seeds.requested ?? Array(1...6)) func anAlertFollowsALongAbsenceOfItsDestination(seed: UInt64)
+        throws
+    {
+        let cluster = try SimulatedCluster.alerting(seed: seed)
+        let world = cluster.world
+        let absence = Duration.seconds(10 + world.number(below: 40))
+        world.inbox.unreachableFrom = Set(cluster.nodes.map(\.id))
+        world.failingServers = ["10.0.0.22"]
+        try cluster.run(for: absence)
+        world.inbox.unreachableFrom = []
+        try cluster.run(within: absence + .seconds(5), "the alert") { world.inbox.has("b is down") }
+    }
+
     private func run(seed: UInt64) throws {
         let cluster = try SimulatedCluster.alerting(seed: seed)
         let world = cluster.world
