@@ -67,12 +67,18 @@ extension Member {
 
     private mutating func becomeCurrent(now: Instant) {
         replay.currentAt = now
-        guard let former = replay.held?.table else { return }
+        guard let (former, formerIndex) = replay.held else { return }
         replay.held = nil
         emit(.tableChanged(backends: former.backends(differingFrom: table)))
         emit(.documentsChanged)
         for event in replay.events { emit(.log(event)) }
         replay.events = []
+        // Scripts keep the selected server, so they get the present one, however old it is. A switch reports its own end.
+        for record in table.selections.records
+        where record.server.isOpen && record.index > max(formerIndex, reportedIndex) {
+            let id = ServerID(backend: record.backend, server: record.server.name)
+            logEvent(.selection, record.server.text(backend: record.backend), about: .server(id))
+        }
         emit(.caughtUp)
     }
 

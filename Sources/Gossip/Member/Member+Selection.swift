@@ -224,13 +224,15 @@ extension Member {
             return logEntry(
                 .selection, "backend \(backend) is no longer limited to one server", about: .backend(backend))
         }
+        guard server.isOpen || !server.reason.isEmpty else { return }
         let id = ServerID(backend: backend, server: server.name)
-        if server.isOpen {
-            logEntry(.selection, "backend \(backend) uses only \(server.name) (\(server.address))", about: .server(id))
-        } else if !server.reason.isEmpty {
-            logEntry(
-                .selection, "backend \(backend) switches to \(server.name), because \(server.reason)",
-                about: .server(id))
-        }
+        logEntry(.selection, server.text(backend: backend), about: .server(id))
+    }
+}
+
+extension SelectedServer {
+    /// The text of the event that reports it.
+    func text(backend: String) -> String {
+        "backend \(backend) " + (isOpen ? "uses only \(name) (\(address))" : "switches to \(name), because \(reason)")
     }
 }
