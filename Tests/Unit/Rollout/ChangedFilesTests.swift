@@ -235,6 +235,32 @@ private struct Bench {
         #expect(Disk.names(in: bench.file.history.folder)?.count == 1)
     }
 
+    @Test func repeatedFilesPushNoOthersOutOfTheLog() throws {
+        var bench = try Bench()
+        try bench.add(["users": "1"])
+        for _ in 0..<RevisionLog.countMax + 30 { try bench.add(["page": "1"]) }
+        #expect(bench.log.expired.map(\.number) == [1, 31] && RevisionLog(bench.log.bytes) == bench.log)
+        for number in 0..<100 { try bench.add(["page": "\(number)"]) }
+        #expect(bench.log.expired.count == RevisionLog.expiredMax)
+    }
+
+    @Test func lostFilesOfAnExpiredRevisionDontBlockTheLaterOnes() throws {
+        var bench = try Bench()
+        try bench.add()
+        try bench.take()
+        try bench.add(["users": "1"])
+        for _ in 0..<RevisionLog.countMax { try bench.add(["page": "1"]) }
+        let (file, lost) = (bench.file, bench.log.expired.last?.files)
+        var plan = FilePlan(file: file, text: [], inUse: Configuration(), log: bench.log, record: file.record(of: "n1"))
+        {
+            hash, _ in
+            if hash == lost { throw ChangeError(description: "lost") }
+            return Bench.files(["page": "1"]).files
+        }
+        try plan.catchUp(after: 1)
+        #expect(plan.net.paths == ["page"] && plan.warnings == ["the files of revision 2 aren't written: lost"])
+    }
+
     // MARK: Revisions of commit 5472777
 
     /// A revision as that version encodes it.

@@ -59,11 +59,11 @@ struct FilePlan {
             replay(log.revisions.filter { $0.number > confirmed.number && $0.number <= left }.map { changes(by: $0) })
         }
         defer { planning = nil }
-        for revision in log.revisions where revision.number > taken {
+        for revision in log.withExpired where revision.number > taken {
             planning = revision
-            do { planned[revision.number] = try plan(revision) } catch {
+            do { planned[revision.number] = try plan(revision, isMissed: revision.number <= lastMissed) } catch {
                 // All nodes that had the files of an old revision may have been replaced since.
-                guard record.taken == nil, revision != log.last else { throw error }
+                guard log[revision.number] == nil || record.taken == nil && revision != log.last else { throw error }
                 warnings.append("the files of revision \(revision.number) aren't written: \(error)")
             }
         }
@@ -71,9 +71,10 @@ struct FilePlan {
         return planned
     }
 
-    private mutating func plan(_ revision: Revision) throws -> FileChanges {
-        guard revision.origin > 0 else { return try put(revision.ownFiles, from: revision.node) }
+    private mutating func plan(_ revision: Revision, isMissed: Bool) throws -> FileChanges {
         let target = log.revisions.last { $0.number < revision.number && $0.textNumber == revision.origin }
+        // If the history no longer has what a missed rollback undid, its coordinator's result must do.
+        if revision.origin == 0 || isMissed && target == nil { return try put(revision.ownFiles, from: revision.node) }
         return undo(after: target?.number ?? 0, before: revision.number)
     }
 
@@ -82,7 +83,7 @@ struct FilePlan {
         let paths = net.paths.filter { missed[$0] != nil && net.byPath[$0]?.before != nil }
         if paths.isEmpty { return }
         let peers = askPeers(paths)
-        lazy var sent = SentFiles(log.revisions) { [fetch] in
+        lazy var sent = SentFiles(log.withExpired) { [fetch] in
             SentFiles.versions(of: (try? fetch($0, $1.node)) ?? [])
         }
         var hasKeptPEM = false

@@ -253,15 +253,3 @@ extension NodeSnapshot {
         .map { "\($0.key) names \($0.path.printable) again; replace its content if it was revoked" }
     }
 }
-
-extension RevisionLog {
-    /// The log with `sentFiles` set in its last revision, so that a new revision can overwrite `files` there without
-    /// loss.
-    fileprivate var keepingSentFiles: RevisionLog {
-        guard var last, last.sentFiles == nil else { return self }
-        last.sentFiles = last.files ?? ""
-        var log = RevisionLog()
-        for revision in revisions.dropLast() + [last] { log.add(revision) }
-        return log
-    }
-}

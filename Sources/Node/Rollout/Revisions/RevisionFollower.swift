@@ -122,7 +122,7 @@ package struct RevisionFollower: Sendable {
         guard let log = node.log, node.hasQuorum else { return }
         let isLogCurrent = (log.last?.number ?? 0) >= (record.taken ?? 0)
         guard isLogCurrent else { return }
-        let hashes = log.revisions.flatMap { [$0.text, $0.files, $0.ownFiles] }.compactMap(\.self)
+        let hashes = log.revisions.map(\.text) + log.withExpired.flatMap { [$0.files, $0.ownFiles] }.compactMap(\.self)
         node.file.history.forget(allBut: Set(hashes + record.hashes))
     }
 

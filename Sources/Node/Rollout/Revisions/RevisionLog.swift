@@ -11,18 +11,24 @@ import Proxy
 package struct RevisionLog: Sendable, Equatable {
     package static let document = "configuration"
     static let countMax = 50
+    static let expiredMax = 16
     private static let layout: UInt8 = 1
     /// Leaves room for the overhead of sealing.
     private static let bytesMax = Limits.documentBytesMax - 64
 
     /// The newest last.
     package private(set) var revisions: [Revision] = []
+    /// The latest revisions with files that have left `revisions`, for nodes that have missed them. The newest last.
+    private(set) var expired: [Revision] = []
     /// The last change that began and wasn't committed. `ChangeView.pending` says whether it is still in progress.
     package private(set) var pending: PendingChange?
 
     package init() {}
 
     package var last: Revision? { revisions.last }
+
+    /// All revisions whose files are known.
+    var withExpired: [Revision] { Array([expired, revisions].joined()) }
 
     subscript(number: Int) -> Revision? { revisions.first { $0.number == number } }
 
@@ -54,13 +60,34 @@ package struct RevisionLog: Sendable, Equatable {
     package mutating func add(_ revision: Revision, replacing files: String? = nil) {
         if let files, !revisions.isEmpty { revisions[revisions.count - 1].files = files }
         revisions.append(revision)
-        while revisions.count > Self.countMax || bytes.count > Self.bytesMax { revisions.removeFirst() }
+        while revisions.count > Self.countMax || bytes.count > Self.bytesMax { expireFirst() }
+    }
+
+    private mutating func expireFirst() {
+        let first = revisions.removeFirst()
+        guard first.files != nil else { return }
+        // A pipeline may send the same files with each change.
+        expired.removeAll { $0.files == first.files && $0.sentFiles == first.sentFiles }
+        let brief = Revision(
+            number: first.number, text: first.text, files: first.files, sentFiles: first.sentFiles, atMs: first.atMs,
+            node: first.node, origin: first.origin)
+        expired = expired.suffix(Self.expiredMax -| 1) + [brief]
+    }
+
+    /// Sets `sentFiles` in the last revision, so that a new revision can overwrite `files` there without loss.
+    var keepingSentFiles: RevisionLog {
+        guard var last, last.sentFiles == nil else { return self }
+        last.sentFiles = last.files ?? ""
+        var log = with(nil)
+        log.revisions.removeLast()
+        log.add(last)
+        return log
     }
 
     func with(_ pending: PendingChange?) -> RevisionLog {
         var log = self
         log.pending = pending
-        while log.bytes.count > Self.bytesMax { log.revisions.removeFirst() }
+        while log.bytes.count > Self.bytesMax { log.expireFirst() }
         return log
     }
 
@@ -79,8 +106,9 @@ package struct RevisionLog: Sendable, Equatable {
         writer.varint(revisions.count)
         // Each revision is length-prefixed, so that a later version can add fields.
         for revision in revisions { writer.block(revision.bytes) }
-        // Earlier versions ignore this. When they write the log they drop it, which stops the change.
-        if let pending { writer.block(pending.bytes) }
+        // Earlier versions drop what they don't know of the rest when they write the log. That stops a pending change.
+        if pending != nil || !expired.isEmpty { writer.block(pending?.bytes ?? []) }
+        if !expired.isEmpty { writer.list(expired) { $0.block($1.bytes) } }
         return writer.bytes
     }
 
@@ -97,6 +125,9 @@ package struct RevisionLog: Sendable, Equatable {
         }
         if reader.failed { return nil }
         if !reader.finished { pending = PendingChange(reader.block(limit: PendingChange.bytesMax)) }
+        guard reader.remaining > 0 else { return }
+        let stored = reader.list { Revision($0.block(limit: Limits.documentBytesMax)) }.compactMap(\.self)
+        expired = stored.filter { $0.number < revisions.first?.number ?? 0 }.suffix(Self.expiredMax)
     }
 }
 

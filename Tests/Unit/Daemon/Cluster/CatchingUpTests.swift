@@ -191,6 +191,23 @@ import Testing
         #expect(try start(old.id).read("office") == "203.0.113.2\n")
     }
 
+    /// With a rollback, the revision that it undoes leaves the history just before the rollback itself would.
+    @Test(arguments: [Absence.lostDisk, .off], [false, true])
+    func aFileOutlastsTheHistoryOfItsRevision(absence: Absence, isRolledBack: Bool) throws {
+        try succeed(Self.change(seconds: 21, office: "203.0.113.2\n"))
+        let old = cluster.followers[0]
+        if absence == .lostDisk { try old.loseDisk() } else { old.kill() }
+        try cluster.run(for: .seconds(2))
+        try succeed(Self.change(seconds: 22, office: "203.0.113.3\n"))
+        if isRolledBack {
+            try succeed(Self.change(seconds: 23, office: "203.0.113.4\n"))
+            try succeed(.change(.rollback, ["atOnce": true]))
+        }
+        for step in 0..<RevisionLog.countMax - (isRolledBack ? 1 : 0) { try succeed(Self.change(seconds: 30 + step)) }
+        old.write("office", "203.0.113.2\n")
+        #expect(try start(old.id).read("office") == "203.0.113.3\n")
+    }
+
     @Test(arguments: [false, true]) func theLaterOfAnEditAndAMissedRevisionWins(isEditLater: Bool) throws {
         try succeed(Self.change(seconds: 21))
         let old = cluster.followers[0]
