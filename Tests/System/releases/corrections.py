@@ -50,7 +50,12 @@ TRADES: dict[str, Trade] = {
         "Every user of a full server lost the session. Nothing shows that a client will give up until some have, as in 0.2.1761.",
         loses=("failed", "timely"),
         gains=None,
-        where={"has_cookie": (True,), "is_limited": (True,), "impatient_share": (0.1, 1), "fault": ("exports", "streams", "slow")},
+        where={
+            "has_cookie": (True,),
+            "is_limited": (True,),
+            "impatient_share": (0.1, 1),
+            "fault": ("exports", "streams", "slow"),
+        },
     ),
     "UNAVAILABLE_SERVER_GETS_NO_REQUEST": Trade(
         "0.2.1660",
