@@ -8,8 +8,8 @@ struct StickyWaits: BitwiseCopyable {
     static var patienceMinMs: UInt64 { 500 }
     /// How long clients must keep giving up, and how long that evidence then holds.
     private static var lastingMs: UInt64 { 2_000 }
-    /// A series of waits in vain ends with a pause of this length in which a wait has succeeded.
-    private static var pauseMs: UInt64 { 1_000 }
+    /// The pause that ends a series of waits in vain. It is shorter if a wait has succeeded meanwhile.
+    private var pauseMs: UInt64 { wasLastInVain ? 10_000 : 1_000 }
 
     /// Until this time, a request leaves the full server as soon as another has room.
     private(set) var futileUntilMs: UInt64 = 0
@@ -24,7 +24,7 @@ struct StickyWaits: BitwiseCopyable {
         defer { wasLastInVain = isInVain }
         vainShare += ((isInVain ? 1 : 1e-6) - vainShare) / 16
         guard isInVain else { return }
-        if !wasLastInVain, nowMs >= lastVainMs + Self.pauseMs { firstVainMs = nowMs }
+        if nowMs >= lastVainMs + pauseMs { firstVainMs = nowMs }
         lastVainMs = nowMs
         if vainShare >= 0.4, nowMs >= firstVainMs + Self.lastingMs { futileUntilMs = nowMs + Self.lastingMs }
     }

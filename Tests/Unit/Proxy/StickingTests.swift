@@ -351,7 +351,10 @@ private final class Visitor {
     }
 
     /// In each pattern, `x` is a wait in vain, `.` one that succeeds, and a space a pause. Each takes 200 ms.
-    @Test(arguments: [("x", true), ("xx.", true), ("x       ", true), ("x...", false), ("xxxxxxx.      ", false)])
+    @Test(arguments: [
+        ("x", true), ("xx.", true), ("x       ", true), ("x...", false), ("xxxxxxx.      ", false),
+        ("xxxxxxx" + String(repeating: " ", count: 60), false),
+    ])
     func onlyManyLastingWaitsInVainAreFutile(pattern: String, isFutile: Bool) {
         var waits = StickyWaits()
         for (number, wait) in String(repeating: pattern, count: 30).enumerated() where wait != " " {
