@@ -139,7 +139,7 @@ private struct Bench {
     }
 
     /// The file has the first revision's content and a later time, as after a copy or the deletion of a user.
-    @Test(arguments: [(0, "2", "1"), (1, "1", "1"), (2, "1", "1"), (2, "2", "2")])
+    @Test(arguments: [(0, "2", "1"), (1, "1", "1"), (2, "1", "1"), (2, "2", "2"), (2, "3", "1")])
     func onlyAnUpToDatePeerShowsThatAFreshFileIsOld(peersRevision: Int, peersFile: String, result: String) throws {
         var bench = try Bench(["users": "1"])
         try bench.add(["users": "1"])
@@ -150,6 +150,18 @@ private struct Bench {
         try plan.catchUp(after: 1, lastMissed: 2)
         try plan.net.write(to: bench.scratch.path)
         #expect(bench["users"] == result)
+    }
+
+    @Test func anOutdatedPeerDoesntKeepAnUnmodifiedFile() throws {
+        var bench = try Bench(["users": "1"])
+        Disk.setModified(bench.scratch.file("users"), ms: 0)
+        try bench.add(["users": "1"])
+        try bench.add(["users": "2"])
+        var plan = bench.plan()
+        let peers = ["1", "2"].map { UsedFiles(revision: 2, versions: ["users": History.hash(Array($0.utf8))]) }
+        plan.askPeers = { _ in peers }
+        try plan.catchUp(after: 1, lastMissed: 2)
+        #expect(plan.net.paths == ["users"])
     }
 
     @Test func aRenewedCertificateKeepsItsFormerKey() throws {

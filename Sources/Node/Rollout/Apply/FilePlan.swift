@@ -7,8 +7,8 @@
 // them.
 //
 // Nobody has compared a node's files with the revisions that it has missed, so a file may be newer. It stays if an
-// up-to-date peer uses it. Otherwise, content that a revision has replaced is old, and the time decides for other
-// content, such as a renewed certificate.
+// up-to-date peer uses it. Content that a revision has replaced is old if a peer uses the revision's. Otherwise the
+// time decides, as for a renewed certificate.
 
 import Glibc
 import NodeConfiguration
@@ -91,12 +91,14 @@ struct FilePlan {
             guard let own = net.byPath[path]?.before, let revision = missed[path] else { continue }
             let version = History.hash(own.bytes)
             let used = peers.filter { $0.revision >= revision.number }.map { $0.versions[path] }
-            if used.contains(version) {
+            let isPlanInUse = net.byPath[path]?.after.map { used.contains(History.hash($0.bytes)) } ?? false
+            let isModifiedLater = Disk.modifiedMs("\(file.folder)/\(path)") ?? 0 > revision.atMs
+            // If the peers disagree, the one with this node's file may be outdated too.
+            if used.contains(version), isModifiedLater || !isPlanInUse {
                 keep(own, because: "another node uses it")
             } else {
-                let isModifiedLater = Disk.modifiedMs("\(file.folder)/\(path)") ?? 0 > revision.atMs
-                // Only peers can show that operators haven't returned to replaced content, as by deleting a user.
-                guard isModifiedLater, used.isEmpty || sent.replaced[path]?.contains(version) != true else { continue }
+                // Only a peer can show that operators haven't returned to replaced content, as by deleting a user.
+                guard isModifiedLater, !isPlanInUse || sent.replaced[path]?.contains(version) != true else { continue }
                 keep(own, because: "it was modified after revision \(revision.number)")
             }
             hasKeptPEM = hasKeptPEM || own.isPEM
