@@ -47,7 +47,7 @@ TRADES: dict[str, Trade] = {
     ),
     "IMPATIENT_USERS_WAIT_TOO": Trade(
         "0.2.1660",
-        "Every user of a full server lost the session. Nothing shows that a client will give up until some have, as in 0.2.1761.",
+        "Every user of a full server lost the session. As in 0.2.1761, the first waits fail clients that give up sooner.",
         loses=("failed", "timely"),
         gains=None,
         where={
