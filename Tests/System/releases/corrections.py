@@ -57,6 +57,20 @@ TRADES: dict[str, Trade] = {
             "fault": ("exports", "streams", "slow"),
         },
     ),
+    "BUSY_SERVERS_KEEP_THEIR_USERS": Trade(
+        "0.2.1660",
+        "Half of all clicks lost the session. As in 0.2.1761, separate queues fail more impatient clients at full load.",
+        loses=("failed",),
+        gains=None,
+        where={"has_cookie": (True,), "is_limited": (True,), "impatient_share": (1,), "load": (1,), "fault": ("none",)},
+    ),
+    "COOKIE_FOLLOWS_THE_USER": Trade(
+        "0.2.1761",
+        "A user returned to a server that was often full, and lost the session each time. Moving lengthens other queues.",
+        loses=("p99_ms", "timely"),
+        gains="lost_sessions",
+        where={"has_cookie": (True,), "is_limited": (True,), "fault": ("exports", "streams")},
+    ),
     "UNAVAILABLE_SERVER_GETS_NO_REQUEST": Trade(
         "0.2.1660",
         "With waitForServer, a server that answered its check with 503 got requests, and so wrote orders during a migration.",
