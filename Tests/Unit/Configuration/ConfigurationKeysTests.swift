@@ -111,6 +111,9 @@ import Testing
             var explicit = try read(try file(section, "\(key.name): \(standard)", for: key))
             // This key has no effect, so any value gets a warning.
             if key.name == "ownRecords" { explicit.warnings.removeAll { $0.path.hasSuffix(".ownRecords") } }
+            // These two grow under a CPU limit only if the file lacks them.
+            if path == "limits", key.name == "connections" { explicit.limits.areConnectionsExplicit.toggle() }
+            if path == "backends[]", key.name == "queue" { explicit.backends[0].settings.isQueueExplicit.toggle() }
             // Equal dictionaries may be described in different orders.
             #expect(explicit.docker == plain.docker, "\(path).\(key.name) \(standard)")
             explicit.docker = plain.docker

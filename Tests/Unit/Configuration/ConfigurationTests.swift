@@ -36,7 +36,9 @@ import Testing
         #expect(backend.servers.map(\.address.description) == ["10.0.0.21:8080", "10.0.0.22:8080"])
         #expect(configuration.workers == 2)
         #expect(configuration.timeouts == .init())
-        #expect(configuration.limits == .init())
+        var limits = ProxyLimits()
+        limits.areConnectionsExplicit = true
+        #expect(configuration.limits == limits)
         #expect(configuration.log.level == .info)
         #expect(configuration.leadership.gateway == "10.0.0.1")
     }
