@@ -171,7 +171,8 @@ private struct Bench {
         try bench.add(["key": "-----BEGIN 1", "certificate": "-----BEGIN 1", "page": "1"])
         try bench.add(["key": "-----BEGIN 2", "certificate": "-----BEGIN 2", "page": "2"])
         var plan = bench.plan()
-        plan.askPeers = { _ in [UsedFiles(revision: 2, versions: [:])] }
+        let sent = ["key": "-----BEGIN 2", "certificate": "-----BEGIN 2", "page": "2"]
+        plan.askPeers = { _ in [UsedFiles(revision: 2, versions: sent.mapValues { History.hash(Array($0.utf8)) })] }
         try plan.catchUp(after: 1, lastMissed: 2)
         #expect(plan.net.paths == ["page"])
     }
@@ -254,6 +255,15 @@ private struct Bench {
         #expect(bench.log.expired.map(\.number) == [1, 31] && RevisionLog(bench.log.bytes) == bench.log)
         for number in 0..<100 { try bench.add(["page": "\(number)"]) }
         #expect(bench.log.expired.count == RevisionLog.expiredMax)
+    }
+
+    @Test func anExpiredRevisionReplacesFilesButCreatesNone() throws {
+        var bench = try Bench(["users": "1"])
+        try bench.add(["users": "2", "deleted": "1"])
+        for _ in 0..<RevisionLog.countMax { try bench.add() }
+        var plan = bench.plan()
+        try plan.catchUp(after: 0)
+        #expect(plan.net.paths == ["users"])
     }
 
     @Test func lostFilesOfAnExpiredRevisionDontBlockTheLaterOnes() throws {

@@ -119,7 +119,9 @@ struct FilePlan {
         var step = FileChanges()
         for var sent in try hash.map({ try fetch($0, node) }) ?? [] where !secrets.includes(sent, in: file.folder) {
             let present = try current(sent.path)
-            if present == nil, !createsFiles { continue }
+            // The files of an expired revision may have been deleted on all nodes long ago.
+            let isExpired = planning.map { log[$0.number] == nil } ?? false
+            if present == nil, !createsFiles || isExpired { continue }
             setBy[sent.path] = planning
             sent.mode = present?.mode ?? sent.mode
             step.append(sent.path, from: present, to: sent)
