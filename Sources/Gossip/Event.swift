@@ -79,6 +79,8 @@ public enum Event: Sendable {
     case abilities(Abilities, of: MemberID)
     /// The members that lose packets on a path where others lose none.
     case lossy([MemberID])
+    /// The sorted servers that the member finds down only by chance, because all members' checks of them fail at times.
+    case downByChance([ServerID], for: MemberID)
     /// The members that have more or fewer of the kernel's flows than this node.
     case informed(FlowRanking)
     /// The result of this node's leadership checks, after each run.

@@ -16,6 +16,10 @@ struct Fitness: Sendable {
     private var survey: ReachSurvey?
     /// Sorted. These servers don't count for `reach`.
     private(set) var withoutAddress: [ServerID] = []
+    /// As in `ReachSurvey`.
+    private(set) var contested: [ServerID] = []
+    /// By member index, each sorted. These servers count as reached.
+    private var downByChance = [[ServerID]](repeating: [], count: Limits.memberSlotsMax)
     var lacksRevision = false
     private(set) var evacuatedMembers: [MemberID] = []
     /// Sorted.
@@ -57,6 +61,11 @@ struct Fitness: Sendable {
         isReachStale = true
     }
 
+    mutating func learn(downByChance servers: [ServerID], for member: MemberID) {
+        downByChance[member.index] = servers
+        isReachStale = true
+    }
+
     mutating func learn(evacuated members: [MemberID], _ servers: [ServerID]) {
         (evacuatedMembers, evacuatedServers) = (members, servers.sorted())
     }
@@ -73,15 +82,17 @@ struct Fitness: Sendable {
 
     /// The survey to advance: the one under way unless its members have changed, or a new one. nil if the last one holds.
     mutating func takeSurvey(of members: [MemberID]) -> ReachSurvey? {
-        if let begun = survey.take() { return begun.members == members ? begun : ReachSurvey(members: members) }
+        let fresh = ReachSurvey(members: members, downByChance: downByChance)
+        if let begun = survey.take() { return begun.members == members ? begun : fresh }
         defer { isReachStale = false }
-        return isReachStale ? ReachSurvey(members: members) : nil
+        return isReachStale ? fresh : nil
     }
 
     mutating func suspend(_ survey: ReachSurvey) { self.survey = survey }
 
     mutating func adopt(_ survey: ReachSurvey, gaps: Gaps) {
         reach = survey.reach
+        contested = survey.contested
         dispute.adoptServers(of: survey.dispute)
         self.gaps = gaps
     }

@@ -23,6 +23,16 @@ extension Member {
         return abilities
     }
 
+    /// The servers that `Event.downByChance` can apply to: they are up for one member and down for another. Sorted.
+    public var contestedServers: [ServerID] { fitness.contested }
+
+    /// One of the backend's servers passes this member's own checks.
+    public func reachesAnyServer(of backend: String) -> Bool {
+        let entries = views[me.index].entries
+        let later = entries.dropFirst(entries.partitioningIndex { $0.server.backend < backend })
+        return later.prefix { $0.server.backend == backend }.contains(where: \.health.answers)
+    }
+
     /// The runtime has reported the member in `Event.lossy`.
     public func isLossy(_ member: MemberID) -> Bool { fitness.lossyMembers.contains(member) }
 

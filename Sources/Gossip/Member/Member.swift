@@ -241,6 +241,7 @@ public struct Member: Sendable {
             fitness.learn(answersClients: answersClients, reachesGateway: reachesGateway)
         case .abilities(let abilities, let member): fitness.learn(abilities, of: member)
         case .lossy(let members): fitness.lossyMembers = members
+        case .downByChance(let servers, let member): fitness.learn(downByChance: servers, for: member)
         case .informed(let ranking): fitness.informed = ranking
         case .checked(let result): learn(result, now: now)
         case .link(let isUp): linkChanged(isUp, now: now)

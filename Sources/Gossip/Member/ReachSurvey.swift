@@ -6,6 +6,8 @@
 struct ReachSurvey: Sendable {
     /// A step ends with the backend that takes it to this many servers.
     static let serversPerStep = 2_048
+    /// The results of this many servers fit into a datagram.
+    static let contestedMax = 64
 
     /// This member first, then its live peers.
     let members: [MemberID]
@@ -13,13 +15,20 @@ struct ReachSurvey: Sendable {
     private(set) var dispute = Dispute()
     /// The backends that the members disagree about, sorted. The results are in the order of `members`.
     private(set) var differences: [(backend: UsedBackend, results: [Gaps.Result])] = []
+    /// The first of the servers that are up for one member and down for another, sorted.
+    private(set) var contested: [ServerID] = []
+    private let downByChance: [[ServerID]]
     private var lastBackend: String?
     private var reached = 0
     /// The servers that any member reaches, and those of them that this member has yet to check.
     private var reachable = 0
     private var unknown = 0
 
-    init(members: [MemberID]) { self.members = members }
+    /// - Parameter downByChance: by member index, as in `Event.downByChance`.
+    init(members: [MemberID], downByChance: [[ServerID]] = Array(repeating: [], count: Limits.memberSlotsMax)) {
+        self.members = members
+        self.downByChance = downByChance
+    }
 
     /// None, few or enough, as in `Summary.Condition.reach`, so that a single server doesn't move the VIP.
     var reach: Int {
@@ -54,6 +63,7 @@ struct ReachSurvey: Sendable {
                 let record = records.find(server) { (admin: $0.admin, health: $0.health) }
                 guard record?.admin != .maint, !gone.contains(server) else { continue }
                 for index in seen.indices { seen[index] = entries[index].find(server) { $0.health } ?? .unknown }
+                discountChance(of: server, in: &seen, rules)
                 count(server, of: backend, seen: seen, agreed: presumed.find(server) { $0.health } ?? record?.health)
                 let getsNewClients = record?.admin ?? .ready == .ready
                 guard getsNewClients else { continue }
@@ -63,6 +73,15 @@ struct ReachSurvey: Sendable {
             lastBackend = name
         }
         return position == servers.count
+    }
+
+    private mutating func discountChance(of server: ServerID, in seen: inout [Health], _ rules: LeadershipRules) {
+        guard contested.count < Self.contestedMax, seen.contains(where: \.answers) else { return }
+        // A witness may have no route to any server.
+        for index in seen.indices where seen[index] == .down && !rules.votesOnly(members[index]) {
+            if contested.last != server { contested.append(server) }
+            if downByChance[members[index].index].hasSorted(server) { seen[index] = .up }
+        }
     }
 
     /// - Parameter backend: nil if no client is routed to it.

@@ -475,7 +475,9 @@ extension BackendTable {
 
 extension [UInt8] {
     /// The 64-bit FNV-1a hash. It distinguishes tables and is not cryptographic.
-    var fnv: UInt64 { reduce(0xcbf2_9ce4_8422_2325) { ($0 ^ UInt64(truncatingIfNeeded: $1)) &* 0x100_0000_01b3 } }
+    package var fnv: UInt64 {
+        reduce(0xcbf2_9ce4_8422_2325) { ($0 ^ UInt64(truncatingIfNeeded: $1)) &* 0x100_0000_01b3 }
+    }
 }
 
 extension ScalingRecord {

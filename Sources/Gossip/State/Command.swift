@@ -44,7 +44,7 @@ public enum Health: String, Sendable, CaseIterable {
     case drain
 
     /// The server responded to its health check.
-    var answers: Bool { self == .up || self == .drain }
+    public var answers: Bool { self == .up || self == .drain }
 }
 
 /// How many servers a backend should have for the load it has (autoscale).

@@ -161,6 +161,7 @@ struct ScoutCoder {
             coder.number(&view.checkedNs)
             coder.number(&view.passes)
             coder.number(&view.failures)
+            coder.number(&view.failureBits)
             coder.number(&view.shortage)
         }
     }

@@ -157,7 +157,7 @@ package struct ScoutProcess: ~Copyable {
 
     private mutating func report(now: UInt64) {
         var views: [ProbeView] = []
-        changes.add(prober.drainChanges().map(\.id))
+        changes.add(prober.drainChanges().map(\.id) + prober.drainFlips())
         if now >= reportAt {
             views = Array(prober.views(since: reportedAt).values)
             changes.removeAll()

@@ -124,6 +124,8 @@ public struct ProbeView: Sendable, Equatable {
     public var checkedNs: UInt64 = 0
     public var passes: UInt64 = 0
     public var failures: UInt64 = 0
+    /// A bit for each of the latest probes, which is set if it failed. The lowest is the last probe's.
+    public var failureBits: UInt64 = 0
     /// The errno if the last probe couldn't start, because this machine lacks ports, descriptors or memory; else 0.
     public var shortage = 0
 

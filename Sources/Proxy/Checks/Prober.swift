@@ -58,6 +58,7 @@ public struct Prober: ~Copyable {
     private var freeSlots: [Int] = []
     private var running = 0
     private var changes: [ProbeChange] = []
+    private var flips: [String] = []
     private var echoes: UInt16 = 0
     /// The TLS clients of checks. There are few, because a backend's servers share one.
     private var clients: [(settings: TLSClientSettings, client: TLSClient)] = []
@@ -239,6 +240,9 @@ public struct Prober: ~Copyable {
         defer { changes.removeAll() }
         return changes
     }
+
+    /// The IDs of the servers that have failed a probe after a pass, or the reverse, since the last call.
+    public mutating func drainFlips() -> [String] { exchange(&flips, with: []) }
 
     /// The check state of servers, by ID.
     public typealias Views = [String: ProbeView]
@@ -423,14 +427,22 @@ public struct Prober: ~Copyable {
         switch outcome {
         case .passed(let reason), .drains(let reason):
             targets[index].view.passes += 1
+            appendResult(index, failureBit: 0)
             targets[index].view.reason = reason
         case .failed(let reason):
             targets[index].view.failures += 1
+            appendResult(index, failureBit: 1)
             targets[index].view.reason = reason + targets[index].target.destinationSuffix
         case .gaveUp(let reason, let shortage):
             targets[index].view.reason = reason
             targets[index].view.shortage = Int(shortage)
         }
+    }
+
+    private mutating func appendResult(_ index: Int, failureBit: UInt64) {
+        let earlier = targets[index].view.failureBits
+        targets[index].view.failureBits = earlier << 1 | failureBit
+        if earlier & 1 != failureBit { flips.append(targets[index].view.id) }
     }
 
     // MARK: - Slots and hashing

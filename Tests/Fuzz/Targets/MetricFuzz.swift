@@ -111,6 +111,10 @@ enum MetricFuzz {
             case .paths(let report):
                 let faults = PathVerdict.faults(in: report.readings, references: [report.readings])
                 try require(faults.isEmpty, "a node is worse than itself")
+            case .results(let results):
+                let steady = CheckResults(server: 0, failureBits: 0)
+                try require(
+                    !results.contains { $0.isChance(beside: steady) }, "a node without failures excuses another")
             case .flows(.delta(let delta)):
                 var replica = FlowReplica()
                 replica.receive(delta)

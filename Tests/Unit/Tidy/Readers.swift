@@ -93,6 +93,7 @@ enum Readers {
         "Node/Status/Hour/Hour+Coding": "the last hour of other nodes",
         "Node/Status/Metrics/Bulletin": "metrics of peers",
         "Node/Status/Metrics/CheckReport": "check results of other nodes",
+        "Node/Status/Metrics/CheckResults": "check results of other nodes",
         "Node/Status/Metrics/ClusterMetrics": "metrics of peers",
         "Node/Status/Metrics/PeerEvents": "events of peers",
         "Node/Status/Metrics/MetricRows": "metrics of peers",

@@ -21,6 +21,7 @@ private func makeFeatures(_ start: NodeStart, _ drivers: Drivers, _ outputs: Out
         FenceControl(machine, outputs.gateProblem),
         PortProbing(drivers, outputs.ports),
         PacketLoss(start, drivers, outputs.paths),
+        FlakyServers(scout),
         Gateway(machine, outputs.reachesGateway),
         Platforms(tasks, outputs.platforms),
         LastNode(start, drivers),

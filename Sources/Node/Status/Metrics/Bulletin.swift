@@ -55,6 +55,8 @@ package enum Bulletin: Equatable, Sendable {
     case paths(PathReport)
     /// The results of the sender's leadership checks.
     case checks([CheckReport])
+    /// The sender's health checks of the servers that the nodes disagree about.
+    case results([CheckResults])
     /// The sender's use of watched servers.
     case usage([UsageReport])
     /// The sender's connections. Unlike other bulletins, these are acknowledged and paced: see `FlowSender`.
@@ -91,6 +93,7 @@ package enum Bulletin: Equatable, Sendable {
     private static let pathsByte: UInt8 = 0x8c
     private static let journalByte: UInt8 = 0x8d
     private static let problemsByte: UInt8 = 0x8e
+    private static let resultsByte: UInt8 = 0x8f
 
     /// nil when the bytes aren't exactly one well-formed bulletin.
     package static func decode(_ bytes: [UInt8]) -> Bulletin? {
@@ -103,6 +106,7 @@ package enum Bulletin: Equatable, Sendable {
         if kind == probesByte { bulletin = .probes(ProbeReport(from: &reader)) }
         if kind == pathsByte { bulletin = .paths(PathReport(from: &reader)) }
         if kind == checksByte { bulletin = .checks(reader.rows { CheckReport(from: &$0) }) }
+        if kind == resultsByte { bulletin = .results(reader.rows { CheckResults(from: &$0) }) }
         if kind == usageByte { bulletin = .usage(UsageReport.reports(from: reader.rows { UsageReport(from: &$0) })) }
         if kind == flowsByte { bulletin = .flows(FlowMessage(from: &reader)) }
         if kind == mirrorByte { bulletin = .mirror(reader.raw(reader.remaining)) }
@@ -130,6 +134,7 @@ package enum Bulletin: Equatable, Sendable {
         case .paths(let report): Self.pathsByte.followed(by: [report.bytes])
         case .checks(let reports):
             Self.checksByte.followed(by: reports.map { $0.bytes(limit: (Limit.bytes - 1) / reports.count) })
+        case .results(let results): Self.resultsByte.followed(by: results.map(\.bytes))
         case .usage(let reports): Self.usageByte.followed(by: reports.map(\.bytes))
         case .flows(let message): Self.flowsByte.followed(by: [message.bytes])
         case .mirror(let bytes): Self.mirrorByte.followed(by: [bytes])

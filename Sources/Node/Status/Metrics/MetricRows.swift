@@ -77,6 +77,8 @@ package enum NodeField: Int, RowField, CaseIterable {
     case readsProblemIDs
     /// `AlertMachine.Standing.attempts`.
     case alertAttempts
+    /// 1 from a node that accepts `Bulletin.results`.
+    case readsCheckResults
 
     package static let count = allCases.count
 

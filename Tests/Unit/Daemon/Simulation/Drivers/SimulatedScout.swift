@@ -17,6 +17,8 @@ final class SimulatedScout: ScoutDriver {
     var isAutomatic = true
     /// The ids of the checks that fail on this node alone.
     var failing: Set<String> = []
+    /// The share of this node's checks that fail at random.
+    var lossPercent = 0
     /// While this errno is set, no check can run.
     var shortage = 0
     /// With false, every lookup fails on this node.
@@ -111,7 +113,8 @@ final class SimulatedScout: ScoutDriver {
     }
 
     private func check(_ id: String, at address: SocketAddress) -> ProbeChange? {
-        let fails = failing.contains(id) || node.world.isFailing(address)
+        let isLost = lossPercent > 0 && node.world.number(below: 100) < lossPercent
+        let fails = failing.contains(id) || node.world.isFailing(address) || isLost
         var view = views[id] ?? ProbeView(id: id, address: address)
         view.shortage = shortage
         guard shortage == 0 else {
@@ -121,6 +124,7 @@ final class SimulatedScout: ScoutDriver {
         (view.verdict, view.reason) = fails ? (.down, "connection refused") : (.up, "connected")
         view.checkedNs = node.world.now.nanoseconds
         if fails { view.failures += 1 } else { view.passes += 1 }
+        view.failureBits = view.failureBits << 1 | (fails ? 1 : 0)
         let isNew = views.updateValue(view, forKey: id)?.verdict != view.verdict
         return isNew ? ProbeChange(id: id, verdict: view.verdict, reason: view.reason) : nil
     }
