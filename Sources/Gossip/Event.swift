@@ -69,7 +69,7 @@ public enum Event: Sendable {
     case fence(FenceReport)
     /// This node's ability to serve clients, apart from reaching servers, which its view covers.
     case fitness(answersClients: Bool, reachesGateway: Bool)
-    /// Whether this node can use the cluster's last revision of the configuration.
+    /// Whether this node can use the cluster's last revision of the configuration, and has its state.
     case revision(isUsable: Bool)
     /// The servers whose names have no address. A member that still reaches one uses a stale address, and is no fitter.
     case withoutAddress([ServerID])

@@ -189,7 +189,7 @@ extension Member {
             faults.append("it can't serve clients")
         }
         if condition.failsChecks { faults.append("it fails a leadership check") }
-        if condition.lacksRevision { faults.append("it can't use the agreed revision") }
+        if condition.lacksRevision { faults.append("it can't use the agreed revision or state") }
         if !condition.reachesGateway { faults.append("its gateway doesn't respond") }
         if condition.reach == 0 { faults.append("it reaches no server") }
         if condition.reach == 1 { faults.append("it reaches fewer than half of the reachable servers") }

@@ -110,6 +110,9 @@ extension Member {
             becomeFollower(term: append.term, leader: sender, now: now)
         }
         termLeader?.recordContact(ownsVIP: append.ownsVIP, now: now)
+        let hasCommittedOwnTerm = append.previousTerm == append.term && append.commit >= append.previousIndex
+        let isBehind = hasCommittedOwnTerm && append.commit < commitIndex
+        termLeader?.isBehind = isBehind
         hadGrace = false
         electionTimer.endDeferring()
         electionTimer.restart(now: now)

@@ -61,6 +61,9 @@ extension Member {
     /// This member leads and has applied all entries from earlier terms.
     public var hasAppliedOwnTerm: Bool { role == .leader && log.term(at: appliedIndex) == term }
 
+    /// This member has committed entries that its leader lacks, unless the last heartbeat has arrived out of order.
+    public var isAheadOfLeader: Bool { termLeader?.isBehind ?? false }
+
     /// All live members have applied the log up to `index`.
     public func isEverywhere(_ index: UInt64, now: Instant) -> Bool {
         appliedIndex >= index

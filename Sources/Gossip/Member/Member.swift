@@ -70,6 +70,8 @@ struct TermLeader: Sendable {
     private(set) var lastContactAt: Instant?
     /// The leader reports that it has the VIP.
     private(set) var ownsVIP = false
+    /// The last heartbeat says that the leader has committed less than this member, although that includes its own term.
+    var isBehind = false
 
     init(_ member: MemberID) { self.member = member }
 

@@ -24,7 +24,9 @@ final class Fitness: Component {
         }
         guard case .tick = event else { return }
         let answers = view.workers.acceptClients && view.ports.areReachable && view.kernel.isFit
-        let state = (answers, view.reachesGateway, usesRevision: view.revisionProblem == nil)
+        // The last node may serve with a state of its own.
+        let lacksState = view.hasDiverged && view.core.hasMajority(now: view.now)
+        let state = (answers, view.reachesGateway, usesRevision: view.revisionProblem == nil && !lacksState)
         if let reported, reported == state { return }
         reported = state
         feed(.fitness(answersClients: answers, reachesGateway: view.reachesGateway))

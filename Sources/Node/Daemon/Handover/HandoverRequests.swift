@@ -104,8 +104,11 @@ final class HandoverRequests: Component {
         return reasons.isEmpty || reasons.count < candidates.count ? nil : reasons.joined(separator: "; ")
     }
 
-    /// Why the member doesn't use the agreed revision.
+    /// Why the member doesn't use the agreed revision or state.
     private func revisionProblem(of member: MemberID, _ view: NodeView) -> String? {
+        let hasDiverged =
+            member == view.me ? view.hasDiverged : view.problems(of: member).contains { $0.id.kind == .stateDiffers }
+        if hasDiverged { return "its state differs from the cluster's; `triad status` shows the remedy" }
         if member == view.me { return view.revisionProblem }
         return view.problems(of: member).first { $0.id.kind == .revisionUnused }?.text
             .replacing(" isn't used here: ", with: " isn't used there: ")

@@ -11,6 +11,8 @@ package struct NodeFact: Fact {
     package var data = ""
     /// The node's stored state is empty or older than its last run, and the cluster is already running.
     package var isRecovering = false
+    /// The node's committed state isn't the cluster's.
+    package var hasDiverged = false
     /// Set when this machine has lost the node's configured address.
     package var addressProblem: String?
     /// Why the fence can't add the VIP.
@@ -68,13 +70,7 @@ package struct NodeFact: Fact {
                     "this node's disk is slow: a write to \(data) took \(StatusText.age(slowWriteMs)) (fsync); elections and changes "
                         + "wait until a majority has written them"))
         }
-        if isRecovering {
-            problems.append(
-                Problem(
-                    .notice, .stateMissing, node: Problem.thisNode,
-                    "this node has no copy of the cluster state yet: it takes no part in elections until a leader has brought it up to date"
-                ))
-        }
+        if let stateProblem { problems.append(stateProblem) }
         if let fenceFailure {
             problems.append(
                 Problem(.warning, .cannotOwnVIP, node: Problem.thisNode, "this node can't own the VIP: \(fenceFailure)")
@@ -101,6 +97,20 @@ package struct NodeFact: Fact {
                         + "in its log, fix the command, and run `triad reload` there"))
         }
         return problems
+    }
+
+    private var stateProblem: Problem? {
+        if hasDiverged {
+            return Problem(
+                .warning, .stateDiffers, node: Problem.thisNode,
+                "this node's state differs from the cluster's: it may have other servers, bans and certificates, as after a restore "
+                    + "from backups of different ages; stop it, move the contents of \(data) away, and start it again")
+        }
+        guard isRecovering else { return nil }
+        return Problem(
+            .notice, .stateMissing, node: Problem.thisNode,
+            "this node has no copy of the cluster state yet: it takes no part in elections until a leader has brought it up to date"
+        )
     }
 
     package static func text(_ frontend: StalledFrontend) -> String {
