@@ -39,6 +39,7 @@ private func makeFeatures(_ start: NodeStart, _ drivers: Drivers, _ outputs: Out
         Documents(scout, drivers.clock),
         // It decodes the revision log for those after it.
         Revisions(drivers, outputs.revisions),
+        OutdatedFiles(drivers),
         OperatorRequests(drivers),
         Joins(drivers),
         Rollouts(drivers),

@@ -111,6 +111,8 @@ indirect enum NodeEvent {
     case installFailed(String)
     case candidatePrepared(session: UInt64, Result<Candidate, ChangeError>)
     case certificateFilesChanged
+    /// The data plane uses address lists whose files have changed.
+    case listsReread
     /// `NodeView.certificates` has changed.
     case agreedCertificatesChanged
     /// `NodeView.containers` has changed.

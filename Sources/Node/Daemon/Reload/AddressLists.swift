@@ -76,6 +76,7 @@ final class AddressLists: Component {
         for (name, count) in round.reread {
             record(.reload, "address list \(name) was reread, and has \(count) network\(count == 1 ? "" : "s")")
         }
+        if !round.reread.isEmpty { announce(.listsReread) }
         announce(.discard(round.replaced))
     }
 }

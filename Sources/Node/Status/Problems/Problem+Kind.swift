@@ -23,7 +23,7 @@ extension Problem {
         // The configuration
         case fileRejected, fileInvalid, configurationDiffers, revisionDrift, revisionUnused, restartNeeded
         case cannotRestart, restartLosesChanges, restartLosesDNSCredentials, restartLosesAlertURLs, binaryReplaced
-        case addressListInvalid, addressListUnsaved
+        case addressListInvalid, addressListUnsaved, fileOutdated
         // Frontends
         case frontendFull, frontendStalled, notAccepting, handshakesFail, oneClientCannotConnect, rulesRefuse
         case loginsDenied, loginServiceFails, requestsMalformed, sourcesRefused
