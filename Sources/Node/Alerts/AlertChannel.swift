@@ -41,7 +41,7 @@ struct AlertChannel: Sendable {
         var isDoubtful = false
     }
 
-    let destination: AlertDestination
+    var destination: AlertDestination
     private(set) var told: [Key: Told] = [:]
     /// Until they are delivered.
     private(set) var failovers: [String] = []

@@ -17,6 +17,12 @@ package enum AlertDestination: Sendable, Equatable {
         }
     }
 
+    /// A URL stays the same recipient when its position changes.
+    func isSameRecipient(as other: AlertDestination) -> Bool {
+        if case .url(let url, _) = self, case .url(url, _) = other { return true }
+        return self == other
+    }
+
     /// A wire format: see `AlertMachine.Standing`.
     var index: Int {
         switch self {

@@ -108,7 +108,7 @@ package struct AlertMachine: Sendable {
             for open in saved.open { problems.restore(open.key, sinceMs: open.sinceMs ?? wallMs, now: now) }
             for index in channels.indices { channels[index].restore(saved) }
         case .finished(let destination, let isDelivered):
-            guard let index = channels.firstIndex(where: { $0.destination == destination }) else { return }
+            guard let index = index(of: destination) else { return }
             channels[index].finish(isDelivered: isDelivered, settings, now: now)
         case .observed(let observation):
             observe(observation, now: now)
@@ -118,12 +118,17 @@ package struct AlertMachine: Sendable {
 
     package mutating func nextEffect() -> Effect? { effects.isEmpty ? nil : effects.removeFirst() }
 
+    private func index(of destination: AlertDestination) -> Int? {
+        channels.firstIndex { $0.destination.isSameRecipient(as: destination) }
+    }
+
     /// The operator may have repaired a destination, so the failing ones are retried.
     private mutating func configure(_ fresh: Configuration.AlertsSection, now: Instant) {
         if fresh.heartbeat != settings.heartbeat { heartbeatAt = now }
         settings = fresh
         channels = fresh.destinations.map { destination in
-            var channel = channels.first { $0.destination == destination } ?? AlertChannel(destination)
+            var channel = index(of: destination).map { channels[$0] } ?? AlertChannel(destination)
+            channel.destination = destination
             channel.retryNow()
             return channel
         }

@@ -387,4 +387,16 @@ private struct Bench {
         // One of the lengths is that of the former format.
         #expect(bytes.indices.count { SavedAlerts(Array(bytes.prefix($0))) != .empty } == 1)
     }
+
+    @Test func aRecipientGetsItsAllClearAfterAnotherIsInsertedAbove() {
+        var bench = Bench(urls: "ntfy://a.example/ann")
+        bench.settings.command = []
+        bench.restart()
+        bench.run(60, dead)
+        bench.run(10)
+        bench.settings.urls = AlertURLs.parse("ntfy://a.example/bob\nntfy://a.example/ann").urls
+        bench.machine.step(.configured(bench.settings), now: bench.now)
+        bench.run(400)
+        #expect(bench.titles == [dead.what, "all is well"])
+    }
 }
