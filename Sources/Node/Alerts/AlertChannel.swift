@@ -27,6 +27,7 @@ struct AlertChannel: Sendable {
     struct Present {
         let problems: RecentProblems
         let hasQuorum: Bool
+        let isCrashingAlone: Bool
         let settings: Configuration.AlertsSection
         let now: Instant
     }
@@ -37,7 +38,7 @@ struct AlertChannel: Sendable {
 
         var headline: String
         var state: State
-        /// Only messages without a quorum have had it, and none of them was delivered.
+        /// Only messages without a quorum or from a crash loop have had it, and none of them was delivered.
         var isDoubtful = false
     }
 
@@ -79,6 +80,8 @@ struct AlertChannel: Sendable {
         }
         // The leader's messages have all that is present, but it may never have seen what is gone.
         if leader == .reporting { told = told.filter { present.problems.episodes[$0.key]?.presentSince == nil } }
+        // Otherwise each run would repeat the open problems.
+        if present.isCrashingAlone { isSuperseded = false }
         if told.isEmpty { owesEnd = false }
         if told.isEmpty, failovers.isEmpty { failure = nil }
     }
@@ -114,7 +117,7 @@ struct AlertChannel: Sendable {
 
     func isDue(_ present: Present) -> Bool {
         let isAlone = aloneSince.map { $0.duration(to: present.now) >= present.settings.after } ?? false
-        let isOnDuty = isAlone || !told.isEmpty || !failovers.isEmpty
+        let isOnDuty = isAlone || present.isCrashingAlone || !told.isEmpty || !failovers.isEmpty
         guard attempt == nil, isOnDuty else { return false }
         return hasNews(present) || hasEnded(present) || isRetryDue(present) || isReminderDue(present)
     }
@@ -168,8 +171,17 @@ struct AlertChannel: Sendable {
         return switch told[key]?.state {
         case .present: isSteady && isSuperseded && leader == .thisNode && !isFailing
         case .gone: isSteady
-        case .resolved, nil: (present.hasQuorum ? episode.totalWithQuorum : episode.total) >= present.settings.after
+        case .resolved, nil: hasLasted(key.id, episode, isSteady: isSteady, present)
         }
+    }
+
+    private func hasLasted(_ id: Problem.ID, _ episode: RecentProblems.Episode, isSteady: Bool, _ present: Present)
+        -> Bool
+    {
+        if id.kind == .crashLoop, present.isCrashingAlone { return true }
+        // The brief absences of a node in a crash loop are no further news.
+        if !isSteady, told[Key(id: Problem.ID(.crashLoop, node: id.node))]?.state == .present { return false }
+        return (present.hasQuorum ? episode.totalWithQuorum : episode.total) >= present.settings.after
     }
 
     /// Problems that disappear one after another end together, so that one incident has one all-clear.
@@ -198,7 +210,7 @@ struct AlertChannel: Sendable {
         for key in told.keys { told[key]?.state = episodes[key] == nil ? .resolved : .gone }
         for problem in present.problems.present where !isOwnFailure(problem.id) {
             for key in problem.keys {
-                let isDoubtful = !present.hasQuorum && told[key]?.isDoubtful != false
+                let isDoubtful = (!present.hasQuorum || present.isCrashingAlone) && told[key]?.isDoubtful != false
                 told[key] = Told(headline: problem.what, state: .present, isDoubtful: isDoubtful)
             }
             content.problems.append(AlertMessage.Entry(problem, problem.keys.compactMap { episodes[$0] }))

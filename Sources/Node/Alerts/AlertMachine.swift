@@ -35,6 +35,10 @@ package struct AlertMachine: Sendable {
         package var lastMove: Timeline.Row?
         package var leader: String?
         package var hasQuorum = true
+        /// False if the node has yet to find some of its problems.
+        package var isComplete = true
+        /// This node is the only one, and is in a crash loop.
+        package var isCrashingAlone = false
         /// By node: the other nodes that are reachable.
         package var peers: [String: Standing] = [:]
 
@@ -136,10 +140,13 @@ package struct AlertMachine: Sendable {
 
     private mutating func observe(_ observation: Observation, now: Instant) {
         let hasQuorum = observation.hasQuorum
-        problems.observe(
-            observation.problems, hasQuorum: hasQuorum, after: settings.after, now: now, wallMs: observation.wallMs)
+        problems.observe(observation, after: settings.after, now: now)
         failovers.observe(observation.lastMove, now: now)
-        let present = AlertChannel.Present(problems: problems, hasQuorum: hasQuorum, settings: settings, now: now)
+        // The loop stands for each return from a crash.
+        if observation.isCrashingAlone { _ = failovers.take() }
+        let present = AlertChannel.Present(
+            problems: problems, hasQuorum: hasQuorum, isCrashingAlone: observation.isCrashingAlone, settings: settings,
+            now: now)
         for (index, destination) in channels.map(\.destination).enumerated() {
             if hasPeerSent(to: destination, observation) { channels[index].isSuperseded = true }
             channels[index].follow(leader(for: destination, observation), present)

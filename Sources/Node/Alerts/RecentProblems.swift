@@ -44,16 +44,16 @@ struct RecentProblems: Sendable {
         episodes[key] = Episode(sinceMs: sinceMs, presentSince: now, seenAt: now)
     }
 
-    /// - Parameter problems: all problems of the status.
-    mutating func observe(_ problems: [Problem], hasQuorum: Bool, after: Duration, now: Instant, wallMs: Int64) {
-        present = problems.filter(\.isWorthAnAlert)
+    mutating func observe(_ observation: AlertMachine.Observation, after: Duration, now: Instant) {
+        let hasQuorum = observation.hasQuorum
+        present = observation.problems.filter(\.isWorthAnAlert)
         let keys = Set(present.flatMap(\.keys))
         let lost = Set(present.compactMap(\.loss))
         for key in keys where episodes[key] == nil {
-            episodes[key] = Episode(sinceMs: wallMs, presentSince: now, seenAt: now)
+            episodes[key] = Episode(sinceMs: observation.wallMs, presentSince: now, seenAt: now)
         }
         for (key, var episode) in episodes {
-            let isLost = !lost.isDisjoint(with: key.prerequisites)
+            let isLost = !observation.isComplete || !lost.isDisjoint(with: key.prerequisites)
             // A node is reachable again before its checks have found its problems.
             let isSettling = episode.isHidden && episode.seenAt.duration(to: now) < after
             episode.isHidden = !keys.contains(key) && (isLost || isSettling)
@@ -90,7 +90,7 @@ extension Problem {
 
     /// The node or backend that has failed as a whole.
     fileprivate var loss: String? {
-        if id.kind == .nodeUnreachable { return id.node }
+        if id.kind == .nodeUnreachable || id.kind == .crashLoop { return id.node }
         return id.kind == .backendFails && level == .outage ? id.subject : nil
     }
 }

@@ -91,8 +91,13 @@ final class Alerting: Component {
 
     private func observe(_ problems: [Problem], _ view: NodeView) {
         // A node that has just started has yet to hear the others and to check servers.
-        guard let before = machine, view.uptime > PeerFact.settlingTime else { return }
-        var observation = AlertMachine.Observation(problems, wallMs: view.wallMs)
+        let isSettled = view.uptime > PeerFact.settlingTime
+        let loop = view.members.count == 1 ? view.crashLoop(of: view.me) : nil
+        // A short run may end before it has saved that its message arrived, so ever fewer of them try.
+        guard let before = machine, isSettled || loop?.count.nonzeroBitCount == 1 else { return }
+        var observation = AlertMachine.Observation(isSettled ? problems : loop?.problems ?? [], wallMs: view.wallMs)
+        observation.isComplete = isSettled
+        observation.isCrashingAlone = loop != nil
         observation.lastMove = lastMove(view)
         observation.leader = view.leader.map(view.name)
         observation.hasQuorum = view.hasQuorum

@@ -55,6 +55,12 @@ final class PresenceRecorder: Component {
         }
     }
 
+    override func addFacts(to situation: inout Situation, _ view: NodeView) {
+        for member in view.members where !view.isInMaintenance(view.host(of: member)) {
+            if let loop = view.crashLoop(of: member) { situation.facts.append(loop) }
+        }
+    }
+
     // MARK: This node's end
 
     private func recordEnd(_ reason: Reason, _ view: NodeView) {
@@ -157,4 +163,8 @@ final class PresenceRecorder: Component {
         case .present, .doubtful: break
         }
     }
+}
+
+extension NodeView {
+    func crashLoop(of member: MemberID) -> CrashLoop? { events.timeline.crashLoop(of: name(member), atMs: wallMs) }
 }

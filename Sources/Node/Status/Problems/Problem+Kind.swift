@@ -19,7 +19,7 @@ extension Problem {
         case cpuShort, cpuStolen
         // A node's disk and processes
         case stateUnwritable, stateMissing, stateDiffers, diskSlow, diskNearlyFull, journalUnwritable
-        case accessLogLossy, notifyFails, quarantined, cannotSendEchoes, lookupFails
+        case accessLogLossy, notifyFails, quarantined, cannotSendEchoes, lookupFails, crashLoop
         // The configuration
         case fileRejected, fileInvalid, configurationDiffers, revisionDrift, revisionUnused, restartNeeded
         case cannotRestart, restartLosesChanges, restartLosesDNSCredentials, restartLosesAlertURLs, binaryReplaced

@@ -69,6 +69,7 @@ package struct Timeline: Sendable, Equatable {
     private let latestMove: Row?
     /// The latest time that a node's process ended.
     private let latestEnd: Row?
+    private var crashLoops: [CrashLoop] = []
     /// Set for anonymous readers. Only the rows that are read get redacted, because there may be thousands.
     var isRedacted = false
     /// Older rows are hidden.
@@ -84,6 +85,11 @@ package struct Timeline: Sendable, Equatable {
     package init(_ events: [KeptEvent]) {
         let all = Self.presence(events) + Self.changes(events) + Self.outages(events) + Self.moves(events)
         self.init(rows: all.sorted { $0.atMs < $1.atMs })
+        crashLoops = CrashLoop.all(in: events)
+    }
+
+    package func crashLoop(of node: String, atMs: Int64) -> CrashLoop? {
+        crashLoops.first { $0.node == node && $0.lasts(atMs: atMs) }
     }
 
     /// The latest rows that overlap a period, oldest first.

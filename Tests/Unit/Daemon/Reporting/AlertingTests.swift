@@ -73,7 +73,7 @@ extension SimulatedCluster {
             cluster["n1"].kill(withFence: true)
             cluster.heal()
         }
-        try cluster.run("the message") { cluster.world.inbox.has("5 times") }
+        try cluster.run("the message") { cluster.world.inbox.has("keeps crashing: 4 times") }
     }
 
     @Test func theStatusNamesWhatWouldLoseAnAlert() throws {
@@ -93,5 +93,16 @@ extension SimulatedCluster {
         try expect("node n2 can't deliver alerts: ")
         cluster.world.inbox.hasApprise = false
         try expect("apprise is not installed")
+    }
+
+    @Test func plannedRestartsAreNoCrashLoop() throws {
+        let cluster = try SimulatedCluster.alerting(nodes: 1)
+        for _ in 1...5 {
+            cluster["n1"].send(.stopSignal)
+            try cluster.run("the end") { !cluster["n1"].isRunning }
+            cluster.heal()
+            try cluster.run(for: .seconds(7))
+        }
+        #expect(try cluster.problems() == [] && cluster.world.inbox.messages == [])
     }
 }

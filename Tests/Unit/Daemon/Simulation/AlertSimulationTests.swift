@@ -87,4 +87,27 @@ import Testing
         cluster.heal()
         world.inbox.unreachableFrom = []
     }
+
+    /// A seed's remainders choose a standby or a single node, and whether its runs are too short to find their problems.
+    @Test(arguments: Seeds.requested ?? Array(1...4)) func aCrashLoopHasOneMessageAndOneAllClear(seed: UInt64) throws {
+        let site = SimulatedCluster.alertingSite.replacing("'2s'", with: "'8s'")
+        let text = SimulatedCluster.text(nodes: seed % 2 == 0 ? 1 : 3, site)
+        let cluster = try SimulatedCluster(text, files: ["urls": "ntfy://a/b"], seed: seed)
+        let world = cluster.world
+        try cluster.settle()
+        let id = cluster.followers.first?.id ?? "n1"
+        for _ in 0..<9 + world.number(below: 5) {
+            cluster[id].kill(withFence: world.number(below: 2) == 0)
+            try cluster.run(for: .milliseconds(200 + world.number(below: 1_000)))
+            cluster.heal()
+            try cluster.run(
+                for: .milliseconds(
+                    seed % 4 < 2 ? 3_500 + world.number(below: 1_000) : 6_000 + world.number(below: 9_000)))
+        }
+        // The first three crashes are no loop yet.
+        func titles() -> [String] { world.inbox.messages.map(\.title).drop { $0.hasSuffix("failover") }.map(\.self) }
+        #expect(titles().count == 1 && world.inbox.has("warning: node \(id) keeps crashing"), "\(titles())")
+        try cluster.run(within: .seconds(160), "the all-clear") { world.inbox.isAllWell }
+        #expect(titles().count == 2 && world.inbox.messages.count <= 5, "\(titles())")
+    }
 }

@@ -217,6 +217,7 @@ final class DaemonSimulation {
             let usable = node.usable("db")
             sessions[index] = node.isRunning ? node.proxyWriters.filter((usable + sessions[index]).contains) : []
             if node.isRunning { compareServers(of: node, index) }
+            if node.view.hasDiverged { world.fail("right status: \(node.id) finds that its state differs") }
         }
         let writers = sessions.flatMap { $0 } + (owner?.kernelWriters ?? [])
         if writers.contains(where: { $0 != writers[0] }) { world.fail("one writer: \(writers)") }
@@ -280,7 +281,9 @@ final class DaemonSimulation {
     }
 
     private func statusError(of id: String) throws -> String? {
-        let (problems, troubles) = (try cluster.problems(of: id), model.troubles)
+        let troubles = model.troubles
+        let loops = cluster.nodes.filter { world.kills[$0.id, default: 0] >= 4 }.map { "node \($0.id) keeps crashing" }
+        let problems = try cluster.problems(of: id).filter { !loops.contains(where: $0.hasPrefix) }
         if let wrong = problems.first(where: { !troubles.contains(where: $0.contains) }) {
             return "\(id) reports: \(wrong)"
         }

@@ -111,6 +111,7 @@ final class SimulatedNode {
 
     /// - Parameter withFence: the machine loses power, so the fence can't tell the peers.
     func kill(withFence: Bool = false) {
+        if isRunning { process.world.kills[id, default: 0] += 1 }
         process.end()
         if withFence { machine.boot += 1 }
         if withFence { fence?.finish() } else { fence?.orphan() }

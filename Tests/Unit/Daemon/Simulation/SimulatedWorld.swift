@@ -17,6 +17,8 @@ final class SimulatedWorld: NodeClock {
     /// The pairs of nodes that can't reach each other.
     var cuts: Set<Set<String>> = []
     var lossPercent = 0
+    /// By node, how often it was killed.
+    var kills: [String: Int] = [:]
     let inbox = SimulatedInbox()
     /// Checks of these hosts (`10.0.0.21`) or addresses (`10.0.0.21:80`) fail.
     var failingServers: Set<String> = []
