@@ -91,6 +91,13 @@ import Testing
         #expect(simulation.world.trace.mention("canary passed"))
     }
 
+    @Test func aNodeGetsAFileFromBeforeTheKeptRevisions() throws {
+        let simulation = try DaemonSimulation(seed: 1)
+        try simulation.converge()
+        try simulation.sendFileWithoutOneNode(isLong: true)
+        try simulation.converge()
+    }
+
     @Test(arguments: wiringFaults) func findsAWiringFault(fault: WiringFault) throws {
         let simulation = try DaemonSimulation(seed: 1) { component in
             ComponentFilter(component) { !fault.misses(component, $0) }

@@ -40,6 +40,8 @@ struct SimulatedOperation: Sendable {
         Self(name: "new machine") { try $0.loseDisk(isNewMachine: true) },
         Self(name: "restored backup") { try $0.restoreBackup() },
         Self(name: "absence") { try $0.changeWithoutOneNode() },
+        Self(name: "missed file") { try $0.sendFileWithoutOneNode(isLong: $0.world.number(below: 4) == 0) },
+        Self(name: "missed switch") { try $0.switchWithoutOneNode() },
     ]
 
     static func named(_ name: String) -> Self {

@@ -7,6 +7,7 @@ import Foundation
 @testable import NodeAdminAPI
 @testable import NodeConfiguration
 @testable import NodeDaemon
+@testable import NodeRollout
 @testable import NodeStorage
 @testable import NodeSupport
 
@@ -136,6 +137,21 @@ extension DaemonSimulation {
         try bringBack(node, newer: getsFiles ? [:] : revisedFiles(since: revisionCount))
     }
 
+    /// A node misses a file, and in a long absence also more revisions than the log keeps. Its old file may be a fresh copy.
+    func sendFileWithoutOneNode(isLong: Bool) throws {
+        // A fresh copy of a manual edit would look new.
+        try SimulatedOperation.named("send file").run(self)
+        let node = try takeDown()
+        let revisionCount = model.revisedFiles.count
+        absent = node.id
+        try SimulatedOperation.named("send file").run(self)
+        for _ in 0..<(isLong ? RevisionLog.countMax : 0) { try SimulatedOperation.named("apply").run(self) }
+        try cluster.run(for: .seconds(2))
+        absent = nil
+        if world.number(below: 2) == 0 { node.write("office", node.read("office")) }
+        try bringBack(node, newer: revisedFiles(since: revisionCount))
+    }
+
     /// Appends enough entries for a compaction, so that a node that returns gets a snapshot.
     func lengthenLog() throws {
         let server = ServerID(backend: "shop", server: "c")
@@ -162,6 +178,22 @@ extension DaemonSimulation {
         expectFailures()
         try stop(node)
         return node
+    }
+
+    /// `db` switches to another server while a node is off. That node's scripts must learn the new one, once.
+    func switchWithoutOneNode() throws {
+        let id = try takeDown().id
+        absent = id
+        func selected() -> SelectedServer? { present[0].view.table.selections["db"] }
+        let former = selected()?.address ?? ""
+        if model.on.contains(.serverDown) { try SimulatedOperation.named("failing server").run(self) }
+        world.failingServers.insert(former)
+        try cluster.run("the switch") { selected()?.address != former && selected()?.isOpen == true }
+        world.failingServers.remove(former)
+        absent = nil
+        try bringBack(cluster[id], newer: [:])
+        let events = cluster[id].events(.serverSelected)
+        if events != [selected()?.text(backend: "db")] { throw cluster.failure("convergence: \(id) reports \(events)") }
     }
 
     private func installCurrentFiles(on node: SimulatedNode) {
