@@ -1,11 +1,12 @@
 """Ordinary life of a healthy cluster moves no VIP for fitness, blames no node, and reports no outage while clients are served.
-Only a failover or killed servers cause an alert. With `withoutQuorum: "serve"`, no node serves alone.
+Only a failover, or servers that are killed or lose packets, cause an alert. With `withoutQuorum: "serve"`, no node serves alone.
 
 --seed chooses the network, the routes, the checks and the events. The configuration is the one that `triad init` writes.
 """
 
 import contextlib
 import json
+import math
 import re
 import socket
 import threading
@@ -25,6 +26,10 @@ LAYOUTS = ["default route", "local clients", "vip.routes", "rule for the VIP", "
 BLAME = re.compile(r"node n\d (loses (?!CPU time)|reaches|doesn't reach|can't answer)|unlike|firewall")
 #: The status judges clients' outcomes over the last 20s.
 OUTAGE_SECONDS = 30
+#: The default of `alerts.after`.
+AFTER_SECONDS = 30
+#: A longer loss of packets can fail so many of one node's checks in a row that the status names the node.
+BRIEF_LOSS_SECONDS = 3
 #: What a node logs when it takes the VIP without a quorum.
 ALONE = "serves alone"
 
@@ -42,10 +47,14 @@ class Life:
         self.story = [layout]
         self.alerts = cluster.folder / "alerts.log"
         self.alerts.touch()
-        self.has_killed_servers = False
-        # Parts of the problems that the events have caused for a few seconds.
-        self.brief_problems = set()
+        self.judged_messages = 0
+        # By a part of an alert's line: until when the events explain it.
+        self.excuses = {}
+        # While a loss is this young, the nodes have too few results to see that they share it.
+        self.young_loss = (0, 0)
         self.unserved_at = -OUTAGE_SECONDS
+        if serves_without_quorum and not self.can_serve_alone:
+            self.excuses["won't serve alone"] = math.inf
         self.is_over = threading.Event()
         self.threads = []
         self.hosts = [cluster.host(f"server{number}", f"10.80.0.2{number}") for number in range(1, chance.choice([2, 2, 3, 4]))]
@@ -109,7 +118,8 @@ class Life:
         servers = ",".join(f"{host.address}:8080" for host in self.hosts)
         cluster.nodes[0].triad("init", "--directory", folder, "--vip", f"{self.vip}/24", "--servers", servers).expect()
         kind = chance.choice([{"type": "tcp"}, {"type": "http", "path": "/health"}])
-        check = json.dumps(kind | {"interval": f"{chance.randint(1, 10)}s"})
+        self.interval = chance.randint(1, 10)
+        check = json.dumps(kind | {"interval": f"{self.interval}s"})
         self.story.append(f"check: {check}")
         text = (folder / "triad.json5").read_text()
         vip = {"address": f"{self.vip}/24", "interface": "eth0" if self.vip == VIP else "eth1"}
@@ -176,21 +186,35 @@ class Life:
 
     # Events.
 
+    def excuse(self, text, seconds):
+        self.excuses[text] = max(self.excuses.get(text, 0), time.monotonic() + seconds)
+
+    def excuse_backend(self, seconds):
+        self.excuse("backend web", seconds + 2 * self.interval + OUTAGE_SECONDS)
+
     def restart_servers(self, seconds):
-        self.has_killed_servers = True
+        self.excuse_backend(seconds)
         hosts = self.chance.sample(self.hosts, self.chance.choice([1, len(self.hosts)]))
         for host in hosts:
             self.apis[host].kill()
         self.watch(seconds)
         self.apis |= {host: self.start_api(host) for host in hosts}
 
+    def lose_packets_briefly(self, seconds):
+        self.lose_packets(seconds / 4)
+
+    def lose_packets_for_long(self, seconds):
+        self.lose_packets(seconds * 10)
+
     def lose_packets(self, seconds):
         """A server or the router loses packets of all nodes, which makes them measure closely."""
         host = self.chance.choice([self.router, *self.hosts])
         if host in self.hosts:
-            self.brief_problems.add("backend web")
+            self.excuse_backend(seconds)
+            if seconds > BRIEF_LOSS_SECONDS:
+                self.young_loss = (time.monotonic() + BRIEF_LOSS_SECONDS, time.monotonic() + 10 * self.interval)
         host.run("nft", "add rule ip life blip numgen random mod 10 < 4 drop").expect()
-        self.watch(seconds / 4)
+        self.watch(seconds)
         host.run("nft", "flush chain ip life blip").expect()
 
     def change_an_unused_route(self, seconds):
@@ -210,7 +234,7 @@ class Life:
         """The owner half of the time."""
         node = self.chance.choice([self.cluster.owner(), self.chance.choice(self.cluster.standbys())])
         self.story.append(str(node))
-        self.brief_problems.add(f"node {node} is unreachable")
+        self.excuse(f"node {node} is unreachable", 15)
         return node
 
     def wait_for_all_nodes(self):
@@ -223,6 +247,7 @@ class Life:
 
     def stall_a_node(self, seconds):
         node = self.choose_node()
+        self.excuse("failover: ", seconds + 2 * AFTER_SECONDS)
         node.freeze()
         time.sleep(seconds / 3)
         node.thaw()
@@ -246,22 +271,28 @@ class Life:
             self.inspect(self.cluster.nodes[int(time.monotonic() * 2) % 3].status())
             time.sleep(min(left, 0.5))
 
-    def is_justified(self, message):
-        """A message also lists the problems that are too young to cause one."""
-        lacks_router = "won't serve alone" in message and not self.can_serve_alone
-        if lacks_router or (self.has_killed_servers and "backend web" in message):
-            return True
-        has_other_cause = re.search(r"^(failover|resolved): ", message, re.MULTILINE)
-        problems = re.findall(r"^(?:warning|outage): .*", message, re.MULTILINE)
-        return all(has_other_cause and any(text in problem for text in self.brief_problems) for problem in problems)
+    def is_justified(self, line):
+        if re.match("outage: |warning: |failover: ", line):
+            return any(text in line and time.monotonic() < end for text, end in self.excuses.items())
+        return not re.match("gone for now: |resolved: ", line) or any(text in line for text in self.excuses)
+
+    def inspect_alerts(self, story):
+        for message in self.alerts.read_text().split("Sent by")[self.judged_messages : -1]:
+            self.judged_messages += 1
+            assert not [line for line in message.splitlines() if not self.is_justified(line)], f"{message}{story}"
+            # A node's absence is too brief to cause a message, but may be listed in one.
+            assert re.search("failover: |resolved: |backend web|won't serve alone", message), f"{message}{story}"
 
     def inspect(self, status):
         story = "\n".join(self.story)
         assert not status.get("forced"), story
-        assert not [problem for problem in status.get("problems", []) if BLAME.search(problem)], story
-        assert not {node["id"]: node["unfit"] for node in status.get("nodes", []) if node["unfit"]}, story
-        for message in self.alerts.read_text().split("Sent by")[:-1]:
-            assert self.is_justified(message), f"{message}{story}"
+        blames = [problem for problem in status.get("problems", []) if BLAME.search(problem)]
+        faults = {fault for node in status.get("nodes", []) for fault in node["unfit"]}
+        if self.young_loss[0] < time.monotonic() < self.young_loss[1]:
+            blames = [problem for problem in blames if not re.search("reaches (none|no server)", problem)]
+            faults.discard("servers")
+        assert not blames and not faults, f"{blames} {faults}\n{story}"
+        self.inspect_alerts(story)
         is_explained = time.monotonic() - self.unserved_at < OUTAGE_SECONDS
         if (outages := status.get("outages")) and not is_explained:
             # A request that is under way may still fail. The wait also lengthens the current event.
@@ -293,14 +324,15 @@ class Life:
 def test_a_short_life(cluster, chance):
     cluster.lengthen_lease()
     life = Life(cluster, chance, chance.choice(LAYOUTS))
-    life.live(15, [life.restart_servers, life.lose_packets])
+    life.live(15, [life.restart_servers, life.lose_packets_briefly])
 
 
 @pytest.mark.slow
 @pytest.mark.parametrize("part", range(12))
 def test_an_hour_of_life(cluster, chance, part):
     life = Life(cluster, chance, LAYOUTS[part % len(LAYOUTS)], serves_without_quorum=True)
-    around = [life.restart_servers, life.restart_servers, life.lose_packets, life.lose_packets, life.occupy_a_core]
+    around = [life.restart_servers, life.restart_servers, life.occupy_a_core]
+    around += [life.lose_packets_briefly, life.lose_packets_briefly, life.lose_packets_for_long]
     life.live(300, [*around, life.stall_a_node, life.stall_a_node, life.hand_over, life.restart_a_node])
     if life.can_serve_alone:
         # This proves that the key was in effect, and that a lone owner would have been noticed.
