@@ -18,6 +18,8 @@ final class Agent {
         static let eagerness = Duration.seconds(30)
         /// How long a report waits for the relay to confirm new ports.
         static let relay = Duration.seconds(5)
+        /// How long a new agent looks for a leader before it starts with another node's state, which may be older.
+        static let leader = Duration.seconds(3)
     }
 
     /// How long one container's inspection may delay the others.
@@ -33,6 +35,8 @@ final class Agent {
         var earliest = (survey: Instant.now, report: Instant.now, relay: Instant.now)
         var eagerUntil = Instant.now.advanced(by: Pause.eagerness)
         var relayTimeout = Instant.now
+        /// Set by the first reply of a node that knows no leader.
+        var leaderTimeout: Instant?
     }
 
     private let signals: Int32
@@ -47,7 +51,7 @@ final class Agent {
     private var schedule = Schedule()
     private var events: EventStream?
     private var relay: (process: Int32, link: RelayLink)?
-    /// The leader's latest reply.
+    /// The leader's latest reply. If the agent has never found one, the reply of another node.
     private var settings: AgentReply?
     /// The latest that was sent.
     private var report = AgentReport()
@@ -213,21 +217,34 @@ final class Agent {
         case .success(let reply):
             report.host = reply.host
             if reply.progress == .elsewhere {
-                if !reply.hasLeader { log("cluster", "the cluster has no leader; trying again") }
-                return schedule.earliest.report = now.advanced(by: Pause.eager)
+                schedule.earliest.report = now.advanced(by: Pause.eager)
+                if !reply.hasLeader { try continueWithoutLeader(reply, now) }
+                return
             }
-            if settings == nil, (try? UnixSocket.claim(Self.lock("agent", reply))) == nil {
-                throw HTTPError(
-                    description: "another agent already reports this host to cluster \(reply.cluster); stop it first")
-            }
+            try adopt(reply, now)
             log("cluster", "reporting to cluster \(reply.cluster) as \(reply.host.host)")
-            if reply.clients != settings?.clients { relay?.link.send(.allow(reply.clients)) }
-            if reply.usesPublishedPorts != settings?.usesPublishedPorts { host.distrustTargets() }
-            if reply.avoidsLoopback != settings?.avoidsLoopback { host.distrustTargets() }
-            if reply.defaults != settings?.defaults { schedule.list = now }
-            host.adopt(reply)
-            settings = reply
             if reply.progress == .stored { schedule.report = now.advanced(by: Pause.report) }
         }
+    }
+
+    /// A node may serve without a quorum, and needs the relay for the containers that it knows.
+    private func continueWithoutLeader(_ reply: AgentReply, _ now: Instant) throws(HTTPError) {
+        log("cluster", "the cluster has no leader, so new and changed containers wait; trying again")
+        let timeout = schedule.leaderTimeout ?? now.advanced(by: Pause.leader)
+        schedule.leaderTimeout = timeout
+        if settings == nil, now >= timeout { try adopt(reply, now) }
+    }
+
+    private func adopt(_ reply: AgentReply, _ now: Instant) throws(HTTPError) {
+        if settings == nil, (try? UnixSocket.claim(Self.lock("agent", reply))) == nil {
+            throw HTTPError(
+                description: "another agent already reports this host to cluster \(reply.cluster); stop it first")
+        }
+        if reply.clients != settings?.clients { relay?.link.send(.allow(reply.clients)) }
+        if reply.usesPublishedPorts != settings?.usesPublishedPorts { host.distrustTargets() }
+        if reply.avoidsLoopback != settings?.avoidsLoopback { host.distrustTargets() }
+        if reply.defaults != settings?.defaults { schedule.list = now }
+        host.adopt(reply)
+        settings = reply
     }
 }

@@ -72,7 +72,7 @@ struct HostState {
         }
     }
 
-    /// - Parameter reply: of the leader, which alone knows all ports that nodes may still use.
+    /// - Parameter reply: of the leader if there is one, because it knows all ports that nodes may still use.
     mutating func adopt(_ reply: AgentReply) {
         let own = Set(containers.flatMap { id, known in known.ports.map { AgentReply.key(id, port: $0) } })
         range = reply.relayPorts
