@@ -120,6 +120,10 @@ def test_the_first_certificate(cluster, ca, timed):
     assert ca.is_trusted(f"www.{SITE}")
     assert ca.orders() == 1
     assert re.search(rf"{SITE}, www.{SITE} +Pebble.* renews 2", certificates(cluster).expect())
+    last, *others = cluster.nodes
+    for node in others:
+        node.kill()
+    wait("the renewal to be on hold", lambda: "isn't renewed without a quorum" in last.triad("certificates").out)
 
 
 def test_each_routed_name_gets_its_own_certificate(cluster):

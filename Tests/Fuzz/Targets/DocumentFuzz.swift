@@ -101,7 +101,7 @@ enum DocumentFuzz {
         for proof in state.proofs.prefix(2) { _ = try? SigningKey().challenge(for: proof.name, digest: proof.digest) }
         var writer = JSONWriter()
         writer.array { writer in
-            for site in plan.sites { site.write(to: &writer) }
+            for site in plan.sites { site.write(hasQuorum: true, to: &writer) }
             for certificate in state.certificates { certificate.certificate.write(to: &writer) }
         }
         try require(JSON5.parse(writer.bytes).value != nil, "what the status says of it isn't JSON")

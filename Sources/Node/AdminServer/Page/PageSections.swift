@@ -55,7 +55,7 @@ extension StatusCertificates {
                 page.cell("names", order.site.names.joined(separator: ", "))
                 page.cell("key", "–")
                 page.cell("expires", "–")
-                writeSource([order], to: &page)
+                writeSource([order], report, to: &page)
                 page.close("tr")
             }
             for certificate in report.certificates.sorted(by: { $0.validUntil < $1.validUntil }) {
@@ -65,7 +65,7 @@ extension StatusCertificates {
                 page.cell("key", certificate.keyKind.rawValue)
                 page.cell("expires", certificate.lastDay, isDue ? "bad" : "")
                 if let own = orders[certificate.fingerprint] {
-                    writeSource(own, to: &page)
+                    writeSource(own, report, to: &page)
                 } else {
                     page.cell("source", certificate.file, "wide soft")
                 }
@@ -74,8 +74,8 @@ extension StatusCertificates {
         }
     }
 
-    private static func writeSource(_ orders: [SitePlan], to page: inout HTMLWriter) {
-        let texts = orders.map { "\(WebAddress($0.directory)?.host ?? "ACME"): \($0.text)" }
+    private static func writeSource(_ orders: [SitePlan], _ report: StatusReport, to page: inout HTMLWriter) {
+        let texts = orders.map { "\(WebAddress($0.directory)?.host ?? "ACME"): \($0.text(hasQuorum: report.quorum))" }
         page.cell("source", texts.joined(separator: "; "), orders.contains { $0.failures > 0 } ? "wide bad" : "wide")
     }
 }

@@ -62,7 +62,9 @@ extension StatusReport {
         writer.array("eventsElsewhere") { writer in for event in eventsElsewhere { event.write(to: &writer) } }
         writer.array("refusals") { writer in for refusal in refusals { refusal.write(to: &writer) } }
         writer.array("certificates") { writer in for certificate in certificates { certificate.write(to: &writer) } }
-        writer.array("certificateOrders") { writer in for order in orders { order.write(to: &writer) } }
+        writer.array("certificateOrders") { writer in
+            for order in orders { order.write(hasQuorum: quorum, to: &writer) }
+        }
         writer.fields(MetricTables.node, of: self)
         writer.field("configurationFile", configurationFile)
         writer.array("revisions") { writer in for revision in revisions { revision.write(to: &writer) } }

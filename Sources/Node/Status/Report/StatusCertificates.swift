@@ -29,7 +29,8 @@ extension StatusReport {
 
 extension SitePlan {
     /// The order's state for display: `renews 2027-01-30`.
-    package var text: String {
+    package func text(hasQuorum: Bool) -> String {
+        guard hasQuorum else { return "isn't \(certificate == nil ? "ordered" : "renewed") without a quorum" }
         if failures > 0 {
             return "failed: \(problem); next attempt \(WallTime.text(ms: dueMs).prefix(16)) UTC, "
                 + "or now with `triad certificates renew \(site.names[0])`"
@@ -40,7 +41,7 @@ extension SitePlan {
             ? "is about to be renewed" : "renews \(WallTime.text(ms: dueMs).prefix(10))"
     }
 
-    func write(to writer: inout JSONWriter) {
+    func write(hasQuorum: Bool, to writer: inout JSONWriter) {
         writer.object { writer in
             writer.array("names") { writer in for name in site.names { writer.element(name) } }
             writer.field("directory", directory)
@@ -49,7 +50,7 @@ extension SitePlan {
             writer.field("nextAttempt", dueMs == 0 ? nil : WallTime.text(ms: dueMs))
             writer.field("failures", failures)
             writer.field("problem", problem)
-            writer.field("text", text)
+            writer.field("text", text(hasQuorum: hasQuorum))
         }
     }
 }
