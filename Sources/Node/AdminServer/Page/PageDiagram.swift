@@ -98,10 +98,11 @@ enum PageDiagram {
         page.open("li", ["id": "way-\(node.id)"])
         write(Flow(perSecond: sample?.requestsPerSecond ?? 0, isCut: !isOwner), to: &page)
         page.raw("<div class=\"nodes\">")
-        write(node, others == nil ? "serving" : isOwner ? "owns the VIP" : nil, isOwner ? "owner" : "", to: &page)
+        write(
+            node, report, others == nil ? "serving" : isOwner ? "owns the VIP" : nil, isOwner ? "owner" : "", to: &page)
         page.raw("<div class=\"others\">")
         for other in others ?? [] {
-            write(other, nil, other.alive && !other.isIsolated && other.unfit.isEmpty ? "spare" : "", to: &page)
+            write(other, report, nil, other.alive && !other.isIsolated && other.unfit.isEmpty ? "spare" : "", to: &page)
         }
         page.raw("</div></div>")
         if !report.isVIPOnly, others != nil || node.id == report.node {
@@ -112,9 +113,9 @@ enum PageDiagram {
 
     /// - Parameter state: the label of an active node; nil for a standby.
     private static func write(
-        _ node: StatusReport.Peer, _ state: String?, _ kind: String, to page: inout HTMLWriter
+        _ node: StatusReport.Peer, _ report: StatusReport, _ state: String?, _ kind: String, to page: inout HTMLWriter
     ) {
-        let mark = node.isLost ? "bad" : node.unfit.isEmpty ? "" : "odd"
+        let mark = report.ownsWithoutQuorum(node) ? "odd" : node.isLost ? "bad" : node.unfit.isEmpty ? "" : "odd"
         let role = node.isIsolated ? "isolated" : !node.unfit.isEmpty ? "unfit" : node.votesOnly ? "witness" : "standby"
         let what = node.isEvacuated ? state ?? "evacuated" : node.alive ? state ?? role : "unreachable"
         hop(node.id, what, "\(mark) \(kind)", "node-\(node.id)", to: &page)

@@ -22,7 +22,8 @@ enum PageTables {
 
     private static func writeNode(_ node: StatusReport.Peer, _ report: StatusReport, to page: inout HTMLWriter) {
         let isSelf = node.id == report.node
-        page.open("tr", ["id": "node-\(node.id)", "role": "row", "class": node.isLost ? "bad" : ""])
+        let isAlone = report.ownsWithoutQuorum(node)
+        page.open("tr", ["id": "node-\(node.id)", "role": "row", "class": isAlone ? "odd" : node.isLost ? "bad" : ""])
         page.open("th", ["role": "rowheader", "scope": "row"])
         if let url = node.url, !isSelf {
             page.element("a", node.id, ["href": url])
@@ -33,7 +34,7 @@ enum PageTables {
         page.cell("state") { page in
             page.mark(
                 node.isIsolated ? "isolated" : node.alive ? "alive" : "unreachable",
-                node.isLost ? "down" : node.alive ? "up" : "")
+                isAlone ? "odd" : node.isLost ? "down" : node.alive ? "up" : "")
             if node.isEvacuated { page.mark("evacuated", "odd") }
             if node.votesOnly { page.mark("witness", "") }
             if node.alive, node.role != "follower" { page.mark(node.role, "") }

@@ -30,7 +30,7 @@ enum PageTerms {
         "owns the VIP": "This node has the virtual IP address and serves the clients.",
         "standby":
             "Waiting to take over. A standby node is a follower of the leader. A standby server is a replica, or isn't the selected one.",
-        "FORCED": "This node serves alone: it owns the VIP without a quorum, and accepts no changes.",
+        "FORCED": "An operator has made this node own the VIP without a quorum. It accepts no changes.",
         // Servers.
         "health": "The result of the health checks that a majority of the nodes agrees on, and how long it has held.",
         "up": "The server passes its health checks.",

@@ -193,10 +193,11 @@ enum StatusPage {
     }
 
     private static func writeFacts(_ report: StatusReport, to page: inout HTMLWriter) {
-        if report.isVIPOnly, !report.forced { return }
+        let isForced = report.forced && !report.servesAlone
+        if report.isVIPOnly, !isForced { return }
         page.raw("<dl class=\"facts\">")
         defer { page.raw("</dl>") }
-        if report.forced { fact("FORCED", "owner without a quorum", bad: true, to: &page) }
+        if isForced { fact("FORCED", "owner without a quorum", bad: true, to: &page) }
         if report.isVIPOnly { return }
         let work = report.work
         fact("requests/s, all nodes", StatusText.rate(work.requestsPerSecond), to: &page) {

@@ -160,7 +160,9 @@ struct StatusTable {
             if report.leaseRemainingMs > 0 {
                 parts.append(Cell("lease expires in \(StatusText.age(report.leaseRemainingMs))", .faint))
             }
-            if report.forced, vip.heldHere { parts.append(Cell("FORCED without a quorum", .bad)) }
+            if report.forced, vip.heldHere {
+                parts.append(report.servesAlone ? Cell("serves alone", .odd) : Cell("FORCED without a quorum", .bad))
+            }
             if let fencing = report.fencing { parts.append(Cell("fencing: \(fencing)", .faint)) }
             for index in parts.indices.dropLast() { parts[index].text += "," }
             rows.append([Cell("VIP \(vip.address) on \(vip.interface):")] + parts)
@@ -220,7 +222,8 @@ struct StatusTable {
         return lines.map { [Cell($0, mark)] }
     }
 
-    private func state(of node: StatusReport.Peer) -> Cell {
+    private func state(of node: StatusReport.Peer, _ report: StatusReport) -> Cell {
+        if node.isLost, report.ownsWithoutQuorum(node) { return Cell("isolated", .odd) }
         if node.isLost { return Cell(node.alive ? "isolated" : "unreachable", .bad) }
         if node.alive, node.draining { return Cell("draining" + (node.vipConnections.map { " (\($0))" } ?? ""), .odd) }
         return node.isEvacuated ? Cell(node.alive ? "evacuated" : "evacuated, down", .odd) : Cell("alive", .good)
@@ -233,7 +236,7 @@ struct StatusTable {
         let url = node.url.flatMap { try? StatusURL($0, lookUp: { _ in nil }) }
         return [
             Cell(isSelf ? "\(node.id) *" : node.id),
-            state(of: node),
+            state(of: node, report),
             Cell(
                 node.votesOnly && node.role == "follower" ? "witness" : node.role,
                 node.role == "leader" ? .strong : .none),

@@ -416,6 +416,12 @@ extension StatusReport {
     /// The most severe problem; nil if there are only notices.
     package var worst: Problem? { problems.first { $0.level != .notice } }
 
+    /// This node owns the VIP without a quorum, and no operator has forced it.
+    package var servesAlone: Bool { forced && problems.contains { $0.id.kind == .servesAlone } }
+
+    /// The peer is this node, which serves clients although it may be isolated.
+    package func ownsWithoutQuorum(_ peer: Peer) -> Bool { forced && peer.id == node }
+
     /// The cluster can commit an operator's change.
     package var canChange: Bool { quorum && leader != nil && !forced }
 
