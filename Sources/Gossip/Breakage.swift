@@ -38,7 +38,9 @@
         case forceEndsAtMajority = "force-ends-at-majority"
         case forcedOwnerIgnored = "forced-owner-ignored"
         case servesUntested = "serves-untested"
-        case neverStandsDown = "never-stands-down"
+        case leftBehindHurries = "left-behind-hurries"
+        case leftBehindGivesUp = "left-behind-gives-up"
+        case loneOwnerKeepsSessions = "lone-owner-keeps-sessions"
         case loneOwnerStays = "lone-owner-stays"
         /// Injected into the simulator's model of the fence, not the core: the gate's timeout exceeds the lease.
         case gateOutlivesLease = "gate-outlives-lease"
@@ -50,7 +52,8 @@
         case preVoteUnsticky, voteUnsticky, voteUnstickyInTerm, voteTwice, votesForgetful, ignoresLogAge
         case noCheckQuorum, doneBeforeCommit, keepsConflicts, localApply, requestTwice, verdictOfOne, forwardsUpward
         case leaderNeedsDisk, fileDecides, ownTimingBinds, foundsByMajority, switchesAtOnce, forgetsSessionLeases
-        case forceEndsAtMajority, forcedOwnerIgnored, servesUntested, neverStandsDown, loneOwnerStays
+        case forceEndsAtMajority, forcedOwnerIgnored, servesUntested, loneOwnerStays
+        case leftBehindHurries, leftBehindGivesUp, loneOwnerKeepsSessions
     }
 #endif
 

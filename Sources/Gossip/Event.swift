@@ -101,6 +101,8 @@ public enum Event: Sendable {
     case withoutQuorum(serves: Bool)
     /// What the previous run has stored. It must come before any message.
     case survivorRecord(SurvivorRecord)
+    /// An interface of the VIPs has lost or regained its link. A node serves alone only if those with a router are up.
+    case linksChanged(areRoutedUp: Bool)
     /// Another member's own latest test.
     case linkTest(LinkTest, of: MemberID)
     /// An operator requests a handover. Any node forwards the request to the leader. It may be repeated.

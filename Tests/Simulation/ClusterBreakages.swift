@@ -27,6 +27,9 @@
         }
 
         private static let ofFiles: [Breakage] = [.fileDecides, .ownTimingBinds, .foundsByMajority]
+        private static let ofSurvivors: [Breakage] = [
+            .servesUntested, .leftBehindHurries, .leftBehindGivesUp, .loneOwnerKeepsSessions, .loneOwnerStays,
+        ]
 
         /// Lives from the first seed on until one breaks a promise; nil when none of so many does.
         package func run(runsMax: Int) -> Found? {
@@ -42,7 +45,7 @@
             if [.forceEndsAtMajority, .forcedOwnerIgnored].contains(breakage) {
                 return ForcedRun(seed: seed, members: members) { $0.breakage = breakage }.run()
             }
-            if [.servesUntested, .neverStandsDown, .loneOwnerStays].contains(breakage) {
+            if Self.ofSurvivors.contains(breakage) {
                 return SurvivorRun(seed: seed, members: members) { $0.breakage = breakage }.run()
             }
             var simulation = ClusterRun(

@@ -1,6 +1,7 @@
 // ClusterLink: the model of the VIP's link, apart from gossip: who hears whose ARP frames, and the router with its cache.
 //
 // The router learns the VIP's owner only from announcements, and never asks for it. So a missing announcement isn't repaired.
+// A second VIP may be on an *inner* link, which has no router.
 
 import Gossip
 
@@ -11,6 +12,10 @@ struct LinkModel {
     var isUnplugged: [Bool]
     /// The node to which the router sends the VIP's packets.
     var routerEntry: Int?
+    /// Until this time, the switch answers probes for that node from its own table (RFC 9161).
+    var switchEntryEnd: UInt64 = 0
+    /// Whether each node's inner link has a carrier; nil without such a link.
+    var hasInnerCarrier: [Bool]?
     /// The content of each node's file.
     var records: [SurvivorRecord]
     /// The node's last hold was forced.
@@ -27,7 +32,15 @@ struct LinkModel {
     }
 
     func passes(from: Int, to: Int) -> Bool {
-        from != to && !isBlocked[from][to] && !isUnplugged[from] && !isUnplugged[to]
+        from != to && (!isBlocked[from][to] || shareInnerLink(from, to)) && !isUnplugged[from] && !isUnplugged[to]
+    }
+
+    private func shareInnerLink(_ one: Int, _ other: Int) -> Bool {
+        hasInnerCarrier.map { $0[one] && $0[other] } ?? false
+    }
+
+    fileprivate func shareAllLinks(_ one: Int, _ other: Int) -> Bool {
+        !isBlocked[one][other] && !isBlocked[other][one] && (hasInnerCarrier == nil || shareInnerLink(one, other))
     }
 
     func hearEachOther(_ one: Int, _ other: Int) -> Bool {
@@ -44,6 +57,14 @@ extension ClusterWorld {
         guard let record = link?.records[node] else { return }
         step(node, .survivorRecord(SurvivorRecord(record.bytes)))
         step(node, .withoutQuorum(serves: true))
+        if link?.hasInnerCarrier?[node] == false { step(node, .link(isUp: false)) }
+    }
+
+    func setInnerCarrier(of node: Int, _ isUp: Bool) {
+        guard link?.hasInnerCarrier?[node] == !isUp else { return }
+        link?.hasInnerCarrier?[node] = isUp
+        step(node, .link(isUp: isUp))
+        step(node, .linksChanged(areRoutedUp: true))
     }
 
     /// What each runtime does once a second: it reads the clock, sends its test with its metrics, and stores its record.
@@ -61,7 +82,9 @@ extension ClusterWorld {
     /// The node's fence carries out an order.
     func performLink(_ node: Int, _ order: LinkOrder) {
         guard case .probe(let probe) = order else { return announce(node) }
-        if isAnswered(node) { deliver(.allClaimed(probe: probe.number), to: node) }
+        if sendProbe(node).contains(where: { link?.shareAllLinks(node, $0) == true }) {
+            deliver(.allClaimed(probe: probe.number), to: node)
+        }
         if probe.resolvesRouters, link?.isUnplugged[node] == false {
             deliver(.routersAnswered(probe: probe.number), to: node)
         }
@@ -84,14 +107,18 @@ extension ClusterWorld {
         guard fence.isPresent, !fence.isFrozen, !fence.isDead, link?.isUnplugged[node] == false else { return }
         link?.routerEntry = node
         for other in nodes.indices where link?.passes(from: node, to: other) == true { deliver(.claim, to: other) }
-        _ = isAnswered(node)
+        _ = sendProbe(node)
     }
 
-    /// Sends a probe. A kernel that has the VIP replies, whether or not its processes run.
-    private func isAnswered(_ node: Int) -> Bool {
-        guard owners.contains(where: { link?.hearEachOther(node, $0) == true }) else { return false }
-        deliver(.claim, to: node)
-        return true
+    /// A kernel that has the VIP replies, whether or not its processes run.
+    /// - Returns: the nodes that the replies name.
+    private func sendProbe(_ node: Int) -> [Int] {
+        guard let link else { return [] }
+        var named = owners
+        if let cached = link.routerEntry, now < link.switchEntryEnd { named.append(cached) }
+        named.removeAll { !link.hearEachOther(node, $0) }
+        if !named.isEmpty { deliver(.claim, to: node) }
+        return named
     }
 
     private func deliver(_ report: LinkReport, to node: Int) {

@@ -74,13 +74,18 @@ extension ClusterWorld {
         case 1: selections?.nodes[node].busyUntil = now + random.below(4_000_000_000)
         case 2: apply(.isolated(random.happens(500) ? .leader : .node(node)), span: random.below(5_000_000_000))
         default:
-            guard let leader, let selected = nodes[leader].member?.table.selections[Self.backend],
-                let next = random.pick(settings.servers)
-            else { return }
-            for node in nodes.indices { observe(next, .up, at: node) }
-            propose(.setAdmin(next, .ready), at: leader)
-            propose(.setAdmin(ServerID(backend: Self.backend, server: selected.name), .drain), at: leader)
+            if selectedServer != nil, let next = random.pick(settings.servers) { drainSelectedServer(for: next) }
         }
+    }
+
+    private var selectedServer: SelectedServer? { leader.flatMap { nodes[$0].member?.table.selections[Self.backend] } }
+
+    /// An operator makes another server eligible, and drains the selected one.
+    func drainSelectedServer(for next: ServerID) {
+        guard let leader, let selectedServer else { return }
+        for node in nodes.indices { observe(next, .up, at: node) }
+        propose(.setAdmin(next, .ready), at: leader)
+        propose(.setAdmin(ServerID(backend: Self.backend, server: selectedServer.name), .drain), at: leader)
     }
 
     /// Does what the runtime does after a step: posts the selections and the lease to the workers.

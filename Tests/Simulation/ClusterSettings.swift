@@ -2,6 +2,13 @@
 
 import Gossip
 
+extension Timing {
+    /// What the manual gives for busy hypervisors.
+    static let slow = Timing(
+        heartbeat: .milliseconds(100), lease: .milliseconds(500), electionTimeoutMin: .milliseconds(700),
+        electionTimeoutMax: .seconds(1))
+}
+
 struct ClusterSettings {
     var members = 3
     /// Machines beside them, which files may name later. Without any, files stay as they are.

@@ -2,7 +2,7 @@
 // (`simulator --survivor`).
 //
 //   healthy ── a fault ─┬─ a moment ──────────────────────────┬─▶ the next fault … ── all is repaired
-//                       └─ ten seconds, then the steady state ─┘
+//                       └─ a while, then the steady state ────┘
 //
 // The run keeps its own account of who must and who mustn't serve. It never asks a member whether it qualifies.
 
@@ -12,17 +12,19 @@ final class SurvivorRun {
     private enum Fault: CaseIterable {
         case crash, crashOwner, loseMajority, start, restart, freeze, stall
         case blockGossip, blockAllGossip, blockInbound, blockOutbound, unplug, split, hideOneWay, heal
+        case loseInnerLink, loseInnerSwitch, restoreInnerLinks
+
+        var needsInnerLink: Bool { [.loseInnerLink, .loseInnerSwitch, .restoreInnerLinks].contains(self) }
     }
 
     /// What the run knows about a node.
     private struct Account {
         /// Since when it has heard no gossip, while another owner would answer its probes.
         var aloneSince: UInt64?
-        /// It has been alone for so long that it must have stood down.
+        /// It has been alone for so long that it must have met the owner three times.
         var isLeftBehind = false
-        /// It may have met an owner since it last followed a leader.
-        var mayBeLeftBehind = false
-        var quorumSince: UInt64?
+        /// When another owner would last have answered it.
+        var metOwnerAt: UInt64 = 0
         var servesAlone = false
         /// How often it has begun to serve alone since the last fault.
         var takeovers = 0
@@ -37,6 +39,8 @@ final class SurvivorRun {
     private let isHidden: Bool
     /// No datagram is lost and no disk is slow, so nothing but the faults moves the VIP.
     private let isCalm: Bool
+    /// How long the switch answers for an owner that has gone.
+    private let switchMemory: Duration
     private var accounts: [Account]
     /// A node may have failed its test of the link.
     private var wasBlocked = false
@@ -56,8 +60,14 @@ final class SurvivorRun {
         if settings.fencing == .trust { settings.fencing = .wait }
         isCalm = random.happens(750)
         if isCalm { settings.noise = Noise() } else if random.happens(400) { settings.slowDisks(seed) }
+        if random.happens(200) { settings.timing = .slow }
+        settings.hasSingleServer = random.happens(500)
         adjust(&settings)
         world = ClusterWorld(seed: seed, settings, logging: logging)
+        // The model of the data plane would inject faults of its own.
+        world.isRepaired = true
+        if random.happens(250) { world.link?.hasInnerCarrier = Array(repeating: true, count: members) }
+        switchMemory = random.happens(200) ? .milliseconds(random.below(9_000)) : .zero
         isHidden = random.happens(120)
         accounts = Array(repeating: Account(), count: members)
         overlapEnds = Array(repeating: Array(repeating: nil, count: members), count: members)
@@ -66,13 +76,14 @@ final class SurvivorRun {
 
     /// - Returns: the violation, if any.
     func run() -> String? {
-        world.logEvent("\(world.settings.summary); hidden: \(isHidden), calm: \(isCalm)")
+        world.logEvent("\(world.settings.summary); hidden: \(isHidden), calm: \(isCalm), switch: \(switchMemory)")
         if isHidden { for node in all { block(node, both: true) } }
         if !run(atMost: .seconds(30), until: { world.hasConverged }) { fail("the cluster doesn't settle") }
-        run(.seconds(isCalm ? 2 : 5))
-        if isCalm, !isHidden, random.happens(300) { timeTakeover() }
+        run(.seconds(isCalm ? 3 : 5))
+        if isCalm, !isHidden, switchMemory == .zero, random.happens(300) { timeTakeover() }
+        let faults = Fault.allCases.filter { hasInnerLink || !$0.needsInnerLink }
         for _ in 0..<random.within(3...7) where world.violation == nil {
-            inject(random.pick(Fault.allCases) ?? .heal)
+            inject(random.pick(faults) ?? .heal)
             if random.happens(600) { run(.milliseconds(random.below(2_000))) } else { checkSteadyState() }
         }
         inject(.heal)
@@ -84,6 +95,8 @@ final class SurvivorRun {
     }
 
     private var all: Range<Int> { world.nodes.indices }
+    private var hasInnerLink: Bool { world.link?.hasInnerCarrier != nil }
+    private var silence: Duration { world.settings.timing.silence }
     private var running: [Int] { all.filter { world.nodes[$0].member != nil } }
     private var loneOwners: [Int] { all.filter { accounts[$0].servesAlone } }
     private var servingOwners: [Int] { world.owners.filter { world.link?.isUnplugged[$0] == false } }
@@ -122,7 +135,16 @@ final class SurvivorRun {
             world.isolate(node)
             block(node, both: true)
         case .hideOneWay: block(node, both: false)
+        case .loseInnerLink: world.setInnerCarrier(of: node, false)
+        case .loseInnerSwitch:
+            for node in all {
+                world.isolate(node)
+                world.setInnerCarrier(of: node, false)
+            }
+        case .restoreInnerLinks:
+            for node in all { world.setInnerCarrier(of: node, true) }
         case .heal:
+            for node in all { world.setInnerCarrier(of: node, true) }
             world.heal()
             let healthy = LinkModel(nodes: all.count)
             world.link?.isUnplugged = healthy.isUnplugged
@@ -150,11 +172,24 @@ final class SurvivorRun {
             if condition() { return true }
             world.run(Self.sample)
             samples += 1
-            if samples % 20 == 0 { world.tendSurvivors() }
+            if samples % 20 == 0 {
+                world.tendSurvivors()
+                if world.settings.hasSingleServer { checkServers() }
+            }
+            if let entry = world.link?.routerEntry, world.isOwner(entry) {
+                world.link?.switchEntryEnd = world.now + UInt64(switchMemory.nanoseconds)
+            }
             for node in all { account(for: node) }
             checkOverlaps()
         }
         return condition()
+    }
+
+    /// A node that has restarted is unfit until it has checked the servers again.
+    private func checkServers() {
+        for server in world.settings.servers {
+            for node in running { world.observe(server, .up, at: node) }
+        }
     }
 
     private func account(for node: Int) {
@@ -167,22 +202,22 @@ final class SurvivorRun {
         let hearsGossip = running.contains { $0 != node && !world.isCut(from: $0, to: node) }
         let meetsOwner = others.contains { world.link?.hearEachOther(node, $0) == true }
         account.aloneSince = isAwake && !hearsGossip && meetsOwner ? account.aloneSince ?? world.now : nil
-        if let since = account.aloneSince, world.now - since > 9 * Self.second { account.isLeftBehind = true }
+        let threeRounds = silence + .seconds(hasInnerLink ? 10 : 7)
+        if let since = account.aloneSince, world.now - since > threeRounds.nanoseconds { account.isLeftBehind = true }
         if hearsGossip { account.isLeftBehind = false }
 
-        let isHeard = running.contains { $0 != node && !world.isCut(from: node, to: $0) }
-        let hasQuorum = isAwake && isHeard && member?.hasQuorum(now: world.local(node)) == true
-        account.quorumSince = hasQuorum ? account.quorumSince ?? world.now : nil
-        if !hasQuorum, others.contains(where: { world.isCut(from: $0, to: node) || world.isCut(from: node, to: $0) }) {
-            account.mayBeLeftBehind = true
-        }
-        if let since = account.quorumSince, world.now - since > 2 * Self.second { account.mayBeLeftBehind = false }
-
         let servesAlone = member?.servesAlone == true
-        if servesAlone, !account.servesAlone { account.takeovers += 1 }
+        if servesAlone, !account.servesAlone {
+            let vacancy = Duration.nanoseconds(world.now - account.metOwnerAt)
+            if account.isLeftBehind, vacancy < silence + .seconds(2) {
+                fail("n\(node) was left behind, and serves alone after only \(vacancy)")
+            }
+            account.isLeftBehind = false
+            account.takeovers += 1
+        }
+        if isAwake, meetsOwner { account.metOwnerAt = world.now }
         account.servesAlone = servesAlone
         if servesAlone, isHidden { fail("n\(node) serves alone on a link that hides the owner") }
-        if servesAlone, account.isLeftBehind { fail("n\(node) serves alone although it was left behind") }
         if account.takeovers > 3 { fail("n\(node) takes the VIP again and again") }
     }
 
@@ -211,12 +246,14 @@ final class SurvivorRun {
 
     private func timeTakeover() {
         inject(.loseMajority)
-        let limit = world.settings.timing.silence + .milliseconds(850 + 100 * all.count)
+        let limit = silence + .milliseconds(850 + 100 * all.count)
         if !run(atMost: limit, until: { !loneOwners.isEmpty }) { fail("no node serves alone after \(limit)") }
     }
 
     private func checkSteadyState() {
-        run(.seconds(7))
+        run(silence + .seconds(1))
+        if let next = random.pick(world.settings.servers) { world.drainSelectedServer(for: next) }
+        run(silence + switchMemory + .seconds(4))
         let changes = world.ownership.count
         run(.seconds(3))
         if wasBlocked { return }
@@ -238,7 +275,7 @@ final class SurvivorRun {
 
     private func isFitSurvivor(_ node: Int) -> Bool {
         let heard = running.count { $0 == node || !world.isCut(from: $0, to: node) }
-        return heard * 2 < all.count && !accounts[node].mayBeLeftBehind && world.link?.isUnplugged[node] == false
+        return heard * 2 < all.count && world.link?.isUnplugged[node] == false
     }
 
     /// A node that was hidden from the leader may leave its address in the cache until the leader's regular announcement.

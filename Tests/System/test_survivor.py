@@ -1,11 +1,13 @@
 """With `leadership.withoutQuorum: "serve"`, the last node serves by itself, and never beside an owner that it can hear."""
 
+import signal
 import socket
 from contextlib import closing
 
 import pytest
 
 from harness import SERVERS, VIP, wait
+from harness.docker import StandIn, fetch, labels
 from harness.inbox import Inbox
 
 pytestmark = pytest.mark.needs("nft")
@@ -105,7 +107,9 @@ def test_a_lone_owner_is_truthful_follows_names_and_returns_after_a_restart(clus
         assert not inbox.has("force-leader")
     status = last.status()
     assert status["forced"] and not status["quorum"] and "force-leader" not in str(status)
-    assert f"({ALONE})" in last.get(last.url)
+    page, table = last.get(last.url), last.triad("status").out
+    assert f"({ALONE})" in page and "hop odd owner" in page
+    assert all("clients are served" in text and "FORCED" not in text and "own network" not in text for text in (page, table))
     last.run("curl", "-s", "-w", "%{http_code}", f"{last.url}/ready").expect("503")
     last.triad("drain", "api/a").expect("nothing was changed", code=1)
     wait("the absences in the timeline", lambda: all(node.name in down_rows(last) for node in (leader, other)))
@@ -127,7 +131,7 @@ def test_one_node_serves_while_all_gossip_is_blocked(cluster, ownership):
     for node in cluster.nodes:
         cluster.isolate(node)
     wait_until_alone(cluster, leader)
-    wait("the others to stand down", lambda: all(has_stood_down(node) for node in standbys))
+    wait("the others to find the owner", lambda: all(hears_owner(node) for node in standbys))
     with cluster.connection_survives():
         cluster.heal()
         cluster.wait_until_healthy()
@@ -135,23 +139,88 @@ def test_one_node_serves_while_all_gossip_is_blocked(cluster, ownership):
     assert ownership.history() == [leader]
 
 
-def has_stood_down(node):
-    return node.reports("has found another owner")
+def hears_owner(node):
+    return node.reports("another machine answers for the VIP")
 
 
-def test_a_node_that_was_left_behind_stays_quiet_also_after_a_restart(cluster, ownership):
+def test_a_node_that_was_left_behind_serves_once_the_owner_has_gone(cluster, ownership):
     prepare(cluster)
-    leader, other, behind = start(cluster)
+    leader, _, behind = start(cluster)
     stored = (behind.folder / "data/survivor").read_bytes()
     cluster.isolate(behind)
-    wait("the node to stand down", lambda: has_stood_down(behind))
+    wait("the node to find the owner", lambda: hears_owner(behind))
+    assert not behind.reports("aren't served") and not behind.reports("force-leader")
     wait("the file", lambda: (behind.folder / "data/survivor").read_bytes() != stored)
     for node in cluster.nodes:
         node.kill()
     behind.start()
-    wait("the reason", lambda: has_stood_down(behind))
-    wait("time for several searches", lambda: behind.status()["uptimeSeconds"] > 6)
-    assert not ownership.owners()
+    wait_until_alone(cluster, behind)
+    assert behind.status()["uptimeSeconds"] >= 3
+    assert ownership.history() == [leader, behind]
+
+
+def test_a_single_backend_waits_for_the_operator(cluster):
+    prepare(cluster)
+    backends = [{"name": "api", "balance": "single", "servers": [{"id": "a", "address": f"{SERVERS}:8080"}]}]
+    leader, *standbys = start(cluster, backends=backends, timeouts={"queue": "100ms"})
+    leader.triad("check", leader.file).expect('doesn\'t cover backends with balance: "single" (api)')
+    wait("a response", cluster.serves)
+    for node in standbys:
+        node.kill()
+    wait("the reason", lambda: leader.reports("backend api", "without a quorum", "machines are off: `triad force-leader"))
+    wait("the end of the session lease", lambda: fetch(cluster.client, VIP).outcome == 503)
+    leader.triad("force-leader", "--node", leader.name, "--i-accept-two-owners").expect()
+    wait("a response", cluster.serves)
+
+
+@pytest.mark.parametrize("vip", ["10.81.0.100", VIP6])
+def test_the_nodes_need_no_address_in_the_subnet_of_the_vip(cluster, vip):
+    prepare(cluster, vip=VIP6 if vip == VIP6 else VIP)
+    cluster.client.ip("route add 10.81.0.0/24 dev eth0")
+    for node in cluster.nodes:
+        node.run("ip", "-6", "address", "flush", "dev", "eth0", "scope", "global").expect()
+    cluster.config["vip"]["address"] = f"{vip}/64" if vip == VIP6 else vip
+    leader, *standbys = start(cluster)
+    assert not leader.reports("serve alone")
+    for node in standbys:
+        node.kill()
+    wait_until_alone(cluster, leader, vip)
+
+
+def test_only_a_link_with_a_router_must_stay_up(cluster):
+    prepare(cluster)
+    cluster.switch.ip("link add br1 up type bridge")
+    for node in cluster.nodes:
+        cluster.plug(node, "eth1", node.address.replace("10.80.", "10.81.") + "/24", bridge="br1")
+    leader, *standbys = start(cluster, vip=[cluster.config["vip"], {"address": "10.81.0.100", "interface": "eth1"}])
+    for node in standbys:
+        node.kill()
+    cluster.cable(leader, "down", "eth1")
+    wait_until_alone(cluster, leader)
+    # This also removes the default route.
+    leader.ip("link set eth0 down")
+    leader.process.wait_for("the interface to its router has no link")
+
+
+def test_the_only_machine_that_boots_serves_its_containers(cluster):
+    prepare(cluster)
+    last, *_ = start(cluster, frontends=[{"name": "http", "port": 80}], backends=None, docker={"names": ["*.apps.test"]})
+
+    def is_served():
+        return fetch(cluster.client, "shop.apps.test").outcome == "shop"
+
+    with closing(StandIn(cluster, last)) as engine:
+        engine.start("shop", labels("shop"))
+        engine.start_agent()
+        wait("the site", is_served)
+        for node in cluster.nodes:
+            node.process.kill()
+        # This signal ends the relay too.
+        engine.agent.stop(signal.SIGINT)
+        last.start()
+        engine.start_agent()
+        wait("the limit", lambda: last.reports(ALONE, "containers", "can't change"))
+        wait("the site", is_served)
 
 
 def test_no_node_serves_alone_on_a_network_that_hides_the_owner(cluster, ownership):
@@ -189,7 +258,7 @@ def test_a_lone_owner_gives_way_when_a_split_heals(cluster):
     wait_until_alone(cluster, lone)
     # Only ARP passes again, so gossip can't help.
     cluster.switch.run("nft", "delete table bridge split").expect()
-    wait("the node to stand down", lambda: has_stood_down(lone))
+    wait("the node to find the owner", lambda: hears_owner(lone))
     hardware = leader.run("ip", "-brief", "link", "show", "eth0").expect().split()[2]
     assert hardware in cluster.client.run("ip", "neighbour", "show", VIP).expect()
     assert cluster.owners() == [leader]

@@ -37,10 +37,13 @@ struct Fitness: Sendable {
     /// The leader when `pauses` was last updated.
     var lastLeader: MemberID?
 
+    /// Clients are answered on the interfaces that have a link.
+    func answersClients(with fence: FenceOrders) -> Bool { answersClients && !fence.isFailing }
+
     /// - Parameter isGateNeeded: without a gate this member may not own the VIP.
     func condition(fence: FenceOrders, isGateNeeded: Bool) -> Summary.Condition {
         Summary.Condition(
-            answersClients: answersClients && hasLink && !fence.isFailing && (fence.hasGate || !isGateNeeded),
+            answersClients: answersClients(with: fence) && hasLink && (fence.hasGate || !isGateNeeded),
             reachesGateway: reachesGateway, reach: reach, hasGate: fence.hasGate, isOffLink: isOffVIPLink,
             lacksRevision: lacksRevision)
     }

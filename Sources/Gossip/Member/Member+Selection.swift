@@ -88,10 +88,8 @@ extension Member {
 
     private mutating func reportSelections(now: Instant) {
         selection.nextReport = now.advanced(by: SelectionState.reportInterval)
-        // A forced owner that has restarted may have applied only an outdated selection.
-        // A lone owner whose lease has ended may have missed a switch.
-        let hasLease = selection.leaseEnd.map { now < $0 } ?? false
-        let grantsItself = isForced && !hasUnappliedSelection && (hasLease || !servesAlone)
+        // A lone owner can't rule out a majority that switches. An operator who forces a node has done so.
+        let grantsItself = isForced && !hasUnappliedSelection && (!servesAlone || breaks(.loneOwnerKeepsSessions))
         if grantsItself || mayGrant(selection.inEffect, to: me, now: now) {
             selection.leaseEnd = now.advanced(by: SelectionState.lease)
         } else if let currentLeader, currentLeader != me, wireVersion >= WireVersion.selections {
@@ -105,7 +103,8 @@ extension Member {
             && (hasAppliedOwnTerm || !hasUnappliedSelection) && (member == me || configuration.roster.votes(member))
     }
 
-    private var hasUnappliedSelection: Bool {
+    /// The table's selections may be outdated, as after a restart. Even a forced owner then has no sessions.
+    public var hasUnappliedSelection: Bool {
         unapplied.contains { if case .select = $0.command { true } else { false } }
     }
 

@@ -3,11 +3,11 @@
 //
 //               no quorum, no obstacle                 no claim, and the routers answer
 //   standby ───────────────────────────▶ searching ──────────────────────────────────────▶ serving alone
-//    ⟲ tests ◀─────────────────────────   │  ⟲     ◀──────────────────────────────────────   │  ⟲ announces
-//      ▲          a quorum returns        │           a claim, a lapsed hold, a lost link    │
-//      │                                  ▼ meets an owner three times                       │
-//      ├──────── follows a leader ─── left behind                                            │
+//    ⟲ tests ◀─────────────────────────      ⟲     ◀──────────────────────────────────────   │  ⟲ announces
+//      ▲          a quorum returns                    a claim, a lapsed hold, a lost link    │
 //      └───────────────────────────── a leader is elected, as in Member+Forced ──────────────┘
+//
+// A node that has met an owner three times is *left behind*. It needs two vacant rounds, with a long silence between.
 
 struct Survivor: Sendable {
     static let testInterval = Duration.seconds(10)
@@ -17,6 +17,8 @@ struct Survivor: Sendable {
     /// A node is left behind when it meets another owner this often within this time.
     static let meetingsMax = 3
     static let meetingsMemory = Duration.seconds(60)
+    /// A node that searches meets a living owner at least this often.
+    static let meetingInterval = Duration.seconds(3)
 
     var isEnabled = false
     var record = SurvivorRecord()
@@ -24,6 +26,11 @@ struct Survivor: Sendable {
     var round: LinkRound?
     var lastProbe: UInt64 = 0
     var lastTest: (term: UInt64, at: Instant)?
+    /// When the latest round ended, if it was vacant and has yet to be confirmed: a test by a heartbeat, and a search
+    /// by a second round.
+    var vacantAt: Instant?
+    /// No interface with a router has lost its link.
+    var hasRoutedLinks = true
     /// When this node has met another owner since it last followed a leader.
     var meetings: [Instant] = []
     /// The forced mode began by these rules, not by an operator's command.
@@ -32,6 +39,9 @@ struct Survivor: Sendable {
     var announceAt = Instant(nanoseconds: 0)
     /// As leader: neighbours may have learned another machine's address for the VIPs.
     var owesAnnouncement = false
+
+    /// One more vacant round lets this node serve.
+    var isNextRoundDecisive: Bool { !record.isLeftBehind || vacantAt != nil }
 }
 
 extension Member {
@@ -43,10 +53,17 @@ extension Member {
     /// Why this member wouldn't serve alone if it lost the quorum now; nil if it would try.
     public var loneObstacle: LoneObstacle? {
         guard survivor.isEnabled else { return .keyIsMissing }
-        if survivor.record.isLeftBehind { return .leftBehind }
         if !survivor.record.isRecent(wallMs: wallClockMs) { return .outdated }
         if let doubt = linkDoubt { return doubt }
+        var condition = condition
+        condition.answersClients = survivor.hasRoutedLinks && fitness.answersClients(with: fence)
         return couldOwn && condition.serves && !condition.lacksRevision ? nil : .unfit
+    }
+
+    /// This member has no quorum, and another machine answers its probes for the VIP.
+    public func hearsOwner(now: Instant) -> Bool {
+        guard !isForced, survivor.vacantAt == nil, let last = survivor.meetings.last else { return false }
+        return last.duration(to: now) < Survivor.meetingInterval
     }
 
     /// Why the members' tests don't prove that this one would hear another owner; nil if they do.
@@ -58,9 +75,7 @@ extension Member {
         configuration.roster.voters.filter { !configuration.isAside($0) }.map(configuration.name)
     }
 
-    private var couldOwn: Bool {
-        configuration.hasVIP && !configuration.isAside(me) && fitness.hasLink && !condition.isOffLink
-    }
+    private var couldOwn: Bool { configuration.hasVIP && !configuration.isAside(me) }
 
     /// Another node has the VIP without this one's help, and may be a forced owner whose gossip hasn't arrived yet.
     var hasMetOwner: Bool { !isForced && (survivor.record.isLeftBehind || !survivor.meetings.isEmpty) }
@@ -77,7 +92,7 @@ extension Member {
         }
         if servesAlone { stopServingAlone("leadership.withoutQuorum no longer allows it") }
         let agreedAtMs = survivor.record.agreedAtMs
-        survivor = Survivor(lastProbe: survivor.lastProbe)
+        survivor = Survivor(lastProbe: survivor.lastProbe, hasRoutedLinks: survivor.hasRoutedLinks)
         survivor.record.agreedAtMs = agreedAtMs
     }
 
@@ -92,11 +107,21 @@ extension Member {
     mutating func hear(_ report: LinkReport, now: Instant) {
         survivor.round?.hear(report)
         guard report == .claim else { return }
+        if survivor.round?.purpose == .search { survivor.vacantAt = nil }
         if servesAlone {
             giveWay(to: "another machine has the VIP", now: now)
         } else if role == .leader {
             survivor.owesAnnouncement = true
         }
+    }
+
+    /// A link that has returned may have another owner.
+    mutating func linksChanged(areRoutedUp: Bool) {
+        survivor.hasRoutedLinks = areRoutedUp
+        guard servesAlone else { return }
+        guard areRoutedUp else { return stopServingAlone("the interface to its router has no link") }
+        survivor.lastProbe += 1
+        emit(.link(.probe(LinkOrder.Probe(number: survivor.lastProbe, resolvesRouters: false, isTest: false))))
     }
 
     /// Called with each summary.
@@ -125,7 +150,11 @@ extension Member {
         if servesAlone { checkLoneOwnership(now: now) }
         announceIfDue(now: now)
         let purpose = roundPurpose(now: now)
-        if purpose != survivor.round?.purpose { schedule(purpose, after: .zero, now: now) }
+        if purpose != survivor.round?.purpose {
+            survivor.vacantAt = nil
+            schedule(purpose, after: .zero, now: now)
+        }
+        if case .test = purpose { confirmFailedTest() }
         switch survivor.round?.next(now: now) {
         case nil: break
         case .send(let probe):
@@ -133,13 +162,20 @@ extension Member {
             emit(.link(.probe(probe)))
         case .end(let result):
             if purpose == .search { searchEnded(result, now: now) } else { testEnded(result, now: now) }
-            schedule(roundPurpose(now: now), after: Survivor.searchPause, now: now)
+            let pause = survivor.vacantAt == nil ? Survivor.searchPause : confirmationPause
+            schedule(roundPurpose(now: now), after: pause, now: now)
         }
     }
 
+    /// With the rounds before and after it, this outlasts an election that is deferred and then split. The wait for an
+    /// owner without a gate is shorter, and so is the search of a node that wasn't left behind.
+    private var confirmationPause: Duration { timing.silence + Self.deference - AddressProbe.timeout.times(2) }
+
     private func roundPurpose(now: Instant) -> LinkRound.Purpose? {
         if role == .leader || isForced { return nil }
-        if leaderInContact(now: now) != nil { return termLeader?.ownsVIP == true && couldOwn ? .test(term: term) : nil }
+        if leaderInContact(now: now) != nil {
+            return termLeader?.ownsVIP == true && couldOwn && fitness.hasLink ? .test(term: term) : nil
+        }
         // A node that has just started has yet to hear its peers.
         guard startedAt.duration(to: now) >= timing.summary.times(3) else { return nil }
         return loneObstacle == nil && takeoverProblem(now: now) == nil ? .search : nil
@@ -148,8 +184,7 @@ extension Member {
     private mutating func schedule(_ purpose: LinkRound.Purpose?, after pause: Duration, now: Instant) {
         var start = now
         if purpose == .search {
-            let wasLastOwner = lastLedTerm == term && survivor.meetings.isEmpty
-            let place = wasLastOwner ? 0 : 1 + possibleOwners.count { $0 < configuration.name(me) }
+            let place = survivor.isNextRoundDecisive ? searchPlace : 0
             start = now.advanced(by: pause + Survivor.waitPerPlace.times(place))
         } else if let last = survivor.lastTest, last.term == term {
             start = max(now, last.at.advanced(by: Survivor.testInterval))
@@ -157,14 +192,38 @@ extension Member {
         survivor.round = purpose.map { LinkRound($0, at: start, after: survivor.lastProbe) }
     }
 
+    /// The last owner goes first. A node that lacks a link can't serve every VIP, so it goes well after all others.
+    private var searchPlace: Int {
+        let wasLastOwner = lastLedTerm == term && survivor.meetings.isEmpty
+        let place = wasLastOwner ? 0 : 1 + possibleOwners.count { $0 < configuration.name(me) }
+        return fitness.hasLink ? place : place + possibleOwners.count + 2
+    }
+
     private mutating func testEnded(_ result: LinkRound.Result, now: Instant) {
         survivor.lastTest = (term, now)
-        if result != .inconclusive { record(result == .claimed ? .passed : .failed, of: me) }
+        if result == .claimed { record(.passed, of: me) }
+        if result == .vacant { survivor.vacantAt = now }
+    }
+
+    /// A leader that has just died is silent too, so only a later heartbeat shows that the network hides it.
+    private mutating func confirmFailedTest() {
+        guard let vacantAt = survivor.vacantAt, let heardAt = termLeader?.lastContactAt, heardAt > vacantAt else {
+            return
+        }
+        survivor.vacantAt = nil
+        record(.failed, of: me)
     }
 
     private mutating func searchEnded(_ result: LinkRound.Result, now: Instant) {
+        let isDecisive = survivor.isNextRoundDecisive || breaks(.leftBehindHurries)
+        survivor.vacantAt = nil
         if result == .claimed { return meetOwner(now: now) }
         guard result == .vacant, forcedPeer(now: now) == nil else { return }
+        guard isDecisive else {
+            if !breaks(.leftBehindGivesUp) { survivor.vacantAt = now }
+            return
+        }
+        survivor.record.isLeftBehind = false
         survivor.beganForcedMode = true
         survivor.announceAt = now.advanced(by: Survivor.announceInterval)
         beginForcedOwnership(
@@ -174,8 +233,7 @@ extension Member {
 
     private mutating func meetOwner(now: Instant) {
         survivor.meetings = survivor.meetings.filter { $0.duration(to: now) < Survivor.meetingsMemory } + [now]
-        guard survivor.meetings.count >= Survivor.meetingsMax, !breaks(.neverStandsDown) else { return }
-        survivor.record.isLeftBehind = true
+        if survivor.meetings.count >= Survivor.meetingsMax { survivor.record.isLeftBehind = true }
     }
 
     // MARK: The owner
@@ -184,8 +242,6 @@ extension Member {
     private mutating func checkLoneOwnership(now: Instant) {
         if let peer = forcedPeer(now: now) {
             giveWay(to: "\(configuration.name(peer)) reports that it has the VIP", now: now)
-        } else if !fitness.hasLink {
-            stopServingAlone("the VIP's interface has no link")
         } else if fence.heldUntil.map({ now >= $0 }) ?? true {
             holdLapsed()
         }

@@ -9,7 +9,7 @@ package struct AddressProbe: Sendable {
 
     /// Send times, relative to the first probe. There are several because one may be lost.
     private static let asks: [Duration] = [.zero, .milliseconds(150), .milliseconds(350)]
-    private static let timeout = Duration.milliseconds(500)
+    static let timeout = Duration.milliseconds(500)
     /// Retry interval after a conflict: the other machine may be switched off at any time.
     private static let pause = Duration.seconds(3)
 

@@ -18,8 +18,6 @@ public enum LoneObstacle: Equatable, Sendable {
     case unfit
     /// The node hasn't been part of a serving cluster within the last hour.
     case outdated
-    /// The node has found an owner that it can't exchange gossip with.
-    case leftBehind
     /// These nodes didn't hear the owner in their latest test.
     case hidden(from: [String])
     /// These nodes have yet to complete a test.
@@ -42,6 +40,7 @@ public struct SurvivorRecord: Equatable, Sendable {
     public internal(set) var agreedAtMs: Int64 = 0
     /// The same, or when it last served alone if that is later.
     var activeAtMs: Int64 = 0
+    /// The node has repeatedly met an owner that it can't exchange gossip with.
     var isLeftBehind = false
     var tests: [Test] = []
 

@@ -54,7 +54,7 @@ package struct FenceAddress: Sendable, Equatable, Hashable {
 package struct FenceRouter: Sendable, Equatable {
     let address: SocketAddress
     let interface: String
-    /// This machine's own address on that link.
+    /// This machine's address on that link. The fence replaces a VIP with the link-local address.
     let source: SocketAddress
 
     package init(address: SocketAddress, interface: String, source: SocketAddress) {

@@ -105,8 +105,16 @@ extension FenceProcess {
             let routers = probe.resolvesRouters ? settings.routers ?? [] : []
             tally.begin(probe: probe.number, vips: vips, routers: routers)
             for vip in vips { announcer?.probeConflicts(vip, detectsProxies: probe.isTest) }
-            for router in routers { announcer?.resolve(router) }
+            for router in routers {
+                if let source = ownSource(for: router) { announcer?.resolve(router, from: source) }
+            }
         }
+    }
+
+    /// A request from a VIP would claim it.
+    private func ownSource(for router: FenceRouter) -> SocketAddress? {
+        guard settings.vips.contains(where: { $0.address.hasSameHost(as: router.source) }) else { return router.source }
+        return Subprocess.interface(router.interface).flatMap { own.linkLocalIPv6(on: UInt32($0.index)) }
     }
 
     mutating func reportLinks() {

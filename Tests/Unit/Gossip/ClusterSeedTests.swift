@@ -131,7 +131,7 @@ import Testing
             .releaseWithoutDrop, .doneBeforeCommit, .keepsConflicts, .localApply, .verdictOfOne, .gateOutlivesLease,
             .leaderNeedsDisk, .fileDecides, .ownTimingBinds, .foundsByMajority,
             .switchesAtOnce, .forgetsSessionLeases, .forceEndsAtMajority, .forcedOwnerIgnored, .servesUntested,
-            .neverStandsDown, .loneOwnerStays,
+            .leftBehindHurries, .leftBehindGivesUp, .loneOwnerKeepsSessions, .loneOwnerStays,
         ])
     func breakagesAreFound(_ breakage: Breakage) {
         #expect(BreakageSearch(breakage).run(runsMax: 100) != nil)

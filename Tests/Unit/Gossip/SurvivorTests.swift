@@ -1,5 +1,5 @@
 // SurvivorTests: the parts of serving alone that a simulated life doesn't reach: the hour, the stored record, a round's
-// timing, session leases and refused changes.
+// timing, lost links, session leases and refused changes.
 
 import Testing
 
@@ -62,10 +62,10 @@ import Testing
     }
 
     /// A cluster whose nodes have tested the link.
-    private func testedWorld(hasSingleServer: Bool = false) throws -> ClusterWorld {
+    private func testedWorld(_ adjust: (inout ClusterSettings) -> Void = { _ in }) throws -> ClusterWorld {
         var settings = ClusterSettings()
         settings.hasLink = true
-        settings.hasSingleServer = hasSingleServer
+        adjust(&settings)
         let world = ClusterWorld(seed: 1, settings)
         // The model of the data plane would inject faults of its own.
         world.isRepaired = true
@@ -92,14 +92,71 @@ import Testing
         #expect(reason.hasPrefix("nothing was changed"))
     }
 
-    @Test(arguments: [false, true]) func aLoneOwnerExtendsASessionLeaseButBeginsNone(restarts: Bool) throws {
-        let world = try testedWorld(hasSingleServer: true)
-        for node in restarts ? [0, 1, 2] : [1, 2] { world.crash(node) }
-        world.start(0)
-        world.run(.seconds(8))
-        let member = try #require(world.nodes[0].member)
-        #expect(member.servesAlone)
-        #expect((member.sessionLeaseEnd.map { world.local(0) < $0 } ?? false) == !restarts)
+    @Test func aLoneOwnerHasNoSessionLeaseUntilItIsForced() throws {
+        let world = try testedWorld { $0.hasSingleServer = true }
+        func hasLease() -> Bool { world.nodes[0].member?.sessionLeaseEnd.map { world.local(0) < $0 } ?? false }
+        #expect(hasLease())
+        for node in [1, 2] { world.crash(node) }
+        world.run(.seconds(4))
+        #expect(world.nodes[0].member?.servesAlone == true && !hasLease())
+        world.step(0, .forceLeader)
+        #expect(world.run(atMost: .seconds(1)) { _ in hasLease() })
+    }
+
+    @Test(arguments: [Fencing.gate, .wait], [Timing.standard, .slow])
+    func aNodeThatWasLeftBehindSitsOutEveryMoveOfAMajority(fencing: Fencing, timing: Timing) throws {
+        let world = try testedWorld {
+            $0.members = 5
+            $0.fencing = fencing
+            $0.gated = Array(repeating: true, count: 5)
+            $0.timing = timing
+        }
+        world.isolate(0)
+        try #require(world.run(atMost: .seconds(20)) { $0.nodes[0].member?.survivorRecord.isLeftBehind == true })
+        for move in 0..<20 {
+            let owner = try #require(world.owners.first)
+            if move % 4 == 0 { world.step(owner, .requestHandover(to: nil)) } else { world.crash(owner) }
+            try #require(world.run(atMost: .seconds(10)) { !$0.owners.isEmpty && !$0.isOwner(owner) })
+            world.start(owner)
+            try #require(!world.run(atMost: .milliseconds(1_000 + 70 * move)) { $0.isOwner(0) })
+        }
+        for node in 1..<5 { world.crash(node) }
+        #expect(world.run(atMost: .seconds(10)) { $0.isOwner(0) })
+        #expect(world.violation == nil)
+    }
+
+    @Test func aLeaderThatDiesJustBeforeATestDoesNotFailIt() throws {
+        let world = try testedWorld { $0.timing = .slow }
+        let last = try #require(world.followers.first)
+        let nextTest = try #require(world.nodes[last].member?.survivorDeadline)
+        world.run(world.local(last).duration(to: nextTest) - .milliseconds(10))
+        for node in world.nodes.indices where node != last { world.crash(node) }
+        #expect(world.run(atMost: .seconds(4)) { $0.owners == [last] })
+    }
+
+    @Test func aNodeWithAllItsLinksGoesBeforeTheLastOwner() throws {
+        let world = try testedWorld()
+        let leader = try #require(world.leader)
+        let standbys = world.followers
+        world.crash(standbys[0])
+        world.isolate(leader)
+        world.step(leader, .link(isUp: false))
+        world.run(.seconds(4))
+        #expect(world.owners == [standbys[1]])
+    }
+
+    @Test func aLoneOwnerGivesWayAtOnceToAnOwnerOnALinkThatReturns() throws {
+        let world = try testedWorld()
+        let lone = try #require(world.followers.first)
+        world.link?.hasInnerCarrier = [true, true, true]
+        world.link?.isBlocked[lone] = [true, true, true]
+        for node in world.nodes.indices { world.link?.isBlocked[node][lone] = true }
+        world.isolate(lone)
+        world.setInnerCarrier(of: lone, false)
+        try #require(world.run(atMost: .seconds(4)) { $0.isOwner(lone) })
+        world.run(.milliseconds(1_300))
+        world.setInnerCarrier(of: lone, true)
+        #expect(world.run(atMost: .milliseconds(50)) { !$0.isOwner(lone) })
     }
 
     @Test func aNodeThatWasOffForAnHourStaysQuiet() throws {

@@ -114,7 +114,7 @@ import Testing
         #expect(problem.level == .outage && problem.what == "clients aren't served as far as node n1 knows")
         for part in [
             ": n2 and n3 are unreachable, and a quorum needs 2 of 3 nodes, so no node owns the VIP 10.0.0.100; ",
-            "start Triad there", "triad force-leader --node n1",
+            "start Triad there", "Only if the other machines are off: `triad force-leader --node n1",
         ] { #expect(problem.text.contains(part), "\(part): \(problem.text)") }
         // What wouldn't work isn't advised.
         var voter = lost
@@ -130,10 +130,14 @@ import Testing
         #expect(lost.problems.contains { $0.text.contains("withoutQuorum") })
         lost.alone = .searching
         #expect(!lost.problems.contains { $0.text.contains("force-leader") })
+        lost.alone = .hearsOwner
+        #expect(lost.problems.map(\.level) == [.warning])
+        #expect(lost.problems.allSatisfy { $0.text.contains("probably served") && !$0.text.contains("force-leader") })
         lost.alone = .serving
         lost.isForced = true
         lost.stateAgeMs = 42_000
-        #expect(lost.problems.map(\.what) == ["node n1 serves alone", "no quorum"])
+        #expect(lost.problems.map(\.what) == ["clients are served, but node n1 serves alone", "no quorum"])
+        #expect(!lost.problems.contains { $0.text.contains("its own network") })
         #expect(lost.problems.contains { $0.text.contains("42s old") })
         #expect(!lost.problems.contains { $0.text.contains("force-leader") })
     }

@@ -1,5 +1,7 @@
 // WithoutQuorum: when `leadership.withoutQuorum: "serve"` has an effect, and the warnings about it.
 
+import NodeSupport
+
 extension Configuration {
     /// The nodes can ask the VIPs' links who has the VIPs. A routing protocol or a cloud platform decides that elsewhere.
     package var canAskLinks: Bool { !vips.isEmpty && vips.allSatisfy { $0.platform == nil && !$0.isRouted } }
@@ -13,7 +15,9 @@ extension Configuration {
 
 extension ConfigurationReader {
     /// - Parameter setting: `leadership`.
-    mutating func checkWithoutQuorum(_ setting: Setting?, _ configuration: Configuration, hasFrontends: Bool) {
+    mutating func checkWithoutQuorum(
+        _ setting: Setting?, _ configuration: Configuration, hasFrontends: Bool, singleBackends: [String]
+    ) {
         guard configuration.leadership.servesWithoutQuorum, !configuration.vips.isEmpty,
             let key = setting?.member("withoutQuorum")
         else { return }
@@ -26,6 +30,11 @@ extension ConfigurationReader {
             report.warn(
                 key,
                 "can give the VIP two owners in a split network; remove the key if the VIP is a database's floating IP")
+        } else if !singleBackends.isEmpty {
+            report.warn(
+                key,
+                "doesn't cover backends with balance: \"single\" (\(singleBackends.listed(atMost: 3))); they serve no "
+                    + "clients without a quorum, so that two servers never get writes")
         }
     }
 }

@@ -182,7 +182,9 @@ package struct ConfigurationReader {
         checkLoopback(backends, nodes: nodes)
         checkKernelPaths(frontends, backends, of: configuration)
         checkVIPs(fields.optional("vip"), configuration.vips, backends)
-        checkWithoutQuorum(fields.optional("leadership"), configuration, hasFrontends: !frontends.isEmpty)
+        checkWithoutQuorum(
+            fields.optional("leadership"), configuration, hasFrontends: !frontends.isEmpty,
+            singleBackends: backends.map(\.backend).filter { $0.balance == .single }.map(\.name))
         checkACME(configuration, fields)
         checkGuards(frontends, backends)
         configuration.orderedSites = orderedSites

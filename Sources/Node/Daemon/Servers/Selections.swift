@@ -4,6 +4,7 @@
 //   core: `selectionsInEffect` ◀── all workers have closed the other servers' sessions and acknowledged that number
 
 import Gossip
+import NodeConfiguration
 import NodeStatus
 import NodeSupport
 import Proxy
@@ -49,16 +50,23 @@ final class Selections: Component {
 
     override func addFacts(to situation: inout Situation, _ view: NodeView) {
         for backend in backends {
-            guard let selected = view.table.selections[backend.name] else {
-                let old = view.hasQuorum ? view.support(for: WireVersion.selections).lacking.map(view.name) : []
-                if !old.isEmpty { situation.facts.append(SelectionFact(backend: backend.name, .oldNodes(old))) }
-                continue
+            if let failure = failure(of: backend.name, view) {
+                situation.facts.append(SelectionFact(backend: backend.name, failure))
             }
-            let health = view.servedTable[ServerID(backend: backend.name, server: selected.name)]?.health
-            let hasLease = view.core.sessionLeaseEnd.map { view.now < $0 } ?? false
-            let isServed = selected.isOpen && health == .up && (hasLease || !view.core.servesAlone)
-            guard view.core.lacksDisks || view.core.isForced, !isServed else { continue }
-            situation.facts.append(SelectionFact(backend: backend.name, .cannotCommit))
         }
+    }
+
+    private func failure(of backend: String, _ view: NodeView) -> SelectionFailure? {
+        let selected = view.table.selections[backend]
+        let health = selected.flatMap { view.servedTable[ServerID(backend: backend, server: $0.name)]?.health }
+        let isUsable = selected?.isOpen == true && health == .up
+        if view.core.servesAlone {
+            return .needsQuorum(forcible: isUsable && !view.core.hasUnappliedSelection ? view.node.id : nil)
+        }
+        if selected == nil {
+            let old = view.hasQuorum ? view.support(for: WireVersion.selections).lacking.map(view.name) : []
+            return old.isEmpty ? nil : .oldNodes(old)
+        }
+        return !isUsable && (view.core.lacksDisks || view.core.isForced) ? .cannotCommit : nil
     }
 }

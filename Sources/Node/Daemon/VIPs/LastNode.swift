@@ -12,6 +12,8 @@ import Proxy
 
 final class LastNode: Component {
     private static let fileName = StateFile.survivor.rawValue
+    /// Time for several tests of the link, and for a router's restart.
+    private static let reportDelay = Duration.seconds(30)
 
     private let machine: any Machine
     private let disk: any JournalDisk
@@ -19,6 +21,12 @@ final class LastNode: Component {
     private let saving: BackgroundTask<SurvivorRecord?>
     private var stored = SurvivorRecord()
     private var isEnabled = false
+    /// The interfaces that had a router when they last had a link. A lost link may take its routes with it.
+    private var routedInterfaces: Set<String> = []
+    /// As last told to the core.
+    private var linkFaults: UInt64 = 0
+    private var untestedSince: Instant?
+    private var routerSilentSince: Instant?
 
     /// Reads a file: only before the control thread's first turn.
     init(_ start: NodeStart, _ drivers: Drivers) {
@@ -37,9 +45,11 @@ final class LastNode: Component {
             configure(view)
         case .fileAdopted, .configurationChanged(.vips): configure(view)
         case .core(.link(let order)): send(order, view)
+        case .tick where isEnabled: watchCarriers(view)
         case .secondElapsed where isEnabled:
             machine.fence?.watchLinks(routers: view.linkRouters)
             learnTests(view)
+            timeObstacles(view)
             save(view.core.survivorRecord)
         default: break
         }
@@ -51,8 +61,14 @@ final class LastNode: Component {
 
     override func addFacts(to situation: inout Situation, _ view: NodeView) {
         guard isEnabled, view.roster.voters.count > 1 else { return }
-        if view.hasQuorum, case .hidden(let nodes) = view.core.linkDoubt {
-            situation.facts.append(SurvivorFact(hidden: nodes))
+        func hasLasted(_ since: Instant?) -> Bool {
+            since.map { $0.duration(to: view.now) >= Self.reportDelay } ?? false
+        }
+        if view.hasQuorum, let doubt = view.core.linkDoubt, !doubt.awaitsTests || hasLasted(untestedSince) {
+            situation.facts.append(SurvivorFact(doubt))
+        }
+        if view.hasQuorum, hasLasted(routerSilentSince) {
+            situation.facts.append(MissingRouterFact(node: view.node.id, isSilent: true))
         }
         // A lost link takes the routes with it, and is a problem of its own.
         if !view.paths.replyRoutes.isEmpty, view.links.areUp, view.linkRouters.isEmpty {
@@ -73,6 +89,23 @@ final class LastNode: Component {
         machine.fence?.link(order)
     }
 
+    private func watchCarriers(_ view: NodeView) {
+        let faults = view.linkFaults(of: view.me)
+        let vips = view.vips.addresses
+        let down = vips.indices.filter { LinkFault.at($0, of: faults) != nil }.map { vips[$0].interface }
+        routedInterfaces = routedInterfaces.intersection(down).union(view.vipRouters.map(\.vip.interface))
+        if assign(faults, to: &linkFaults) { feed(.linksChanged(areRoutedUp: routedInterfaces.isDisjoint(with: down))) }
+    }
+
+    private func timeObstacles(_ view: NodeView) {
+        let isUntested = view.hasQuorum && view.core.linkDoubt?.awaitsTests == true
+        untestedSince = isUntested ? untestedSince ?? view.now : nil
+        let byInterface = Dictionary(grouping: view.vipRouters, by: \.vip.interface)
+        let isSilent = byInterface.values.contains { $0.allSatisfy(\.isUnresolved) }
+        let couldOwn = view.links.areUp && !view.isWitness(view.me)
+        routerSilentSince = isSilent && couldOwn ? routerSilentSince ?? view.now : nil
+    }
+
     private func learnTests(_ view: NodeView) {
         for member in view.otherMembers where view.isAlive(member) && !view.isWitness(member) {
             guard let row = view.freshMetrics(of: member) else { continue }
@@ -89,25 +122,39 @@ final class LastNode: Component {
     }
 }
 
+extension LoneObstacle {
+    fileprivate var awaitsTests: Bool { if case .untested = self { true } else { false } }
+}
+
+/// A VIP whose replies take a router on its own link, where this machine has an address of its own.
+private struct VIPRouter {
+    let vip: FenceAddress
+    let router: FenceRouter
+    let isUnresolved: Bool
+}
+
 extension NodeView {
-    /// The routers that replies from the VIPs take, where they are on the VIP's own link and this machine has an address
-    /// of its own there.
-    var linkRouters: [FenceRouter] {
-        var routers: [FenceRouter] = []
-        for vip in vips.addresses {
-            guard let route = paths.replyRoutes.first(where: { $0.vip == vip.address })?.route,
+    fileprivate var vipRouters: [VIPRouter] {
+        vips.addresses.compactMap { vip in
+            guard let reply = paths.replyRoutes.first(where: { $0.vip == vip.address }), let route = reply.route,
                 let address = route.router, let source = route.source, route.interface == links.index[vip.interface],
-                !vips.hosts.contains(source), !vips.hosts.contains(address)
-            else { continue }
+                !vips.hosts.contains(address)
+            else { return nil }
+            // The owner's kernel prefers an IPv6 VIP to the link-local address that every interface has.
+            guard source.isIPv6 || !vips.hosts.contains(source) else { return nil }
             let router = FenceRouter(address: address, interface: vip.interface, source: source)
-            if !routers.contains(router) { routers.append(router) }
+            return VIPRouter(vip: vip, router: router, isUnresolved: reply.isRouterUnresolved)
         }
-        return routers
+    }
+
+    var linkRouters: [FenceRouter] {
+        vipRouters.reduce(into: []) { if !$0.contains($1.router) { $0.append($1.router) } }
     }
 
     var standingAlone: VIPFact.Alone {
         if core.servesAlone { return .serving }
         if !configuration.canAskLinks || linkRouters.isEmpty { return .impossible }
+        if core.hearsOwner(now: now) { return .hearsOwner }
         return core.loneObstacle.map { .prevented($0) } ?? .searching
     }
 }

@@ -33,8 +33,8 @@ struct Announcer: ~Copyable {
     }
 
     /// Asks for the router's MAC address, as the kernel would.
-    func resolve(_ router: FenceRouter) {
-        _ = send(on: router.interface) { [Frames.resolving(router.address, from: router.source, hardware: $0)] }
+    func resolve(_ router: FenceRouter, from source: SocketAddress) {
+        _ = send(on: router.interface) { [Frames.resolving(router.address, from: source, hardware: $0)] }
     }
 
     /// Sends one probe for the VIP.

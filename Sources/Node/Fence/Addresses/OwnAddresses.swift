@@ -28,6 +28,10 @@ struct OwnAddresses: Sendable {
         }
     }
 
+    func linkLocalIPv6(on interface: UInt32) -> SocketAddress? {
+        entries.first { $0.interfaceIndex == interface && $0.address.isIPv6 && $0.address.isLinkLocal }?.address
+    }
+
     /// The interface that has this address, whatever its port.
     func interface(of address: SocketAddress) -> UInt32? {
         entries.first { $0.address.hasSameHost(as: address) }?.interfaceIndex

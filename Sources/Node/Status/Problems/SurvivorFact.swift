@@ -5,29 +5,31 @@ import NodeConfiguration
 import NodeSupport
 
 package struct SurvivorFact: Fact {
-    /// The nodes that didn't hear the VIP's owner in their latest test.
-    let hidden: [String]
+    let obstacle: LoneObstacle
 
-    package init(hidden: [String]) { self.hidden = hidden }
+    package init(_ obstacle: LoneObstacle) { self.obstacle = obstacle }
 
     package var problems: [Problem] {
-        [Problem(.warning, .cannotServeAlone, "no node will serve alone: \(LoneObstacle.hidden(from: hidden).text)")]
+        [Problem(.warning, .cannotServeAlone, "no node will serve alone: \(obstacle.text)")]
     }
 }
 
 /// This node has the key, but no router by which it could test its link.
 package struct MissingRouterFact: Fact {
     let node: String
+    /// There is a route, but its router doesn't answer.
+    let isSilent: Bool
     package let isOwn = true
 
-    package init(node: String) { self.node = node }
+    package init(node: String, isSilent: Bool = false) {
+        self.node = node
+        self.isSilent = isSilent
+    }
 
     package var problems: [Problem] {
-        [
-            Problem(
-                .warning, .cannotServeAlone, node: node,
-                "node \(node) won't serve alone: \(Configuration.missingRouterAdvice)")
-        ]
+        let silence = "its router doesn't answer ARP or NDP; check the router and the default route"
+        let cause = isSilent ? silence : Configuration.missingRouterAdvice
+        return [Problem(.warning, .cannotServeAlone, node: node, "node \(node) won't serve alone: \(cause)")]
     }
 }
 
@@ -38,11 +40,13 @@ extension LoneObstacle {
         case .keyIsMissing: "`leadership: { withoutQuorum: \"serve\" }` isn't set"
         case .unfit: "it is unfit to own the VIP"
         case .outdated: "it hasn't been part of the cluster within the last hour"
-        case .leftBehind: "it has found another owner of the VIP since it last heard a leader"
         case .hidden(let nodes):
             "the VIP's owner doesn't answer the ARP or NDP probes of \(nodes.listed); switch off port isolation or ARP "
                 + "suppression between the nodes, or remove leadership.withoutQuorum"
-        case .untested(let nodes): "\(nodes.listed) didn't test the VIP's network while there was a leader"
+        case .untested(by: []): "the test of the VIP's network needs a second node that isn't a witness"
+        case .untested(let nodes):
+            "\(nodes.listed) didn't test the VIP's network; each node must run beside a leader, with "
+                + "leadership.withoutQuorum, CAP_NET_RAW and a link to that network"
         }
     }
 }

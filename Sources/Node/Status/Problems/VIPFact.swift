@@ -11,6 +11,8 @@ package struct VIPFact: Fact {
         case prevented(LoneObstacle)
         /// The node takes the VIP once its link shows that no other machine has it.
         case searching
+        /// Another machine answers for the VIP on its link. That may be a switch that remembers a dead owner.
+        case hearsOwner
         case serving
     }
 
@@ -76,12 +78,13 @@ package struct VIPFact: Fact {
         }
         // Until the VIP is vacant, the last answer may be that of an owner that has just died.
         // A removed node remembers its last leader, so it never finds the VIP vacant.
-        if isAnswering, isVacant || !voters.contains(node), !hasMajority, nonVoters.isEmpty {
+        if findsOwner, isVacant || !voters.contains(node), !hasMajority, nonVoters.isEmpty {
+            let finding =
+                isAnswering
+                ? "the VIP still answers, so another node serves clients"
+                : "another machine answers for the VIP, so clients are probably served"
             return first + [
-                Problem(
-                    .warning, .noQuorum,
-                    "node \(node) is cut off from the cluster: \(reason); the VIP still answers, so another node serves clients\(remedy)"
-                )
+                Problem(.warning, .noQuorum, "node \(node) is cut off from the cluster: \(finding); \(reason)\(remedy)")
             ]
         }
         if isServed {
@@ -96,17 +99,20 @@ package struct VIPFact: Fact {
         ]
     }
 
+    private var findsOwner: Bool { isAnswering || alone == .hearsOwner }
+
     private var missingAddressProblem: Problem {
         Problem(.outage, .vipUnowned, "clients aren't served: node \(node) can't add the VIP \(vips.listed)")
     }
 
     private var forcedProblem: Problem {
         let age = stateAgeMs.map { "\(StatusText.age($0)) old" } ?? "from before its start"
-        let state = "its state (servers, drains, bans) is \(age), and can't change until a leader is elected"
+        let state =
+            "its state (servers, containers, drains, bans) is \(age), and can't change until a leader is elected"
         if alone == .serving {
             return Problem(
                 .warning, .servesAlone, node: node,
-                "node \(node) serves alone: it owns the VIP without a quorum; \(state)")
+                "clients are served, but node \(node) serves alone: it owns the VIP without a quorum; \(state)")
         }
         return Problem(
             .warning, .forced, node: node,
@@ -116,14 +122,14 @@ package struct VIPFact: Fact {
 
     /// The last resort of a node that would accept `triad force-leader`.
     private var lastResort: String {
-        let force = ". If they are permanently down: `triad force-leader --node \(node) --i-accept-two-owners`"
+        let force = ". Only if the other machines are off: `triad force-leader --node \(node) --i-accept-two-owners`"
         return switch alone {
         case .impossible: force
         case .prevented(.keyIsMissing):
             "\(force). With `leadership: { withoutQuorum: \"serve\" }`, the last node takes the VIP by itself"
         case .prevented(let obstacle): ". This node doesn't serve alone, because \(obstacle.text)\(force)"
         case .searching: ". This node serves alone as soon as its router answers and no other machine has the VIP"
-        case .serving: ""
+        case .hearsOwner, .serving: ""
         }
     }
 
@@ -171,8 +177,9 @@ package struct VIPFact: Fact {
         // One node's network fails more often than all other nodes at once.
         let own =
             "; this node hears no other node, so check its own network first (link, routes, firewall for UDP port \(port))"
-        let isAlone = missing.count >= voters.count - 1
-        if isAnswering { return isAlone ? own : remedies }
+        // A node that serves alone has reached its router.
+        let isAlone = missing.count >= voters.count - 1 && alone != .serving
+        if findsOwner { return isAlone ? own : remedies }
         return (isAlone ? "\(own); if that works,\(remedies.dropFirst())" : remedies) + (canForce ? lastResort : "")
     }
 }

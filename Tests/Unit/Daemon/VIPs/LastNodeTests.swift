@@ -5,6 +5,9 @@ import Testing
 @testable import Gossip
 @testable import NodeDaemon
 @testable import NodeFence
+@testable import NodeNetlink
+@testable import NodeStatus
+@testable import Proxy
 
 @Suite struct LastNodeTests {
     @Test(arguments: [false, true]) func onlyTheKeyMakesStandbysTestTheLink(hasKey: Bool) throws {
@@ -17,5 +20,20 @@ import Testing
             #expect(fence.settings.routers?.map(\.address.host) == (hasKey ? ["10.0.0.1"] : nil))
             #expect((node.journals.files["survivor"] != nil) == hasKey)
         }
+    }
+
+    /// The simulated fence answers no probe, so no test ends.
+    @Test func lastingObstaclesAreReportedWhileTheClusterIsHealthy() throws {
+        let cluster = try SimulatedCluster.settled("leadership: { withoutQuorum: 'serve' }, " + SimulatedCluster.site)
+        let machine = try #require(cluster.nodes.first).machine
+        let router = try #require(machine.router)
+        machine.answersEcho = { host, _ in host != router }
+        machine.routingTables.isResolved[router] = false
+        try cluster.run(for: .seconds(15))
+        #expect(try !cluster.problems().contains { $0.contains("serve alone") })
+        try cluster.run(for: .seconds(40))
+        let problems = try cluster.status().problems.map(\.text)
+        #expect(problems.contains { $0.hasPrefix("no node will serve alone") && $0.contains("didn't test") })
+        #expect(problems.contains { $0.hasPrefix("node n1 won't serve alone: its router doesn't answer") })
     }
 }
