@@ -1,6 +1,13 @@
 // Fitness: how well this member can serve clients, according to the runtime and the health checks. Pure.
 
 struct Fitness: Sendable {
+    struct Contested: Sendable {
+        /// As in `ReachSurvey.contested`.
+        var servers: [ServerID] = []
+        /// By member index, each sorted. These servers count as reached.
+        var downByChance = [[ServerID]](repeating: [], count: Limits.memberSlotsMax)
+    }
+
     /// The workers and listeners are working.
     private var answersClients = true
     private var reachesGateway = true
@@ -16,10 +23,7 @@ struct Fitness: Sendable {
     private var survey: ReachSurvey?
     /// Sorted. These servers don't count for `reach`.
     private(set) var withoutAddress: [ServerID] = []
-    /// As in `ReachSurvey`.
-    private(set) var contested: [ServerID] = []
-    /// By member index, each sorted. These servers count as reached.
-    private var downByChance = [[ServerID]](repeating: [], count: Limits.memberSlotsMax)
+    private(set) var contested = Contested()
     var lacksRevision = false
     private(set) var evacuatedMembers: [MemberID] = []
     /// Sorted.
@@ -65,7 +69,7 @@ struct Fitness: Sendable {
     }
 
     mutating func learn(downByChance servers: [ServerID], for member: MemberID) {
-        downByChance[member.index] = servers
+        contested.downByChance[member.index] = servers
         isReachStale = true
     }
 
@@ -85,7 +89,7 @@ struct Fitness: Sendable {
 
     /// The survey to advance: the one under way unless its members have changed, or a new one. nil if the last one holds.
     mutating func takeSurvey(of members: [MemberID]) -> ReachSurvey? {
-        let fresh = ReachSurvey(members: members, downByChance: downByChance)
+        let fresh = ReachSurvey(members: members, downByChance: contested.downByChance)
         if let begun = survey.take() { return begun.members == members ? begun : fresh }
         defer { isReachStale = false }
         return isReachStale ? fresh : nil
@@ -95,7 +99,7 @@ struct Fitness: Sendable {
 
     mutating func adopt(_ survey: ReachSurvey, gaps: Gaps) {
         reach = survey.reach
-        contested = survey.contested
+        contested.servers = survey.contested
         dispute.adoptServers(of: survey.dispute)
         self.gaps = gaps
     }

@@ -24,13 +24,15 @@ extension Member {
     }
 
     /// The servers that `Event.downByChance` can apply to: they are up for one member and down for another. Sorted.
-    public var contestedServers: [ServerID] { fitness.contested }
+    public var contestedServers: [ServerID] { fitness.contested.servers }
 
-    /// One of the backend's servers passes this member's own checks.
+    /// One of the backend's ready servers passes this member's own checks.
     public func reachesAnyServer(of backend: String) -> Bool {
         let entries = views[me.index].entries
         let later = entries.dropFirst(entries.partitioningIndex { $0.server.backend < backend })
-        return later.prefix { $0.server.backend == backend }.contains(where: \.health.answers)
+        return later.prefix { $0.server.backend == backend }.contains {
+            $0.health == .up && table[$0.server]?.admin ?? .ready == .ready
+        }
     }
 
     /// The runtime has reported the member in `Event.lossy`.

@@ -16,6 +16,8 @@ import Testing
         ("only this node loses packets", "x.xx.x.xx.", "..........", false),
         ("a restart that only the other node sees end", "xxxxxxxx", "xxxxxx..", false),
         ("a fault some time after a restart", "xxxxxx......xx", "xxxxxx........", false),
+        ("a fault after two restarts", "xxxxxx...xxxxxx......xx", "xxxxxx...xxxxxx........", false),
+        ("a far worse node", "xxxx.xxx.xxxxx.xxx.x", "x.......x........x..", false),
         ("a fault beside rare failures", "xxxx", "x.......x..........", false),
         ("a loss that has just begun", "xx.x", "x....", true),
         ("a shared loss", ".x.xxxxxx", "x.xx..x.x..", true),

@@ -57,7 +57,7 @@ final class FlakyServers: Component {
     /// Clients of a backend without a server can't wait for the regular checks to find one, or to prove a fault.
     private func recheck(_ view: NodeView) {
         for server in downByChance[view.me] ?? [] where !view.core.reachesAnyServer(of: server.backend) {
-            feed(.suspect(server))
+            if view.core.configuration.leadership.usedBackend(server.backend) != nil { feed(.suspect(server)) }
         }
     }
 

@@ -22,18 +22,22 @@ package struct CheckResults: Equatable, Sendable {
 
     /// Whether a node whose checks fail as often as those of `other` could have had this node's current run of failures.
     package func isChance(beside other: CheckResults) -> Bool {
-        guard isMixed, other.failureRate > 0, isIntermittent || other.isIntermittent else { return false }
+        let isOneOutage = runs <= 1 && other.runs <= 1
+        let isFarWorse = count > 2 &* other.count &+ 8
+        guard isMixed, other.failureRate > 0, !isOneOutage, !isFarWorse else { return false }
         let run = (~failures).trailingZeroBitCount
         return repeatElement(other.failureRate, count: run).reduce(1, *) > Self.chanceMin
     }
 
-    /// There are several runs of failures, unlike after one restart of the server.
-    private var isIntermittent: Bool { (failures & ~(failures << 1)).nonzeroBitCount > 1 }
+    private var count: Int { failures.nonzeroBitCount }
 
-    /// The last eight checks show a fault that has just begun.
+    /// The number of unbroken series of failures.
+    private var runs: Int { (failures & ~(failures << 1)).nonzeroBitCount }
+
+    /// The last eight checks show a fault that has just begun. One or two earlier runs may be restarts of the server.
     private var failureRate: Double {
         let latest = Double(UInt8(truncatingIfNeeded: failures).nonzeroBitCount) / 8
-        return isIntermittent ? max(latest, Double(failures.nonzeroBitCount) / 32) : latest
+        return runs > 2 ? max(latest, Double(count) / 32) : latest
     }
 
     var bytes: [UInt8] {
