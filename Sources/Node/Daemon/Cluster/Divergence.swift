@@ -6,40 +6,33 @@
 import Gossip
 import NodeStatus
 
-final class Divergence: Component {
+struct Divergence {
     /// A datagram that arrives out of order can give false evidence for a moment.
     private static let secondsMin = 2
 
-    @Output private var hasDiverged: Bool
+    private(set) var hasDiverged = false
     private var secondsInARow = 0
+    /// This node's recent digests by index, because the peers' metrics are up to a second old.
+    private var digests: [UInt64: (digest: UInt64, at: Instant)] = [:]
 
-    init(_ output: Output<Bool>) { _hasDiverged = output }
+    /// Call it whenever the node may have applied entries.
+    mutating func recordState(_ view: NodeView) { digests[view.core.appliedIndex] = (view.core.table.digest, view.now) }
 
-    override func step(_ event: NodeEvent, _ view: NodeView) {
-        guard case .secondElapsed = event else { return }
-        let own = AppliedState(index: view.core.appliedIndex, digest: view.core.table.digest)
-        func state(of member: MemberID) -> AppliedState? {
-            if member == view.me { return own }
-            return view.freshMetrics(of: member).map { AppliedState(index: $0[.stateIndex], digest: $0.stateDigest) }
-        }
-        let agreed = view.members.compactMap(state).first { one in view.roster.isMajority { state(of: $0) == one } }
-        let differs = agreed != own && (view.core.isAheadOfLeader || agreed.map { isComparable($0, view) } == true)
-        secondsInARow = differs ? secondsInARow + 1 : 0
-        hasDiverged = agreed != own && (hasDiverged || secondsInARow >= Self.secondsMin)
+    /// Call it once a second.
+    mutating func judge(_ view: NodeView) {
+        digests = digests.filter { view.isFresh($0.value.at) }
+        let isConfirmed = view.roster.isMajority { agrees($0, view) == true }
+        let isContradicted = view.core.isAheadOfLeader || view.roster.isMajority { agrees($0, view) == false }
+        secondsInARow = isContradicted && !isConfirmed ? secondsInARow + 1 : 0
+        hasDiverged = !isConfirmed && (hasDiverged || secondsInARow >= Self.secondsMin)
     }
 
-    override func addFacts(to situation: inout Situation, _ view: NodeView) { situation.node.hasDiverged = hasDiverged }
-
-    /// Replication lag can't explain a difference from this state. No node is further than a leader with a lease.
-    private func isComparable(_ state: AppliedState, _ view: NodeView) -> Bool {
-        let isFurthest = view.core.hasAppliedOwnTerm && view.hasQuorum
-        let index = view.core.appliedIndex
-        return state.digest > 0 && (state.index == index || state.index > index && isFurthest)
+    /// nil if the states can't be compared.
+    private func agrees(_ member: MemberID, _ view: NodeView) -> Bool? {
+        if member == view.me { return true }
+        guard let row = view.freshMetrics(of: member), row.stateDigest > 0 else { return nil }
+        // No node is further than a leader with a lease.
+        if view.core.hasAppliedOwnTerm, view.hasQuorum, row[.stateIndex] > view.core.appliedIndex { return false }
+        return digests[row[.stateIndex]].map { $0.digest == row.stateDigest }
     }
-}
-
-private struct AppliedState: Equatable {
-    let index: UInt64
-    /// 0 from versions that don't send it.
-    let digest: UInt64
 }

@@ -11,7 +11,6 @@ private func makeFeatures(_ start: NodeStart, _ drivers: Drivers, _ outputs: Out
         AdminPort(drivers.statusPort),
         Proposals(),
         Durability(drivers.storage),
-        Divergence(outputs.hasDiverged),
         Scouting(scout),
         // Before anything steps the core: the first summary must not say that unrun checks pass.
         LeadershipChecks(scout, outputs.checks),

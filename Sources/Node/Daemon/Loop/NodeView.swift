@@ -15,7 +15,6 @@ import Proxy
 /// The components' outputs. Each has one writer, which `Components.swift` names.
 final class Outputs {
     let addresses = Output(OwnAddressState())
-    let hasDiverged = Output(false)
     let links = Output(LinkState())
     let reachesGateway = Output(true)
     let vips = Output(VIPState())
@@ -77,7 +76,6 @@ struct NodeView {
     // MARK: Outputs
 
     var addresses: OwnAddressState { outputs.addresses.wrappedValue }
-    var hasDiverged: Bool { outputs.hasDiverged.wrappedValue }
     var links: LinkState { outputs.links.wrappedValue }
     var reachesGateway: Bool { outputs.reachesGateway.wrappedValue }
     var vips: VIPState { outputs.vips.wrappedValue }

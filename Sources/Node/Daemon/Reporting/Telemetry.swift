@@ -13,6 +13,7 @@ struct TelemetryState {
     var unserved: String?
     /// The backends whose servers all fail their health checks, but serve requests.
     var failingOpen: Set<String> = []
+    fileprivate var hasDiverged = false
     /// The parts of each other node's list of problems, with the time when the last part was received.
     fileprivate var problems: [MemberID: (parts: [Int: [Problem]], at: Instant)] = [:]
 }
@@ -28,6 +29,7 @@ final class Telemetry: Component {
     private var clocks = Array(repeating: ClockWatch(), count: Limits.memberSlotsMax)
     /// The runs of peers that read the identities of problems. A peer's next run may be an older version.
     private var idReaders: [MemberID: UInt64] = [:]
+    private var divergence = Divergence()
     private var processor: ProcessorFact?
     /// A frontend that most clients can't connect to.
     private var shutOut: String?
@@ -44,6 +46,8 @@ final class Telemetry: Component {
         case .secondElapsed:
             (processor, mustSendEvents) = (machine.sampleProcessor(), true)
             emit(.collectMetrics)
+            divergence.judge(view)
+            state.hasDiverged = divergence.hasDiverged
         case .metricsCollected(var row):
             state.metrics.record([row.row], from: view.me.index, boot: view.boot, now: view.now)
             state.metrics.sample(now: view.now)
@@ -52,7 +56,9 @@ final class Telemetry: Component {
                 send(.metrics([row.row]), to: [member])
             }
         case .recorded: mustSendEvents = true
-        case .tick where mustSendEvents:
+        case .tick:
+            divergence.recordState(view)
+            guard mustSendEvents else { return }
             mustSendEvents = false
             guard let payload = Bulletin.events(latestOf: view.log.latest(Self.eventsPerDatagramMax)) else { return }
             emit(.send(payload, to: view.otherMembers))
@@ -144,6 +150,7 @@ final class Telemetry: Component {
             if member != view.me, !fact.reported.isEmpty || fact.shutOut != nil { situation.peerProblems.append(fact) }
         }
         situation.facts.append(clockFact)
+        situation.node.hasDiverged = state.hasDiverged
     }
 
     override func addStatus(to report: inout StatusReport, _ view: NodeView) {
@@ -162,6 +169,8 @@ final class Telemetry: Component {
 }
 
 extension NodeView {
+    /// This node's committed state isn't the cluster's.
+    var hasDiverged: Bool { telemetry.hasDiverged }
 
     /// The other members whose version has a capability. Older versions would count its bulletins as undecodable.
     func peers(with capability: NodeField) -> [MemberID] { otherMembers.filter { metrics(of: $0)?[capability] == 1 } }

@@ -37,11 +37,11 @@ import Testing
         try cluster.settle()
         try setWeights(of: "b", times: laterChanges)
         cluster.heal()
-        try cluster.run(for: .seconds(7))
     }
 
     @Test(arguments: [0, 20]) func theNodeWarnsAndGetsNoVIPUntilItIsEmptied(laterChanges: Int) throws {
         try restore(laterChanges: laterChanges)
+        try cluster.run(for: .seconds(7))
         #expect(cluster["n3"].view.core.table.digest != cluster["n1"].view.core.table.digest)
         #expect(try cluster.problems(of: "n3").mention("this node's \(Self.warning)"))
         let warnings = try cluster.problems(of: "n1").filter { $0.contains(Self.warning) }
@@ -59,5 +59,14 @@ import Testing
         try cluster.run(for: .seconds(8))
         #expect(try cluster.problems(of: "n3") == [])
         #expect(try cluster.request(.handover(to: "n3")).status == 200)
+    }
+
+    @Test func theNodeWarnsWhileTheStateKeepsChanging() throws {
+        try restore(laterChanges: 20)
+        for _ in 0..<60 {
+            try setWeights(of: "b", times: 2)
+            try cluster.run(for: .milliseconds(100))
+        }
+        #expect(cluster.nodes.map(\.view.hasDiverged) == [false, false, true])
     }
 }
