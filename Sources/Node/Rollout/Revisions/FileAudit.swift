@@ -1,6 +1,7 @@
 // FileAudit: finds this node's outdated files: a revision has replaced their content, and an up-to-date peer has other
 // content that no revision has replaced. Its functions block, so `OutdatedFiles` calls them in a background task.
 
+import NodeConfiguration
 import NodeSupport
 
 package struct FileAudit: Sendable {
@@ -9,8 +10,6 @@ package struct FileAudit: Sendable {
     /// For each file that has replaced content here, all its replaced versions. Operators may have returned to such content
     /// on all nodes, as by deleting a user.
     private var suspects: [String: Set<String>] = [:]
-    /// By node, its last response. A file doesn't become current because a peer is down.
-    private var peers: [String: UsedFiles] = [:]
 
     package init() {}
 
@@ -31,9 +30,12 @@ package struct FileAudit: Sendable {
     }
 
     /// - Returns: the outdated files, and the peers that have newer ones. Both are sorted.
-    package mutating func compareWithPeers(_ node: NodeSnapshot) -> (paths: [String], peers: [String]) {
-        peers = peers.filter { id, _ in hasSuspects && node.peers.contains { $0.id == id } }
-        if hasSuspects { peers.merge(node.filesOfPeers(suspects.keys.sorted())) { _, latest in latest } }
+    package func compareWithPeers(_ node: NodeSnapshot) -> (paths: [String], peers: [String]) {
+        // Operators have no reason to edit a witness's files.
+        let witnesses = node.configuration.nodes.filter(\.votesOnly).map(\.id)
+        var node = node
+        node.peers.removeAll { witnesses.contains($0.id) }
+        let peers = hasSuspects ? node.filesOfPeers(suspects.keys.sorted()) : [:]
         let newer = peers.filter { $0.value.revision == node.log?.last?.number }.mapValues { used in
             used.versions.filter { suspects[$0.key]?.contains($0.value) == false }.map(\.key)
         }

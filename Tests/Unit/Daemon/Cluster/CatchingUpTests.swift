@@ -246,25 +246,4 @@ import Testing
         try cluster.run { cluster.nodes.allSatisfy { $0.dataPlane.settings.timeouts.serverMs == 22_000 } }
         #expect(node.read("office") == "203.0.113.2\n")
     }
-
-    private func outdatedFiles() throws -> [String] {
-        try cluster.run(for: .seconds(9))
-        return try cluster.problems().filter { $0.contains("outdated file") }
-    }
-
-    @Test func replacedContentIsAWarningUntilAllNodesUseIt() throws {
-        try succeed(Self.change(seconds: 21, office: "203.0.113.2\n"))
-        #expect(try outdatedFiles() == [])
-        cluster["n3"].write("office", "203.0.113.1\n")
-        #expect(
-            try outdatedFiles().mention("node n3 uses an outdated file: unlike n1 and n2, it has a version of office"))
-        try edit("office", "203.0.113.1\n")
-        #expect(try outdatedFiles() == [])
-    }
-
-    @Test(arguments: [nil, "203.0.113.2\n"]) func aListThatOneNodeUpdatesFirstIsNoWarning(sent: String?) throws {
-        try succeed(Self.change(seconds: 21, office: sent))
-        cluster["n3"].write("office", "203.0.113.3\n")
-        #expect(try outdatedFiles() == [])
-    }
 }

@@ -1,0 +1,44 @@
+// OutdatedFilesTests: a node warns of a file only if a revision has replaced its content, and a peer has a newer one.
+
+import Foundation
+import Testing
+
+@testable import NodeAdminAPI
+@testable import NodeDaemon
+
+@Suite struct OutdatedFilesTests {
+    private static let old = "203.0.113.1\n"
+
+    private func cluster(sendsFile: Bool = true, hasWitness: Bool = false) throws -> SimulatedCluster {
+        let site = SimulatedCluster.site.replacing(
+            "port: 80", with: "rules: [{fromFile: 'office', answer: 403}], port: 80")
+        let text = SimulatedCluster.text(site).replacing("id: 'n3'", with: "id: 'n3', votesOnly: \(hasWitness)")
+        let cluster = try SimulatedCluster(text, files: ["office": Self.old])
+        try cluster.settle()
+        let files = sendsFile ? [["path": "office", "base64": Data("203.0.113.2\n".utf8).base64EncodedString()]] : []
+        let change = AdminRequest.change(
+            .apply, ["text": text.replacing("403", with: "404"), "files": files, "atOnce": true])
+        try #require(cluster.request(change).status == 200)
+        return cluster
+    }
+
+    private func warnings(in cluster: SimulatedCluster) throws -> [String] {
+        try cluster.run(for: .seconds(9))
+        return try cluster.problems().filter { $0.contains("outdated file") }
+    }
+
+    @Test(arguments: [false, true]) func replacedContentIsAWarningUntilAllServingNodesUseIt(hasWitness: Bool) throws {
+        let cluster = try cluster(hasWitness: hasWitness)
+        #expect(try warnings(in: cluster) == [])
+        cluster["n2"].write("office", Self.old)
+        #expect(try warnings(in: cluster).mention("node n2 uses an outdated file: unlike n1"))
+        for id in hasWitness ? ["n1"] : ["n1", "n3"] { cluster[id].write("office", Self.old) }
+        #expect(try warnings(in: cluster) == [])
+    }
+
+    @Test(arguments: [false, true]) func aListThatOneNodeDownloadsFirstIsNoWarning(sendsFile: Bool) throws {
+        let cluster = try cluster(sendsFile: sendsFile)
+        cluster["n3"].write("office", "203.0.113.3\n")
+        #expect(try warnings(in: cluster) == [])
+    }
+}
