@@ -38,7 +38,7 @@ struct AlertChannel: Sendable {
 
         var headline: String
         var state: State
-        /// Only messages without a quorum or from a crash loop have had it, and none of them was delivered.
+        /// Only messages without a quorum have had it, and none of them was delivered.
         var isDoubtful = false
     }
 
@@ -54,6 +54,8 @@ struct AlertChannel: Sendable {
     /// Since when no other node attends to the destination.
     private var aloneSince: Instant?
     private var hasNewFailover = false
+    /// The previous run's last message may not have arrived.
+    private var mayHaveMissedMessage = false
     /// The operator has got problems from this node, and waits for their end.
     private var owesEnd = false
     /// The message that is being delivered.
@@ -65,6 +67,7 @@ struct AlertChannel: Sendable {
     init(_ destination: AlertDestination) { self.destination = destination }
 
     var isFailing: Bool { failure != nil }
+    var isUpToDate: Bool { attempt == nil && !isFailing && failovers.isEmpty && !mayHaveMissedMessage }
     var isReporting: Bool { !told.isEmpty && !isFailing }
 
     // MARK: Duty
@@ -88,7 +91,8 @@ struct AlertChannel: Sendable {
 
     mutating func restore(_ saved: SavedAlerts) {
         for open in saved.open { told[open.key] = Told(headline: open.headline, state: .present) }
-        record(failovers: saved.failovers.sorted())
+        mayHaveMissedMessage = saved != .empty && saved.upToDate & destination.bit == 0
+        if mayHaveMissedMessage { record(failovers: saved.failovers.sorted()) }
         isSuperseded = true
         owesEnd = true
     }
@@ -132,6 +136,7 @@ struct AlertChannel: Sendable {
         attempt = content
         sentAt = present.now
         hasNewFailover = false
+        mayHaveMissedMessage = false
         isSuperseded = false
         return content
     }
@@ -161,7 +166,8 @@ struct AlertChannel: Sendable {
     }
 
     private func hasNews(_ present: Present) -> Bool {
-        hasNewFailover || leader != .reporting && present.problems.episodes.contains { isNews($0, $1, present) }
+        if hasNewFailover || present.isCrashingAlone && mayHaveMissedMessage { return true }
+        return leader != .reporting && present.problems.episodes.contains { isNews($0, $1, present) }
     }
 
     private func isNews(_ key: Key, _ episode: RecentProblems.Episode, _ present: Present) -> Bool {
@@ -178,7 +184,8 @@ struct AlertChannel: Sendable {
     private func hasLasted(_ id: Problem.ID, _ episode: RecentProblems.Episode, isSteady: Bool, _ present: Present)
         -> Bool
     {
-        if id.kind == .crashLoop, present.isCrashingAlone { return true }
+        // The run may end before any problem has lasted.
+        if present.isCrashingAlone { return true }
         // The brief absences of a node in a crash loop are no further news.
         if !isSteady, told[Key(id: Problem.ID(.crashLoop, node: id.node))]?.state == .present { return false }
         return (present.hasQuorum ? episode.totalWithQuorum : episode.total) >= present.settings.after
@@ -210,7 +217,7 @@ struct AlertChannel: Sendable {
         for key in told.keys { told[key]?.state = episodes[key] == nil ? .resolved : .gone }
         for problem in present.problems.present where !isOwnFailure(problem.id) {
             for key in problem.keys {
-                let isDoubtful = (!present.hasQuorum || present.isCrashingAlone) && told[key]?.isDoubtful != false
+                let isDoubtful = !present.hasQuorum && told[key]?.isDoubtful != false
                 told[key] = Told(headline: problem.what, state: .present, isDoubtful: isDoubtful)
             }
             content.problems.append(AlertMessage.Entry(problem, problem.keys.compactMap { episodes[$0] }))

@@ -102,7 +102,11 @@ package struct AlertMachine: Sendable {
             SavedAlerts.Open(
                 key: $0, headline: $1.headline, sinceMs: problems.episodes[$0]?.sinceMs)
         }
-        return SavedAlerts(open: Set(open), failovers: Set(channels.flatMap(\.failovers) + failovers.texts))
+        var saved = SavedAlerts(open: Set(open), failovers: Set(channels.flatMap(\.failovers) + failovers.texts))
+        if saved != .empty, failovers.texts.isEmpty {
+            saved.upToDate = channels.filter(\.isUpToDate).reduce(0) { $0 | $1.destination.bit }
+        }
+        return saved
     }
 
     package mutating func step(_ event: Event, now: Instant) {

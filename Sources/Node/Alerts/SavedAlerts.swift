@@ -21,6 +21,8 @@ package struct SavedAlerts: Sendable, Equatable {
     var open: Set<Open> = []
     /// Those that weren't delivered.
     var failovers: Set<String> = []
+    /// By `AlertDestination.bit`: the destination has got the last message, and lacks no failover.
+    var upToDate: UInt64 = 0
 
     package static let empty = SavedAlerts()
 
@@ -40,6 +42,7 @@ package struct SavedAlerts: Sendable, Equatable {
             writer.varint(UInt64(clamping: problem.sinceMs ?? 0))
             writer.string(problem.headline)
         }
+        writer.varint(upToDate)
         return writer.bytes
     }
 }
@@ -63,6 +66,7 @@ extension SavedAlerts {
             problems[index].sinceMs = sinceMs > 0 ? sinceMs : nil
             problems[index].headline = text(&reader)
         }
+        if reader.remaining > 0 { upToDate = reader.varint() }
         open = Set(problems).union(resolved)
         if reader.failed || !owesMessage { self = .empty }
     }

@@ -384,8 +384,8 @@ private struct Bench {
         bench.run(60, dead, down("a"))
         let bytes = bench.machine.saved.bytes
         #expect(SavedAlerts(bytes).open.count == 2)
-        // One of the lengths is that of the former format.
-        #expect(bytes.indices.count { SavedAlerts(Array(bytes.prefix($0))) != .empty } == 1)
+        // Two of the lengths are those of former formats.
+        #expect(bytes.indices.count { SavedAlerts(Array(bytes.prefix($0))) != .empty } == 2)
     }
 
     @Test func aRecipientGetsItsAllClearAfterAnotherIsInsertedAbove() {
@@ -398,5 +398,17 @@ private struct Bench {
         bench.machine.step(.configured(bench.settings), now: bench.now)
         bench.run(400)
         #expect(bench.titles == [dead.what, "all is well"])
+    }
+
+    @Test(arguments: [0, 1]) func eachDestinationHearsOnceOfACrashLoopAndOfALaterOutage(brokenAtFirst: Int) {
+        let loop = Problem(.warning, .crashLoop, node: "n1", "node n1 keeps crashing")
+        var bench = Bench(urls: "ntfy://a.example/topic")
+        bench.observation.isCrashingAlone = true
+        for run in 0..<9 {
+            bench.broken = run < 3 ? [bench.settings.destinations[brokenAtFirst]] : []
+            bench.restart()
+            if run < 6 { bench.run(5, loop) } else { bench.run(5, loop, outage) }
+        }
+        #expect(bench.sentAt == [0, 15, 30, 30])
     }
 }
