@@ -136,7 +136,7 @@ import Testing
         lost.alone = .serving
         lost.isForced = true
         lost.stateAgeMs = 42_000
-        #expect(lost.problems.map(\.what) == ["clients are served, but node n1 serves alone", "no quorum"])
+        #expect(lost.problems.map(\.what) == ["node n1 serves alone", "no quorum"])
         #expect(!lost.problems.contains { $0.text.contains("its own network") })
         #expect(lost.problems.contains { $0.text.contains("42s old") })
         #expect(!lost.problems.contains { $0.text.contains("force-leader") })

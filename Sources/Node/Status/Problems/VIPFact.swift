@@ -112,7 +112,7 @@ package struct VIPFact: Fact {
         if alone == .serving {
             return Problem(
                 .warning, .servesAlone, node: node,
-                "clients are served, but node \(node) serves alone: it owns the VIP without a quorum; \(state)")
+                "node \(node) serves alone: clients are served, but it owns the VIP without a quorum; \(state)")
         }
         return Problem(
             .warning, .forced, node: node,
