@@ -14,7 +14,7 @@ import Testing
     @Test(arguments: [
         ("only this node fails", "xx", "........", false),
         ("only this node loses packets", "x.xx.x.xx.", "..........", false),
-        ("a restart that only the other node sees end", "xxxxxxxx", "xxxxxx..", false),
+        ("a restart that only the other node sees end", "xxxxxxxxxxx", "xxxxxx.....", false),
         ("a fault some time after a restart", "xxxxxx......xx", "xxxxxx........", false),
         ("a fault after two restarts", "xxxxxx...xxxxxx......xx", "xxxxxx...xxxxxx........", false),
         ("a far worse node", "xxxx.xxx.xxxxx.xxx.x", "x.......x........x..", false),

@@ -22,9 +22,8 @@ package struct CheckResults: Equatable, Sendable {
 
     /// Whether a node whose checks fail as often as those of `other` could have had this node's current run of failures.
     package func isChance(beside other: CheckResults) -> Bool {
-        let isOneOutage = runs <= 1 && other.runs <= 1
         let isFarWorse = count > 2 &* other.count &+ 8
-        guard isMixed, other.failureRate > 0, !isOneOutage, !isFarWorse else { return false }
+        guard isMixed, other.failureRate > 0, !isFarWorse else { return false }
         let run = (~failures).trailingZeroBitCount
         return repeatElement(other.failureRate, count: run).reduce(1, *) > Self.chanceMin
     }
