@@ -234,6 +234,8 @@ extension Member {
     private mutating func meetOwner(now: Instant) {
         survivor.meetings = survivor.meetings.filter { $0.duration(to: now) < Survivor.meetingsMemory } + [now]
         if survivor.meetings.count >= Survivor.meetingsMax { survivor.record.isLeftBehind = true }
+        // A campaign that is under way would take the VIP from that owner as soon as gossip returns.
+        if role == .preCandidate { role = .follower }
     }
 
     // MARK: The owner

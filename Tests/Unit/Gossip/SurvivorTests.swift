@@ -159,6 +159,14 @@ import Testing
         #expect(world.run(atMost: .milliseconds(50)) { !$0.isOwner(lone) })
     }
 
+    @Test func aNodeEndsItsCampaignWhenItMeetsTheOwner() throws {
+        let world = try testedWorld()
+        let standby = try #require(world.followers.first)
+        world.isolate(standby)
+        try #require(world.run(atMost: .seconds(4)) { $0.nodes[standby].member?.hasMetOwner == true })
+        #expect(world.nodes[standby].member?.role == .follower)
+    }
+
     @Test func aNodeThatWasOffForAnHourStaysQuiet() throws {
         let world = try testedWorld()
         for node in world.nodes.indices { world.crash(node) }
