@@ -116,10 +116,14 @@ extension Member {
     }
 
     /// A link that has returned may have another owner.
-    mutating func linksChanged(areRoutedUp: Bool) {
+    mutating func linksChanged(areRoutedUp: Bool, now: Instant) {
         survivor.hasRoutedLinks = areRoutedUp
         guard servesAlone else { return }
         guard areRoutedUp else { return stopServingAlone("the interface to its router has no link") }
+        let hasFitPeer = configuration.peers.contains {
+            hasRecentContact($0, now: now) && !configuration.isAside($0) && reportedCondition(of: $0)?.serves == true
+        }
+        if !fitness.hasLink, hasFitPeer { return stopServingAlone("a VIP's interface has no link") }
         survivor.lastProbe += 1
         emit(.link(.probe(LinkOrder.Probe(number: survivor.lastProbe, resolvesRouters: false, isTest: false))))
     }
@@ -244,6 +248,8 @@ extension Member {
     private mutating func checkLoneOwnership(now: Instant) {
         if let peer = forcedPeer(now: now) {
             giveWay(to: "\(configuration.name(peer)) reports that it has the VIP", now: now)
+        } else if !fitness.hasLink, loneObstacle == .unfit {
+            stopServingAlone("a VIP's interface has no link")
         } else if fence.heldUntil.map({ now >= $0 }) ?? true {
             holdLapsed()
         }

@@ -145,6 +145,23 @@ import Testing
         #expect(world.owners == [standbys[1]])
     }
 
+    @Test(arguments: [true, false]) func aLoneOwnerThatLosesALinkYieldsToAFitNode(hasGossip: Bool) throws {
+        let world = try testedWorld {
+            $0.members = 5
+            $0.gated = Array(repeating: true, count: 5)
+        }
+        let owner = try #require(world.leader)
+        let standbys = world.followers
+        world.link?.hasInnerCarrier = Array(repeating: true, count: 5)
+        for node in standbys.dropFirst() { world.crash(node) }
+        if !hasGossip { world.isolate(owner) }
+        world.run(.seconds(8))
+        try #require(world.owners == [owner])
+        world.setInnerCarrier(of: owner, false)
+        for server in world.settings.servers where !hasGossip { world.observe(server, .down, at: owner) }
+        #expect(world.run(atMost: .seconds(8)) { $0.owners == [standbys[0]] })
+    }
+
     @Test func aLoneOwnerGivesWayAtOnceToAnOwnerOnALinkThatReturns() throws {
         let world = try testedWorld()
         let lone = try #require(world.followers.first)
