@@ -42,7 +42,8 @@ extension LoneObstacle {
         case .outdated: "it hasn't been part of the cluster within the last hour"
         case .hidden(let nodes):
             "the VIP's owner doesn't answer the ARP or NDP probes of \(nodes.listed); switch off port isolation or ARP "
-                + "suppression between the nodes, or remove leadership.withoutQuorum"
+                + "suppression between the nodes, set votesOnly for a node on another network, or remove "
+                + "leadership.withoutQuorum"
         case .untested(by: []): "the test of the VIP's network needs a second node that isn't a witness"
         case .untested(let nodes):
             "\(nodes.listed) didn't test the VIP's network; each node must run beside a leader, with "
