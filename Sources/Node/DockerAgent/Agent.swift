@@ -197,7 +197,7 @@ final class Agent {
         else { return }
         var fresh = report
         list = list ?? host.list
-        fresh.containers = hasList && survey.failure == nil ? list : nil
+        fresh.containers = hasList && host.hasLeadersPorts && survey.failure == nil ? list : nil
         fresh.stopped = fresh.containers.flatMap { survey.existing?.excluding($0) }
         let excess = "only the oldest \(Container.countMax) labelled containers of a host are served; move the others"
         fresh.problem = survey.failure ?? (survey.surplus > 0 ? excess : "")
@@ -232,7 +232,11 @@ final class Agent {
         log("cluster", "the cluster has no leader, so new and changed containers wait; trying again")
         let timeout = schedule.leaderTimeout ?? now.advanced(by: Pause.leader)
         schedule.leaderTimeout = timeout
-        if settings == nil, now >= timeout { try adopt(reply, now) }
+        guard settings == nil, now >= timeout, !reply.reserved.isEmpty else { return }
+        // An earlier agent's relay may have newer ports and keys than this node.
+        guard let vacant = try? UnixSocket.claim(Self.lock("relay", reply)) else { return }
+        System.close(vacant)
+        try adopt(reply, now)
     }
 
     private func adopt(_ reply: AgentReply, _ now: Instant) throws(HTTPError) {

@@ -30,6 +30,8 @@ struct HostState {
     private var routes: [UInt16: (container: String, port: UInt16, route: RelayRoute)] = [:]
     /// The routes that the relay hasn't confirmed yet.
     private(set) var opening: Set<UInt16> = []
+    /// Only the leader knows all ports that nodes may still use. Until it has replied, no port is assigned.
+    private(set) var hasLeadersPorts = false
 
     var awaitsPorts: Bool { containers.values.contains { !$0.awaitedPorts.isEmpty } }
 
@@ -72,11 +74,11 @@ struct HostState {
         }
     }
 
-    /// - Parameter reply: of the leader if there is one, because it knows all ports that nodes may still use.
     mutating func adopt(_ reply: AgentReply) {
         let own = Set(containers.flatMap { id, known in known.ports.map { AgentReply.key(id, port: $0) } })
         range = reply.relayPorts
-        ports = ports.filter { own.contains($0.key) }.merging(reply.reserved) { own, _ in own }
+        ports = ports.filter { hasLeadersPorts && own.contains($0.key) }.merging(reply.reserved) { own, _ in own }
+        hasLeadersPorts = reply.progress != .elsewhere
     }
 
     /// Has the next survey find all targets again, because the settings have changed.
@@ -98,7 +100,7 @@ struct HostState {
             for (port, target) in known.accepted where target.needsRelay {
                 let key = AgentReply.key(id, port: port)
                 if ports[key].map({ busy.contains($0.number) || !range.contains($0.number) }) ?? true {
-                    ports[key] = free.next().map(RelayPort.init)
+                    ports[key] = hasLeadersPorts ? free.next().map(RelayPort.init) : nil
                 }
                 if let own = ports[key] {
                     routes[own.number] = (id, port, RelayRoute(port: own, target: target, process: known.run.process))

@@ -172,6 +172,7 @@ import Testing
                     .joined())
         }
         settings.reserved = ["a:80": RelayPort(number: 20_000)]
+        settings.progress = .stored
         host.adopt(settings)
         try step { $0.finishSurvey(["a": try inspect()], now: now) }
         for signal in [1, 15, 3] { step { $0.apply(EngineEvent(container: "a", kind: .signal(signal)), now: now) } }
@@ -183,5 +184,20 @@ import Testing
         step { $0.apply(.busy(20_001)) }
         #expect(lines == ["open 20000", "", "", "close 20000", "", "open 20001", ""])
         #expect(host.list.map(\.remark).joined().contains("no relay port"))
+    }
+
+    @Test func theLeadersPortsReplaceThoseOfAnOutdatedNode() throws {
+        var host = HostState()
+        host.finishSurvey(["a": try inspect(), "b": try inspect("b")], now: now)
+        func ports(after progress: AgentReply.Progress, reserving key: String) -> [UInt16?] {
+            var reply = settings
+            reply.progress = progress
+            reply.reserved = [key: RelayPort(number: 20_000)]
+            host.adopt(reply)
+            _ = host.updateRoutes()
+            return host.list.map { $0.endpoints.first?.relay?.number }
+        }
+        #expect(ports(after: .elsewhere, reserving: "a:80") == [20_000, nil])
+        #expect(ports(after: .stored, reserving: "b:80") == [20_001, 20_000])
     }
 }
