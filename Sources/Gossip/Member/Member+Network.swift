@@ -26,13 +26,12 @@ extension Member {
     /// The servers that `Event.downByChance` can apply to: they are up for one member and down for another. Sorted.
     public var contestedServers: [ServerID] { fitness.contested.servers }
 
-    /// One of the backend's ready servers passes this member's own checks.
-    public func reachesAnyServer(of backend: String) -> Bool {
+    /// At least half of the backend's ready servers pass this member's own checks.
+    public func reachesHalf(of backend: String) -> Bool {
         let entries = views[me.index].entries
         let later = entries.dropFirst(entries.partitioningIndex { $0.server.backend < backend })
-        return later.prefix { $0.server.backend == backend }.contains {
-            $0.health == .up && table[$0.server]?.admin ?? .ready == .ready
-        }
+        let ready = later.prefix { $0.server.backend == backend }.filter { table[$0.server]?.admin ?? .ready == .ready }
+        return ready.count { $0.health == .up } * 2 >= ready.count
     }
 
     /// The runtime has reported the member in `Event.lossy`.

@@ -54,9 +54,9 @@ final class FlakyServers: Component {
         downByChance = found
     }
 
-    /// Clients of a backend without a server can't wait for the regular checks to find one, or to prove a fault.
+    /// A backend that lacks most servers can't wait for the regular checks to find them, or to prove a fault.
     private func recheck(_ view: NodeView) {
-        for server in downByChance[view.me] ?? [] where !view.core.reachesAnyServer(of: server.backend) {
+        for server in downByChance[view.me] ?? [] where !view.core.reachesHalf(of: server.backend) {
             if view.core.configuration.leadership.usedBackend(server.backend) != nil { feed(.suspect(server)) }
         }
     }
