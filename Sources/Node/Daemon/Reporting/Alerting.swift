@@ -92,12 +92,12 @@ final class Alerting: Component {
     private func observe(_ problems: [Problem], _ view: NodeView) {
         // A node that has just started has yet to hear the others and to check servers.
         let isSettled = view.uptime > PeerFact.settlingTime
-        let loop = view.members.count == 1 ? view.crashLoop(of: view.me) : nil
-        // A short run may end before it has saved that its message arrived, so ever fewer of them try.
-        guard let before = machine, isSettled || loop?.count.nonzeroBitCount == 1 else { return }
+        let loop = ownCrashLoop(view)
+        guard machine != nil, isSettled || loop?.isRetryDue == true else { return }
         var observation = AlertMachine.Observation(isSettled ? problems : loop?.problems ?? [], wallMs: view.wallMs)
         observation.isComplete = isSettled
         observation.isCrashingAlone = loop != nil
+        observation.retriesEarlierRun = loop?.isRetryDue == true
         observation.lastMove = lastMove(view)
         observation.leader = view.leader.map(view.name)
         observation.hasQuorum = view.hasQuorum
@@ -107,7 +107,11 @@ final class Alerting: Component {
                     working: $0[.alertsWorking], reporting: $0[.alertsReporting], attempts: $0[.alertAttempts])
             }
         }
-        let events = inbox + [.observed(observation)]
+        startStep(inbox + [.observed(observation)], view)
+    }
+
+    private func startStep(_ events: [AlertMachine.Event], _ view: NodeView) {
+        guard let before = machine else { return }
         let needsApprise = view.configuration.alerts?.urls.all.isEmpty == false
         let isStarted = stepping.start { [sender, now = view.now] in
             var machine = before
@@ -115,6 +119,11 @@ final class Alerting: Component {
             return Step(machine: machine, saved: machine.saved, lacksApprise: needsApprise && !sender.hasApprise)
         }
         if isStarted { inbox = [] }
+    }
+
+    /// In a cluster, the other nodes report it.
+    private func ownCrashLoop(_ view: NodeView) -> CrashLoop? {
+        view.members.count == 1 ? view.crashLoop(of: view.me) : nil
     }
 
     /// A single node without a VIP has no moves, so its return from an unclean end stands for one.
@@ -127,6 +136,8 @@ final class Alerting: Component {
     private func collect(_ view: NodeView) {
         if let saved = file.takeLoaded() { inbox.append(.restored(saved, wallMs: view.wallMs)) }
         while let (destination, error) = deliveries.take() { finish(destination, error: error) }
+        // The run may end before its next observation, and would then repeat the message.
+        if case .finished? = inbox.last, !stepping.isPending, ownCrashLoop(view) != nil { startStep(inbox, view) }
         if let error = heartbeats.take(), assign(error, to: &heartbeatError), let error {
             log(.warning, "alerts: the request for alerts.heartbeat failed: \(error)")
         }
