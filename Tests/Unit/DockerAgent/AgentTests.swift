@@ -172,7 +172,6 @@ import Testing
                     .joined())
         }
         settings.reserved = ["a:80": RelayPort(number: 20_000)]
-        settings.progress = .stored
         host.adopt(settings)
         try step { $0.finishSurvey(["a": try inspect()], now: now) }
         for signal in [1, 15, 3] { step { $0.apply(EngineEvent(container: "a", kind: .signal(signal)), now: now) } }
