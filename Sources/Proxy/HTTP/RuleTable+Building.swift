@@ -26,7 +26,7 @@ extension RuleTable {
             if rule.backend != nil { addExpressionsInAnyCase(of: rule, entry) }
             if let path = rule.path { entry.path = edit(path, of: rule, entry, &texts, pool) }
             entry.answer = answer(of: rule, entry, &texts, pool)
-            addGates(of: rule, to: &entry, firstLimit: firstLimit, slots, &texts, pool)
+            addCheckpoints(of: rule, to: &entry, firstLimit: firstLimit, slots, &texts, pool)
             entry.requestChanges = append(rule.requestFields, of: rule, entry, &texts, pool)
             entry.responseChanges = append(rule.responseFields, of: rule, entry, &texts, pool)
             entry.repairsLocation = rule.repairsLocation
@@ -66,7 +66,7 @@ extension RuleTable {
         return first..<identityNames.count
     }
 
-    private mutating func addGates(
+    private mutating func addCheckpoints(
         of rule: RequestRule, to entry: inout Rule, firstLimit: Int, _ slots: (Int) -> Int, _ texts: inout TextStore,
         _ pool: borrowing BufferPool
     ) {

@@ -63,7 +63,7 @@ extension RuleTable {
         return true
     }
 
-    /// The backend that a rule chooses for one reading of a request that has passed all gates; -1: none does.
+    /// The backend that a rule chooses for one reading of a request that has passed all checkpoints; -1: none does.
     func backend(_ list: RuleList, for reading: RuleRequest, _ fields: FieldTable, _ pool: borrowing BufferPool)
         -> Int32
     {

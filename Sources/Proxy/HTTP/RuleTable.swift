@@ -195,7 +195,7 @@ struct RuleTable {
         var backend: Int32 = -1
         var answer: Answer?
         var path: PathEdit?
-        /// The rule whose gates the request must pass first; later rules weren't evaluated. -1: none.
+        /// The rule whose checkpoints the request must pass first; later rules weren't evaluated. -1: none.
         var asking = -1
         /// The rule that chose the backend or a local response; -1: none did.
         var decider: Int32 = -1
@@ -205,7 +205,7 @@ struct RuleTable {
 
     /// - Parameters:
     ///   - fields: the request's header fields.
-    ///   - admitted: the last rule whose gates the request has already passed; -1: none.
+    ///   - admitted: the last rule whose checkpoints the request has already passed; -1: none.
     func evaluate(
         _ list: RuleList, _ request: RuleRequest, _ fields: FieldTable, admitted: Int = -1, _ pool: borrowing BufferPool
     ) -> Verdict {
@@ -240,7 +240,7 @@ struct RuleTable {
         return verdict
     }
 
-    /// Whether a gate that applies to a request also chooses its backend or path. Those follow the usual reading.
+    /// Whether a checkpoint that applies to a request also chooses its backend or path. Those follow the usual reading.
     private func isRouted(by rule: Rule, _ request: RuleRequest, _ fields: FieldTable, _ pool: borrowing BufferPool)
         -> Bool
     {

@@ -51,12 +51,12 @@ public final class DryRun {
         public var isNameCovered = false
         /// Indexes of the rules whose conditions hold, if they were requested.
         public var matchingRules: [Int] = []
-        /// Indexes of the rules whose gates the request meets: rate limits, passwords and login services.
-        public var gates: [Int] = []
+        /// Indexes of the rules whose checkpoints the request meets: rate limits, passwords and login services.
+        public var checkpoints: [Int] = []
         /// The index of the backend that the frontend chose for an HTTP request, and the same lists for its rules.
         public var backend: Int?
         public var matchingBackendRules: [Int] = []
-        public var backendGates: [Int] = []
+        public var backendCheckpoints: [Int] = []
     }
 
     private struct Tables {
@@ -345,9 +345,11 @@ public final class DryRun {
         _ trace: inout Trace, _ admits: (UserList) -> Bool
     ) throws(Refusal) -> RuleTable.Verdict? {
         let first = Int(list.rules.first)
-        var (admitted, gates) = (-1, [Int]())
+        var (admitted, checkpoints) = (-1, [Int]())
         var verdict: RuleTable.Verdict
-        defer { if pass.isOfBackend { trace.backendGates = gates } else { trace.gates = gates } }
+        defer {
+            if pass.isOfBackend { trace.backendCheckpoints = checkpoints } else { trace.checkpoints = checkpoints }
+        }
         while true {
             guard let evaluated = rules.evaluate(list, &asked, fields, admitted: admitted, scratch: scratch, pool)
             else {
@@ -355,7 +357,7 @@ public final class DryRun {
             }
             (verdict, admitted) = (evaluated, evaluated.asking)
             if admitted < 0 { break }
-            gates.append(admitted - first)
+            checkpoints.append(admitted - first)
             guard configured[admitted - first].users.map(admits) ?? true else { break }
             if let login = configured[admitted - first].forwardAuth {
                 _ = try RuleTable.ambiguities(forLogin: pass.original ?? asked, pool).get()
@@ -364,7 +366,7 @@ public final class DryRun {
         }
         let decider = (verdict.asking >= 0 ? verdict.asking : Int(verdict.decider)) - first
         if pass.listsRules {
-            let matching = Set(rules.matching(list, asked, fields, pool) + gates + [decider]).filter { $0 >= 0 }
+            let matching = Set(rules.matching(list, asked, fields, pool) + checkpoints + [decider]).filter { $0 >= 0 }
                 .sorted()
             if pass.isOfBackend { trace.matchingBackendRules = matching } else { trace.matchingRules = matching }
         }

@@ -15,7 +15,7 @@
 struct LoginState: BitwiseCopyable {
     /// The size of the client's head, which is still at the start of `input`; 0 while no service is involved.
     var headBytes: Int32 = 0
-    /// The rule whose service is being asked, counted within its list, and that list's `PassedGates.version`.
+    /// The rule whose service is being asked, counted within its list, and that list's `PassedCheckpoints.version`.
     var rule: Int16 = -1
     var version: Int32 = 0
     /// The slot of the backend that has the rule; -1 if the frontend has it.

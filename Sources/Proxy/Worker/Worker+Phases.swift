@@ -1,7 +1,7 @@
 // Worker+Phases: the steps from a complete request head to a server, for both HTTP/1.1 and HTTP/2.
 //
 // `serveRequest` lists the phases in order. Each returns true if the request continues. Otherwise the request has been
-// answered (`refuse`, `answer`), or it waits at a rule's gate and restarts later. A phase stores its results in the
+// answered (`refuse`, `answer`), or it waits at a rule's checkpoint and restarts later. A phase stores its results in the
 // `IncomingRequest`, or in the exchange if they are needed until the request ends. The later steps are:
 //
 //   findServer      chooses a server or queues the request; else 502, 503 or 504   Worker+Servers, Worker+Queues
@@ -31,7 +31,7 @@ extension Worker {
             admitRequest(slot, &request),
             // Answer an ACME challenge.
             answerChallenge(slot, &request),
-            // Apply the frontend's rules: their gates, a local response, another backend or another path.
+            // Apply the frontend's rules: their checkpoints, a local response, another backend or another path.
             applyFrontendRules(slot, &request),
             // Find the one backend to which all readings of the path lead, or refuse the request.
             admitRoute(slot, &request),

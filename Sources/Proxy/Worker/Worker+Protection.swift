@@ -41,7 +41,7 @@ extension Worker {
         let (frontend, client) = (Int(exchanges[slot].frontend), exchanges[slot].client)
         guard frontends[frontend].limitsSources, let rate = sourceLimits[frontend].requestRate,
             !isExempt(client, from: frontend),
-            // A request that has waited at a rule's gate was counted before.
+            // A request that has waited at a rule's checkpoint was counted before.
             !exchanges[slot].rules.hasWaited
         else { return true }
         let name = source(frontend, client)

@@ -8,14 +8,14 @@
 /// The owner of a list of rules.
 enum RuleStage: UInt8 { case frontend, backend }
 
-/// What rules have found out about a request. It outlasts a wait at a gate, and a change of the configuration.
+/// What rules have found out about a request. It outlasts a wait at a checkpoint, and a change of the configuration.
 struct RuleProgress: BitwiseCopyable {
     /// A rule has seen the request, so the following may hold buffers.
     var isActive = false
-    /// The request has waited at a gate, and started again.
+    /// The request has waited at a checkpoint, and started again.
     var hasWaited = false
     var dropsTrailers = false
-    private var gates = InlineArray<2, PassedGates>(repeating: PassedGates())
+    private var checkpoints = InlineArray<2, PassedCheckpoints>(repeating: PassedCheckpoints())
     /// The response's header changes, as `HeaderEdits`: the backend's, followed by the frontend's.
     var responseEdits = BufferRange()
     /// The replacements in the server's headers, in the same order: see `ReplacementTable`.
@@ -31,9 +31,9 @@ struct RuleProgress: BitwiseCopyable {
 
     @inline(__always) init() {}
 
-    subscript(stage: RuleStage) -> PassedGates {
-        get { gates[Int(stage.rawValue)] }
-        set { gates[Int(stage.rawValue)] = newValue }
+    subscript(stage: RuleStage) -> PassedCheckpoints {
+        get { checkpoints[Int(stage.rawValue)] }
+        set { checkpoints[Int(stage.rawValue)] = newValue }
     }
 
     /// An upper bound on the bytes that rules add to the response's head. For replacements it is an estimate.
@@ -50,7 +50,7 @@ struct RuleProgress: BitwiseCopyable {
     }
 
     mutating func release(_ pool: borrowing BufferPool) {
-        for stage in gates.indices { pool.release(&gates[stage].identity) }
+        for stage in checkpoints.indices { pool.release(&checkpoints[stage].identity) }
         pool.release(&responseEdits)
         pool.release(&replacements)
         pool.release(&cookies)
@@ -90,7 +90,7 @@ extension Worker {
     private mutating func prepareRules(_ slot: ExchangeSlot, _ request: inout IncomingRequest) -> Bool {
         let frontend = Int(exchanges[slot].frontend)
         let (list, names) = (frontends[frontend].ruleList, frontends[frontend].identityNames)
-        // The request may have waited at a gate.
+        // The request may have waited at a checkpoint.
         buffers.release(&exchanges[slot].rules.responseEdits)
         buffers.release(&exchanges[slot].rules.replacements)
         exchanges[slot].rules.forgetLocations(buffers)
@@ -101,7 +101,7 @@ extension Worker {
         if list.isEmpty { return true }
         var asked = ruleRequest(slot, request)
         if list.readsCertificate { asked.certificate = certificateEdits(slot) }
-        resumeGates(slot, of: list, .frontend, &asked)
+        resumeCheckpoints(slot, of: list, .frontend, &asked)
         let stop = recordResponseEdits(slot, of: list, &asked)
         request.asked = asked
         return proceed(slot, unless: stop, of: .frontend, request)
@@ -178,7 +178,7 @@ extension Worker {
         case .failure(let refusal): return .refusal(refusal)
         case .success(var asked):
             asked.withheld = withheld
-            resumeGates(slot, of: list, .backend, &asked)
+            resumeCheckpoints(slot, of: list, .backend, &asked)
             var decision = Decision()
             if let stop = recordResponseEdits(slot, of: list, &asked) { return stop }
             if let stop = decide(slot, by: list, .backend, &asked, original: original, &decision) { return stop }
@@ -197,7 +197,7 @@ extension Worker {
         var isPathReplaced = false
     }
 
-    /// Evaluates the rules, and passes the gates of those that match.
+    /// Evaluates the rules, and passes the checkpoints of those that match.
     private mutating func decide(
         _ slot: ExchangeSlot, by list: RuleList, _ stage: RuleStage, _ asked: inout RuleRequest, original: RuleRequest,
         _ decision: inout Decision
@@ -217,7 +217,9 @@ extension Worker {
                 return changePath(slot, edit, stage, asked, &decision)
             }
             admitted = verdict.asking
-            if let stop = passGates(slot, of: admitted, in: list, stage, asked, original: original) { return stop }
+            if let stop = passCheckpoints(slot, of: admitted, in: list, stage, asked, original: original) {
+                return stop
+            }
         }
     }
 

@@ -1,6 +1,6 @@
 // Worker+Sample: offers requests and TCP connections to the traffic sample (Sample/).
 //
-// Every request costs a few hashes and a lookup in the worker's `SampleGate`. Only those that pass the gate are
+// Every request costs a few hashes and a lookup in the worker's `SampleFilter`. Only those that pass the filter are
 // redacted and copied.
 
 extension Worker {
@@ -10,7 +10,7 @@ extension Worker {
         if let session = connections[slot].channel.session {
             hash = session.withServerName { Bytes.mix(hash, $0.isEmpty ? 0 : 1) }
         }
-        if sampleGate.admitsAddress(nowMs: nowMs), let local = connections[slot].channel.localAddress {
+        if sampleFilter.admitsAddress(nowMs: nowMs), let local = connections[slot].channel.localAddress {
             hash = Bytes.mix(Bytes.mix(hash, local.high), local.low)
         }
         connections[slot].sampleTraits = UInt16(truncatingIfNeeded: hash >> 48)
@@ -35,7 +35,7 @@ extension Worker {
         }
         let isFirst = connections[connection].sampleKey == 0
         markSampled(connection, keys)
-        let weight = sampleGate.admit(keys, nowMs: nowMs)
+        let weight = sampleFilter.admit(keys, nowMs: nowMs)
         exchanges[slot].sampleWeight = weight ?? 0
         guard let weight else { return }
         var record = record(connection, status: status, backend: backend)
@@ -69,7 +69,7 @@ extension Worker {
             SampleKeys(kind: kind, $0, host: 0..<$0.count, directory: 0..<0, path: 0..<0, client: client)
         }
         markSampled(slot, keys)
-        guard let weight = sampleGate.admit(keys, nowMs: nowMs) else { return }
+        guard let weight = sampleFilter.admit(keys, nowMs: nowMs) else { return }
         var record = record(slot, status: 0, backend: backend)
         record.serverNameBytes = UInt16(writer.at)
         record.traits.insert(.opensConnection)

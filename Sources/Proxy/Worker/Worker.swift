@@ -128,7 +128,7 @@ struct Worker: ~Copyable {
     /// Owns the memory behind `sample`, which all workers share.
     let sampleStore: SampleStore
     let sample: SampleTable
-    var sampleGate: SampleGate
+    var sampleFilter: SampleFilter
     let served: ServedRequests
     var log: RequestLog
     var history: RequestHistory
@@ -196,7 +196,7 @@ struct Worker: ~Copyable {
         wakes = shared.wakes
         sampleStore = shared.sample
         sample = shared.sample.table
-        sampleGate = SampleGate(workers: shared.wakes.count, seed: generator.next())
+        sampleFilter = SampleFilter(workers: shared.wakes.count, seed: generator.next())
         // One more record is for a refusal that has no exchange.
         log = RequestLog(ring: shared.log.rings[index], capacity: settings.limits.connectionSlots + 1)
         history = RequestHistory(shared.histories[index], seed: generator.next())

@@ -194,9 +194,9 @@ import Testing
         #expect(outcome("/admin%3Bv=1", rules: [rule(path("/admin")) { $0.answer = .status(403) }]) == "403")
     }
 
-    /// The usual reading of each path is open, or meets only the later gate.
+    /// The usual reading of each path is open, or meets only the later checkpoint.
     @Test(arguments: [("//x/admin", [0]), ("/admin/../x", [0]), ("/admin/../staff", [0, 1]), ("/x", [])])
-    func aLoginThatOnlyAnotherReadingNeedsIsAsked(target: String, gates: [Int]) {
+    func aLoginThatOnlyAnotherReadingNeedsIsAsked(target: String, checkpoints: [Int]) {
         var frontend = FrontendSettings(name: "http", address: Self.address, backend: 0)
         frontend.requestRules = ["/admin", "/staff"].map { text in
             rule(path(text)) { $0.forwardAuth = ForwardAuth(backend: 0, path: "/", copiedHeaders: []) }
@@ -204,7 +204,7 @@ import Testing
         var request = SampledRequest(local: Self.address, client: Self.address)
         request.head = ["GET \(target) HTTP/1.1", "Host: a"]
         let dryRun = DryRun(ProxySettings(frontends: [frontend], backends: [BackendSettings(name: "web")]))
-        #expect(dryRun.run(request, admits: { _ in false }).gates == gates)
+        #expect(dryRun.run(request, admits: { _ in false }).checkpoints == checkpoints)
     }
 
     @Test(arguments: [

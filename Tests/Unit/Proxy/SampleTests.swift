@@ -5,10 +5,10 @@ import Testing
 @testable import Proxy
 
 @Suite("Traffic sample") struct SampleTests {
-    /// A gate and a table, with a clock of their own.
+    /// A filter and a table, with a clock of their own.
     private struct Sampler {
         let store = SampleStore()
-        var gate = SampleGate(workers: 1, seed: 1)
+        var filter = SampleFilter(workers: 1, seed: 1)
         var nowMs: UInt64 = 0
         var passed = 0
 
@@ -19,7 +19,7 @@ import Testing
             let keys = SampleKeys(
                 kind: 1, text.span, host: 0..<host.utf8.count, directory: path, path: path,
                 client: client)
-            guard let weight = gate.admit(keys, nowMs: nowMs) else { return }
+            guard let weight = filter.admit(keys, nowMs: nowMs) else { return }
             passed += 1
             let record = SampleRecord(local: client, sender: client, peer: client)
             store.table.add(record, text.span, keys: keys, weight: Int(weight), nowMs: nowMs)
@@ -42,7 +42,7 @@ import Testing
     private static func path(_ text: String) -> [RuleCondition] { [.text(.path, [TextPattern(text, .segments)])] }
 
     @Test func theSampleHasAtMostFourMebibytes() {
-        // The gates have 8 KiB each for up to 32 workers, and 1 KiB each beyond.
+        // The filters have 8 KiB each for up to 32 workers, and 1 KiB each beyond.
         #expect(SampleTable.bytesMax + ProxyLimits.workersMax * (1_024 + 384) <= 4 << 20)
     }
 
@@ -57,7 +57,7 @@ import Testing
         let total = weights.values.reduce(0, +)
         #expect(weights["rare"] != nil && (22_000...38_000).contains(total), "\(weights)")
         #expect(abs(Double(try #require(weights["shop"])) / Double(total) - 0.3) < 0.12, "\(weights)")
-        // Keys that share a slot of the gate pass again and again, so the exact number depends on the hash seed.
+        // Keys that share a slot of the filter pass again and again, so the exact number depends on the hash seed.
         #expect(sampler.passed < 10_000)
     }
 

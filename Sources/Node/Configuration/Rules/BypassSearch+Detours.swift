@@ -155,8 +155,8 @@ extension BypassSearch {
     }
 
     private func firstGuard(in trace: DryRun.Trace, _ frontend: Int) -> GuardPlace? {
-        var own = trace.gates
-        var behind = trace.backendGates
+        var own = trace.checkpoints
+        var behind = trace.backendCheckpoints
         if case .rule(let rule) = trace.cause { own.append(rule) }
         if case .backendRule(let rule) = trace.cause { behind.append(rule) }
         if let rule = own.first(where: { frontends[frontend].settings.requestRules[$0].keepsClientsOut }) {

@@ -141,7 +141,7 @@ struct BypassSearch {
     /// A rule that matches doesn't apply if an earlier one has chosen a backend, as for an ACME path on another server.
     private static func applies(_ number: Int, in trace: DryRun.Trace) -> Bool {
         guard case .forwarded = trace.outcome else { return trace.matchingRules.contains(number) }
-        return trace.gates.contains(number)
+        return trace.checkpoints.contains(number)
     }
 
     /// The requests that reach a target through a route, and meet no guard.
@@ -161,11 +161,11 @@ struct BypassSearch {
         for (path, prefix) in prefixByPath.sorted(by: { $0.key < $1.key }) {
             guard target(route.frontendIndex, host, path) == reached else { continue }
             let trace = run(guarded, route.frontendIndex, host, path)
-            let gates =
-                trace.gates.map { frontend.settings.requestRules[$0] }
-                + trace.backendGates.map { backends[reached.backend].requestRules[$0] }
-            guard case .forwarded(let backend, _) = trace.outcome, !gates.contains(where: \.admitsOnlySome),
-                limit == nil || !gates.contains(where: { $0.rateLimit != nil && !$0.conditions.isEmpty })
+            let checkpoints =
+                trace.checkpoints.map { frontend.settings.requestRules[$0] }
+                + trace.backendCheckpoints.map { backends[reached.backend].requestRules[$0] }
+            guard case .forwarded(let backend, _) = trace.outcome, !checkpoints.contains(where: \.admitsOnlySome),
+                limit == nil || !checkpoints.contains(where: { $0.rateLimit != nil && !$0.conditions.isEmpty })
             else { continue }
             let way = GuardFinding.Way(
                 host: route.exampleHost, path: route.examplePath.flatMap { path.hasPrefix($0) ? $0 : nil },

@@ -137,7 +137,7 @@ struct HAProxyCondition {
             tests.contains(where: \.isOfListener)
                 ? "the condition never matches on this port" : "no request can match the condition")
     }
-    var gates: [HAProxyGate] { tests.compactMap(\.gate) }
+    var checkpoints: [HAProxyCheckpoint] { tests.compactMap(\.checkpoint) }
     var isWiderInRefusals: Bool { tests.contains(where: \.isWiderInRefusals) }
 
     /// The condition may mean "all clients except the authorized ones", and can't be converted. Dropping its rule would

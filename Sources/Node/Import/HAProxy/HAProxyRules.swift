@@ -107,8 +107,8 @@ struct HAProxyRules {
             (early.acceptsProxy, action.advice) = (false, "list the upstream proxies in acceptProxy")
         }
         var condition = HAProxyCondition(asked, rule.acls, early)
-        if action.denies, !context.isResponse, let found = HAProxyGate.find(in: asked, rule.acls, early),
-            action.become(found.gate, isTCP: context.isTCP)
+        if action.denies, !context.isResponse, let found = HAProxyCheckpoint.find(in: asked, rule.acls, early),
+            action.become(found.checkpoint, isTCP: context.isTCP)
         {
             condition = found.condition
         }

@@ -52,8 +52,8 @@ struct HAProxyScope {
     /// Stick tables by section name, and the `track-sc` actions so far by their counter: `sc0`.
     var tables: [String: HAProxyStickTable] = [:]
     var trackers: [String: HAProxyTracker] = [:]
-    /// The assumed result of the request at a gate; nil if the rule can't become one.
-    var passesGate: Bool?
+    /// The assumed result of the request at a checkpoint; nil if the rule can't become one.
+    var passesCheckpoint: Bool?
     var open: HAProxyFile = { _ in nil }
 
     func hasChanged(_ part: Part) -> Bool {

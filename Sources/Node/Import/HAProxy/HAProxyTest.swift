@@ -32,8 +32,8 @@ struct HAProxyTest {
     var asksForAbsence = false
     /// The test holds for the requests that don't match its conditions.
     var isInverted = false
-    /// The gate that the test stands for. Its result is the one that `HAProxyScope.passesGate` assumes.
-    var gate: HAProxyGate?
+    /// The checkpoint that the test stands for. Its result is the one that `HAProxyScope.passesCheckpoint` assumes.
+    var checkpoint: HAProxyCheckpoint?
     /// A deny rule matches more paths than this test, because it ignores case and a trailing slash.
     var isWiderInRefusals = false
 
@@ -169,9 +169,9 @@ struct HAProxyTest {
     }
 
     private init(_ fetch: HAProxyFetch, _ texts: HAProxyTexts, _ context: HAProxyScope, shown: String) {
-        if let passes = context.passesGate, let gate = HAProxyGate(fetch, texts, context) {
-            self.init(gate.holds(ifPassing: passes))
-            self.gate = gate
+        if let passes = context.passesCheckpoint, let checkpoint = HAProxyCheckpoint(fetch, texts, context) {
+            self.init(checkpoint.holds(ifPassing: passes))
+            self.checkpoint = checkpoint
             return
         }
         if let known = Self.state(fetch, texts, context) {

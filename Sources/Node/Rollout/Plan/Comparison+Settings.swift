@@ -31,15 +31,15 @@ extension Comparison {
             for (number, rule) in frontend.requestRules.enumerated() {
                 guard let limit = rule.rateLimit, limit.header == nil else { continue }
                 let counted = Dictionary(
-                    grouping: traced.filter { $0.trace.gates.contains(number) }, by: \.trace.client)
+                    grouping: traced.filter { $0.trace.checkpoints.contains(number) }, by: \.trace.client)
                 let effect = "get 429 because of the rateLimit of rule \(number + 1)"
                 changes.append(
                     change(counted.mapValues { $0.map(\.entry) }, frontend, "request", effect, total) { _, example in
                         (formerRates(for: example), limit.rate)
                     })
             }
-            let gated = traced.flatMap { one in one.trace.backendGates.map { (rule: $0, one: one) } }
-            for hits in Dictionary(grouping: gated, by: { [$0.one.trace.backend, $0.rule] }).values {
+            let checked = traced.flatMap { one in one.trace.backendCheckpoints.map { (rule: $0, one: one) } }
+            for hits in Dictionary(grouping: checked, by: { [$0.one.trace.backend, $0.rule] }).values {
                 let (number, trace) = (hits[0].rule, hits[0].one.trace)
                 guard let limit = new.backendRules(trace)[number].rateLimit, limit.header == nil else { continue }
                 let counted = Dictionary(grouping: hits.map(\.one), by: \.trace.client).mapValues { $0.map(\.entry) }
@@ -68,7 +68,7 @@ extension Comparison {
     /// The rates of the present rules that count this request by its source.
     private func formerRates(for request: SampledRequest) -> [SourceRate] {
         let trace = old.dryRun.run(request) { _ in true }
-        return old.gates(trace).compactMap(\.rateLimit).filter { $0.header == nil }.map(\.rate)
+        return old.checkpoints(trace).compactMap(\.rateLimit).filter { $0.header == nil }.map(\.rate)
     }
 
     private func change(

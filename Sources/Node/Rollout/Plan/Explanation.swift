@@ -108,13 +108,13 @@ package struct Explanation {
                 lines.append(("matches", "\(name): \(Self.actions(rule, configuration))\(remark)"))
             }
             for rule in trace.matchingRules {
-                add(routing.rule(rule, trace), frontend.requestRules[rule], isMet: trace.gates.contains(rule))
+                add(routing.rule(rule, trace), frontend.requestRules[rule], isMet: trace.checkpoints.contains(rule))
             }
             if let origin = routing.origin(trace) { lines.append(("labels", origin)) }
             for rule in trace.matchingBackendRules {
                 add(
                     routing.backendRule(rule, trace), routing.backendRules(trace)[rule],
-                    isMet: trace.backendGates.contains(rule))
+                    isMet: trace.backendCheckpoints.contains(rule))
             }
         }
         if case .forwarded(_, let path?) = trace.outcome { lines.append(("path", "rewritten to \(path)")) }
@@ -141,7 +141,8 @@ package struct Explanation {
 
     /// The verified headers that rules examine, and for which the operator has given no value.
     private func unknownIdentity(_ trace: DryRun.Trace, _ routing: Routing) -> [String] {
-        let supplied = routing.gates(trace).compactMap(\.forwardAuth).flatMap(\.copiedHeaders).map(RequestRule.folded)
+        let supplied = routing.checkpoints(trace).compactMap(\.forwardAuth).flatMap(\.copiedHeaders).map(
+            RequestRule.folded)
         let given = identity.map { RequestRule.folded(String($0.prefix { $0 != ":" })) }
         let rules = (routing.frontend(trace)?.requestRules ?? []) + routing.backendRules(trace)
         return Set(rules.flatMap(\.examinedHeaders)).filter {

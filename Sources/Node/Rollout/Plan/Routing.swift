@@ -61,15 +61,15 @@ struct Routing {
         trace.backend.map { dryRun.settings.backends[$0].requestRules } ?? []
     }
 
-    /// The rules of the frontend and the backend whose gates the request meets, in order.
-    func gates(_ trace: DryRun.Trace) -> [RequestRule] {
+    /// The rules of the frontend and the backend whose checkpoints the request meets, in order.
+    func checkpoints(_ trace: DryRun.Trace) -> [RequestRule] {
         let (first, second) = (frontend(trace)?.requestRules ?? [], backendRules(trace))
-        return trace.gates.map { first[$0] } + trace.backendGates.map { second[$0] }
+        return trace.checkpoints.map { first[$0] } + trace.backendCheckpoints.map { second[$0] }
     }
 
     /// The backends of the login services that must allow the request.
     func logins(_ trace: DryRun.Trace) -> [String] {
-        gates(trace).compactMap(\.forwardAuth).map { configuration.backends[$0.backend].name }
+        checkpoints(trace).compactMap(\.forwardAuth).map { configuration.backends[$0.backend].name }
     }
 
     /// The body that a rule gives the response, if any.

@@ -1,4 +1,4 @@
-// SampleGate: decides which of a worker's requests go to the shared `SampleTable`. Pure; one worker owns it. It
+// SampleFilter: decides which of a worker's requests go to the shared `SampleTable`. Pure; one worker owns it. It
 // allocates only at start.
 //
 // A request passes if one of its keys is new to this worker, or if it is drawn at random. Both ways are limited per
@@ -46,7 +46,7 @@ struct SampleKeys: BitwiseCopyable {
     @inline(__always) subscript(level: Int) -> UInt32 { keys[level] }
 }
 
-struct SampleGate {
+struct SampleFilter {
     /// Clients and hosts are hashed into this many groups with limits of their own, so a flood exhausts only its own
     /// group.
     private static let groups = 16
@@ -68,7 +68,7 @@ struct SampleGate {
     private var second: UInt64 = 0
     private var random: UInt64
 
-    /// - Parameter workers: all gates together use at most 256 KiB for recent keys.
+    /// - Parameter workers: all filters together use at most 256 KiB for recent keys.
     init(workers: Int, seed: UInt64) {
         recent = ContiguousArray(repeating: 0, count: workers <= 32 ? 2_048 : 256)
         random = seed

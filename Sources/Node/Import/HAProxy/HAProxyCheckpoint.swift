@@ -1,12 +1,12 @@
-// HAProxyGate: converts haproxy tests that are rule actions in Triad: a password (`http_auth`) or a limit per client.
-// Requests must pass such an action, a gate, before the later rules apply.
+// HAProxyCheckpoint: converts haproxy tests that are rule actions in Triad: a password (`http_auth`) or a limit per client.
+// Requests must pass such an action, a checkpoint, before the later rules apply.
 //
-// A rule that denies requests becomes a gate if its condition never holds for a request that passes the test. The gate
+// A rule that denies requests becomes a checkpoint if its condition never holds for a request that passes the test. The checkpoint
 // then applies to the requests for which the condition holds when they fail the test.
 
 import NodeSupport
 
-enum HAProxyGate: Equatable {
+enum HAProxyCheckpoint: Equatable {
     /// The name of the `userlist`, and the groups that may pass; without groups, all its users may.
     case users(String, groups: [String])
     case limit(HAProxyLimit)
@@ -28,27 +28,28 @@ enum HAProxyGate: Equatable {
         if case .users = self { passes } else { !passes }
     }
 
-    /// The gate in a condition, and the requests that have to pass it; nil unless that is exact.
+    /// The checkpoint in a condition, and the requests that have to pass it; nil unless that is exact.
     static func find(
         in words: ArraySlice<String>, _ acls: HAProxyCondition.ACLs, _ context: HAProxyScope
-    ) -> (gate: HAProxyGate, condition: HAProxyCondition)? {
+    ) -> (checkpoint: HAProxyCheckpoint, condition: HAProxyCondition)? {
         func condition(passes: Bool) -> HAProxyCondition {
             var context = context
-            context.passesGate = passes
+            context.passesCheckpoint = passes
             return HAProxyCondition(words, acls, context)
         }
         let failing = condition(passes: false)
-        guard let gate = failing.gates.first, failing.gates.allSatisfy({ $0 == gate }), failing.differences.isEmpty,
+        guard let checkpoint = failing.checkpoints.first, failing.checkpoints.allSatisfy({ $0 == checkpoint }),
+            failing.differences.isEmpty,
             failing.match(.near) != nil, condition(passes: true).match(.above)?.isNone == true
         else { return nil }
-        return (gate, failing)
+        return (checkpoint, failing)
     }
 }
 
 extension HAProxyAction {
-    /// Replaces a denial with the gate's action. Returns false if the action or the frontend's mode doesn't suit it.
-    mutating func become(_ gate: HAProxyGate, isTCP: Bool) -> Bool {
-        switch gate {
+    /// Replaces a denial with the checkpoint's action. Returns false if the action or the frontend's mode doesn't suit it.
+    mutating func become(_ checkpoint: HAProxyCheckpoint, isTCP: Bool) -> Bool {
+        switch checkpoint {
         case .users(let list, let groups):
             guard let realm, !isTCP else { return false }
             let file = "\(ImportDraft.name(([list] + groups).joined(separator: "-"))).htpasswd"

@@ -1,4 +1,4 @@
-// Gates: the rule actions `rateLimit` and `forwardAuth`, which a request must pass.
+// Checkpoints: the rule actions `rateLimit` and `forwardAuth`, which a request must pass.
 
 import NodeSupport
 import Proxy

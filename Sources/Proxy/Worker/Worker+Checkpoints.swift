@@ -1,11 +1,11 @@
-// Worker+Gates: the actions of a rule that a request must pass before later rules count: a rate limit, a password
+// Worker+Checkpoints: the actions of a rule that a request must pass before later rules count: a rate limit, a password
 // (Worker+Passwords) and forward authentication (Worker+Logins), in this order.
 //
-// A request that has waited for a password check or a login service starts again from its head. `PassedGates` makes
+// A request that has waited for a password check or a login service starts again from its head. `PassedCheckpoints` makes
 // sure that it is then neither counted nor authenticated a second time.
 
-/// A request's progress through the gates of one list of rules.
-struct PassedGates: BitwiseCopyable {
+/// A request's progress through the checkpoints of one list of rules.
+struct PassedCheckpoints: BitwiseCopyable {
     /// The `RuleList.version` that the indexes refer to; 0: the rules haven't seen the request.
     var version: Int32 = 0
     /// The last rule whose rate limit has counted the request, and the last and first whose login service has allowed
@@ -23,7 +23,7 @@ extension Worker {
     ///   - index: an index into the rule table.
     ///   - asked: the request as the rule sees it.
     ///   - original: the request as the client sent it.
-    mutating func passGates(
+    mutating func passCheckpoints(
         _ slot: ExchangeSlot, of index: Int, in list: RuleList, _ stage: RuleStage, _ asked: RuleRequest,
         original: RuleRequest
     ) -> RuleStop? {
@@ -54,11 +54,13 @@ extension Worker {
 
     /// Gives the rules the identity that login services have supplied, or starts over if the rules have changed while
     /// the request waited.
-    mutating func resumeGates(_ slot: ExchangeSlot, of list: RuleList, _ stage: RuleStage, _ asked: inout RuleRequest) {
+    mutating func resumeCheckpoints(
+        _ slot: ExchangeSlot, of list: RuleList, _ stage: RuleStage, _ asked: inout RuleRequest
+    ) {
         exchanges[slot].rules.isActive = true
         if exchanges[slot].rules[stage].version != list.version {
             buffers.release(&exchanges[slot].rules[stage].identity)
-            exchanges[slot].rules[stage] = PassedGates(version: list.version)
+            exchanges[slot].rules[stage] = PassedCheckpoints(version: list.version)
         }
         asked.identity = exchanges[slot].rules[stage].identity
         asked.firstLogin = Int(list.rules.first) + Int(exchanges[slot].rules[stage].firstLogin)
