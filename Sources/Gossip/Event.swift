@@ -180,7 +180,10 @@ public struct LogEvent: Equatable, Sendable {
     public internal(set) var request: RequestID?
 
     public init(kind: Kind, text: String, about subject: EventSubject? = nil, atMs: Int64 = 0) {
-        (self.kind, self.text, self.subject, self.atMs) = (kind, text, subject, atMs)
+        self.kind = kind
+        self.text = text
+        self.subject = subject
+        self.atMs = atMs
     }
 }
 

@@ -10,7 +10,10 @@ public struct KernelFlow: Equatable, Sendable {
         public let isUDP: Bool
 
         public init(vip: FlowRecord.Endpoint, server: FlowRecord.Endpoint, isIPv6: Bool, isUDP: Bool) {
-            (self.vip, self.server, self.isIPv6, self.isUDP) = (vip, server, isIPv6, isUDP)
+            self.vip = vip
+            self.server = server
+            self.isIPv6 = isIPv6
+            self.isUDP = isUDP
         }
     }
 
@@ -22,7 +25,10 @@ public struct KernelFlow: Equatable, Sendable {
     public let path: Path
 
     public init(client: FlowRecord.Endpoint, source: FlowRecord.Endpoint, path: Path, startMs: UInt64) {
-        (self.client, self.source, self.path, self.startMs) = (client, source, path, startMs)
+        self.client = client
+        self.source = source
+        self.path = path
+        self.startMs = startMs
     }
 
     /// Both flows need the same conntrack entry.

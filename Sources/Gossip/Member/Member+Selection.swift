@@ -43,7 +43,10 @@ struct SelectionState: Sendable {
     var tentativeSince: Instant?
 
     init(now: Instant, firstReport: Instant) {
-        (configuredAt, earlierLeasesEnd, nextReview, nextReport) = (now, now, now, firstReport)
+        configuredAt = now
+        earlierLeasesEnd = now
+        nextReview = now
+        nextReport = firstReport
         progress = (0, now, nil)
     }
 }

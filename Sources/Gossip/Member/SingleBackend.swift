@@ -13,7 +13,10 @@ public struct SingleBackend: Equatable, Sendable {
         let isEvacuated: Bool
 
         public init(name: String, address: String, weight: Int = 1, isEvacuated: Bool = false) {
-            (self.name, self.address, self.weight, self.isEvacuated) = (name, address, weight, isEvacuated)
+            self.name = name
+            self.address = address
+            self.weight = weight
+            self.isEvacuated = isEvacuated
         }
     }
 

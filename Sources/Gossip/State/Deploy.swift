@@ -26,7 +26,10 @@ public struct Deploy: Equatable, Sendable {
         let isConfigured: Bool
 
         public init(_ name: String, at address: String, _ role: Role, isConfigured: Bool = false) {
-            (self.name, self.address, self.role, self.isConfigured) = (name, address, role, isConfigured)
+            self.name = name
+            self.address = address
+            self.role = role
+            self.isConfigured = isConfigured
         }
     }
 

@@ -34,7 +34,10 @@ public struct DocumentPiece: Equatable, Sendable {
     public let bytes: [UInt8]
 
     public init(name: String, upload: UInt64, offset: Int, bytes: [UInt8]) {
-        (self.name, self.upload, self.offset, self.bytes) = (name, upload, offset, bytes)
+        self.name = name
+        self.upload = upload
+        self.offset = offset
+        self.bytes = bytes
     }
 
     /// Splits a document into pieces. An empty document has one piece.

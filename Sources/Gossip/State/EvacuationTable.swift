@@ -96,7 +96,10 @@ public struct EvacuationTable: Equatable, Sendable {
                 return .refused("\(Evacuation.countMax) machines are out already")
             }
             (record.firstGrant, record.atMs) = (former?.firstGrant ?? index, former?.atMs ?? record.atMs)
-            (record.grant, record.phase, record.closed, record.pinned) = (index, .draining, 0, former?.pinned ?? [])
+            record.grant = index
+            record.phase = .draining
+            record.closed = 0
+            record.pinned = former?.pinned ?? []
             set(record, of: record.machine)
         case .advance(let machine, let grant, let phase, let closed):
             guard var record = self[machine], record.grant == grant, record.phase.rawValue < phase.rawValue else {

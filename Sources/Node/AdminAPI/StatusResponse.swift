@@ -13,7 +13,10 @@ package struct AdminTicket: Hashable, Sendable {
     package let author: String
 
     package init(slot: Int, generation: UInt32, scope: TokenScope? = nil, author: String = "") {
-        (self.slot, self.generation, self.scope, self.author) = (slot, generation, scope, author)
+        self.slot = slot
+        self.generation = generation
+        self.scope = scope
+        self.author = author
     }
 }
 

@@ -52,7 +52,10 @@ struct ACMEOrder {
         challengeTypes: [ACMEProof.ChallengeType],
         _ store: CertificateStore, _ records: ChallengeRecords, mayGoOn: @escaping () -> Bool
     ) {
-        (self.plan, self.acme, self.emails, self.challengeTypes) = (plan, acme, emails, challengeTypes)
+        self.plan = plan
+        self.acme = acme
+        self.emails = emails
+        self.challengeTypes = challengeTypes
         (self.store, self.records, self.mayGoOn) = (store, records, mayGoOn)
         order = plan.order?.order ?? AgreedOrder(names: plan.site.names, directory: plan.directory)
         revision = plan.orderRevision

@@ -30,9 +30,11 @@ package final class CertificateOrders: Sendable {
             challengeTypes: [ACMEProof.ChallengeType] = [],
             quarantined: [String] = []
         ) {
-            (self.leads, self.sites, self.acme, self.challengeTypes, self.quarantined) = (
-                leads, sites, acme, challengeTypes, quarantined
-            )
+            self.leads = leads
+            self.sites = sites
+            self.acme = acme
+            self.challengeTypes = challengeTypes
+            self.quarantined = quarantined
         }
     }
 

@@ -36,7 +36,10 @@ package struct DocumentChange: Sendable, Equatable {
     package var scout: Int32?
 
     package init(number: UInt64 = 0, name: String, bytes: [UInt8]?, replaced: UInt64) {
-        (self.number, self.name, self.bytes, self.replaced) = (number, name, bytes, replaced)
+        self.number = number
+        self.name = name
+        self.bytes = bytes
+        self.replaced = replaced
     }
 }
 

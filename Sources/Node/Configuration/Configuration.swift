@@ -172,7 +172,10 @@ package struct ConfigurationError: Error, Sendable, Equatable, CustomStringConve
     package var unreadableFile: String?
 
     package init(file: String, position: JSON5.Position? = nil, path: String, text: String) {
-        (self.file, self.position, self.path, self.text) = (file, position, path, text)
+        self.file = file
+        self.position = position
+        self.path = path
+        self.text = text
     }
 
     package var description: String { described("") }

@@ -35,7 +35,10 @@ package final class KernelForwarder: Sendable {
         package init(
             me: MemberID, gate: String, data: String, inspectFirewall: @escaping @Sendable ([Passage]) -> String?
         ) {
-            (self.me, self.gate, self.data, self.inspectFirewall) = (me, gate, data, inspectFirewall)
+            self.me = me
+            self.gate = gate
+            self.data = data
+            self.inspectFirewall = inspectFirewall
         }
     }
 

@@ -186,7 +186,12 @@ struct ImportDraft: Sendable, Equatable {
         var tls: ServerTLS?
         var isClear = true
 
-        mutating func selectSingleServer() { (balance, hashOn, hashBound, usesOneBackup) = ("single", nil, nil, false) }
+        mutating func selectSingleServer() {
+            balance = "single"
+            hashOn = nil
+            hashBound = nil
+            usesOneBackup = false
+        }
         mutating func hash(on key: String) { (balance, hashOn, hashBound) = ("hash", key, nil) }
     }
 

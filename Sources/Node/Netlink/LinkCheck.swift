@@ -58,13 +58,13 @@ package struct LinkCheck: ~Copyable {
     /// - Returns: nil if there is no route.
     package mutating func route(to host: SocketAddress, from source: SocketAddress? = nil) -> Route? {
         sequence &+= 1
-        // rtmsg: family 1, bits of destination 1 and source 1, then tos, table, protocol, scope, type, flags 4; RTA_DST.
+        // rtmsg: family 1, bits of destination 1 and source 1, then tos, table, protocol, scope, type, flags 4.
         var body: [UInt8] = [UInt8(host.isIPv6 ? AF_INET6 : AF_INET), UInt8(host.hostBytes.count * 8)]
-        body += [UInt8](repeating: 0, count: 10) + Netlink.attribute(1, host.hostBytes)
+        body +=
+            [UInt8](repeating: 0, count: 10) + Netlink.attribute(RouteAttribute.destination.rawValue, host.hostBytes)
         if let source {
-            // RTA_SRC.
             body[2] = body[1]
-            body += Netlink.attribute(2, source.hostBytes)
+            body += Netlink.attribute(RouteAttribute.source.rawValue, source.hostBytes)
         }
         let request = NetlinkMessage.request(
             kind: Self.getRoute, flags: NetlinkMessage.flagRequest, sequence: sequence, body: body)
@@ -74,16 +74,28 @@ package struct LinkCheck: ~Copyable {
             answer.kind == Self.newRoute, answer.body.count >= 12
         else { return nil }
         let attributes = Netlink.attributes(answer.body.dropFirst(12))
-        func value(_ kind: UInt16) -> ArraySlice<UInt8>? { attributes.first { $0.kind == kind }?.value }
-        // RTA_OIF; RTA_GATEWAY and RTA_VIA; RTA_PREFSRC. The type is RTN_LOCAL.
-        guard let interface = value(4), interface.count == 4 else { return nil }
+        func value(_ kind: RouteAttribute) -> ArraySlice<UInt8>? {
+            attributes.first { $0.kind == kind.rawValue }?.value
+        }
+        guard let interface = value(.outputInterface), interface.count == 4 else { return nil }
         return Route(
-            interface: Netlink.uint32(interface), isDirect: value(5) == nil && value(18) == nil,
-            isLocal: answer.body[answer.body.startIndex + 7] == 2,
-            source: value(7).flatMap { Netlink.socketAddress($0) },
-            router: value(5).flatMap { Netlink.socketAddress($0) })
+            interface: Netlink.uint32(interface), isDirect: value(.gateway) == nil && value(.via) == nil,
+            isLocal: answer.body[answer.body.startIndex + 7] == Self.localRoute,
+            source: value(.preferredSource).flatMap { Netlink.socketAddress($0) },
+            router: value(.gateway).flatMap { Netlink.socketAddress($0) })
     }
 
+    /// The kernel's `RTA_` constants.
+    private enum RouteAttribute: UInt16 {
+        case destination = 1
+        case source = 2
+        case outputInterface = 4
+        case gateway = 5
+        case preferredSource = 7
+        case via = 18
+    }
+
+    private static let localRoute: UInt8 = 2
     private static let newRoute: UInt16 = 24
     private static let getRoute: UInt16 = 26
 }

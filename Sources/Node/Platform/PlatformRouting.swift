@@ -96,7 +96,12 @@ package struct PlatformRouting: Sendable {
             return
         }
         generation += 1
-        (destination, since, problem, events, pauses, checksLeft) = (nil, now, nil, [], 0, 0)
+        destination = nil
+        since = now
+        problem = nil
+        events = []
+        pauses = 0
+        checksLeft = 0
         switch stage {
         case .votes: due = nil
         case .standsBy: plan(.locate, at: before == .votes ? now : now.advanced(by: Limit.standby * vipCount))

@@ -17,7 +17,10 @@ package struct NodeSnapshot: Sendable {
         package var boot: UInt64
 
         package init(id: String, address: SocketAddress? = nil, isAlive: Bool, boot: UInt64) {
-            (self.id, self.address, self.isAlive, self.boot) = (id, address, isAlive, boot)
+            self.id = id
+            self.address = address
+            self.isAlive = isAlive
+            self.boot = boot
         }
     }
 

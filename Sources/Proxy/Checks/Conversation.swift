@@ -49,7 +49,10 @@ struct Conversation {
         _ check: ServiceCheck, from own: SocketAddress? = nil, isSecure: Bool = false, host: String? = nil,
         queryID: UInt16 = 0
     ) {
-        (self.check, self.own, self.isSecure, self.host) = (check, own, isSecure, host)
+        self.check = check
+        self.own = own
+        self.isSecure = isSecure
+        self.host = host
         self.queryID = queryID
         steps = check.allSteps[...]
     }

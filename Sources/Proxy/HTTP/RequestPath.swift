@@ -99,7 +99,10 @@ public enum RequestPath {
             if byte == backslash { ambiguities.insert(.backslashes) } else if width > 1 { ambiguities.insert(.slashes) }
             if start == 1, width == 1 { ambiguities.insert(.hosts) }
             isAfterSlash = isSlash && (count > 0 || start == 0)
-            (count, dots, isPlain, hasParameters) = (0, 0, true, false)
+            count = 0
+            dots = 0
+            isPlain = true
+            hasParameters = false
         }
         if hasParameters { ambiguities.insert(.parameters) }
         return ambiguities

@@ -100,7 +100,10 @@ struct ByteQueue: BitwiseCopyable {
             memcpy(fresh, memory + Int(start), held)
             store.release(memory, Int(size))
         }
-        (memory, size, start, end) = (fresh, Int32(chosen), 0, Int32(held))
+        memory = fresh
+        size = Int32(chosen)
+        start = 0
+        end = Int32(held)
         return fresh + held
     }
 

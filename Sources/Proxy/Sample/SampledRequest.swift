@@ -53,7 +53,10 @@ public struct SampledRequest: Sendable, Hashable {
     static let formerBackend = "(removed)"
 
     public init(local: SocketAddress, client: SocketAddress, traits: Traits = []) {
-        (self.local, sender, peer, self.traits) = (local, client, client, traits)
+        self.local = local
+        sender = client
+        peer = client
+        self.traits = traits
     }
 }
 
@@ -69,6 +72,10 @@ public struct SampleEntry: Sendable, Equatable {
     public var lastMs: UInt64
 
     public init(_ request: SampledRequest, weight: Int, hits: Int = 1, firstMs: UInt64 = 0, lastMs: UInt64 = 0) {
-        (self.request, self.weight, self.hits, self.firstMs, self.lastMs) = (request, weight, hits, firstMs, lastMs)
+        self.request = request
+        self.weight = weight
+        self.hits = hits
+        self.firstMs = firstMs
+        self.lastMs = lastMs
     }
 }

@@ -64,7 +64,10 @@ extension Worker {
     func logLogin(_ slot: ExchangeSlot) {
         log.update(exchanges[slot].logEntry) {
             $0.authMs = Int32(clamping: nowMs - $0.startMs) - $0.headMs
-            ($0.markMs, $0.server, $0.queueMs, $0.connectMs) = (nowMs, -1, -1, -1)
+            $0.markMs = nowMs
+            $0.server = -1
+            $0.queueMs = -1
+            $0.connectMs = -1
             $0.attemptStartMs = -1
             $0.failedAttemptCount = 0
         }

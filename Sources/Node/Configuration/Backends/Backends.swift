@@ -226,7 +226,10 @@ extension Configuration {
             id: String = "", address: SocketAddress = .unspecified, hostName: HostName? = nil, weight: Int = 1,
             isBackup: Bool = false
         ) {
-            (self.id, self.address, self.hostName, self.weight) = (id, address, hostName, weight)
+            self.id = id
+            self.address = address
+            self.hostName = hostName
+            self.weight = weight
             self.isBackup = isBackup
         }
 

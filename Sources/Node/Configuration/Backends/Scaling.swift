@@ -41,7 +41,11 @@ package struct ScalingRules: Sendable, Equatable {
         min: Int, max: Int, share: Share, window: Duration = .seconds(5), upCoolDown: Duration = .seconds(5),
         coolDown: Duration = .seconds(60)
     ) {
-        (self.min, self.max, self.share, self.window, self.upCoolDown) = (min, max, share, window, upCoolDown)
+        self.min = min
+        self.max = max
+        self.share = share
+        self.window = window
+        self.upCoolDown = upCoolDown
         self.coolDown = coolDown
     }
 

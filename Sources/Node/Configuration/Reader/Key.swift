@@ -189,7 +189,10 @@ struct KeyTable<Owner: Sendable>: Sendable {
 
     @inline(never) @_semantics("optimize.sil.specialize.generic.never")
     init(_ path: String, _ about: String, _ initial: Owner, @KeyList<Owner> _ keys: () -> [Key<Owner>]) {
-        (self.path, self.about, self.initial, self.keys) = (path, about, initial, keys())
+        self.path = path
+        self.about = about
+        self.initial = initial
+        self.keys = keys()
         names = self.keys.map(\.name)
         digestOrder = DigestEntry.order(of: self.keys, path: path)
     }

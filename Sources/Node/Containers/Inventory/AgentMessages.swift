@@ -31,7 +31,10 @@ package struct AgentReport: Sendable, Equatable {
         var rest = bytes.split(separator: 10, maxSplits: Container.countMax)[...]
         let json = JSONValue(JSON5.parse(Array(rest.popFirst() ?? [])).value)
         guard let boot = json["boot"].text, boot.utf8.count <= 64 else { return nil }
-        (self.boot, sequence, host, isCheck) = (boot, json["sequence"].integer, json["host"].host, json["check"].flag)
+        self.boot = boot
+        sequence = json["sequence"].integer
+        host = json["host"].host
+        isCheck = json["check"].flag
         problem = String((json["problem"].text ?? "").printable.cut(toBytes: Container.remarkBytesMax))
         if json["containers"].isMissing { return }
         var (former, valid) = (host.flatMap { known[$0] }, [Container]())
@@ -105,7 +108,10 @@ package struct AgentReply: Sendable, Equatable {
         let (first, last) = (json["firstPort"].port, json["lastPort"].port)
         guard let progress = json["progress"].text.flatMap(Progress.init), let host = json["host"].host, first <= last
         else { return nil }
-        (self.progress, self.host, cluster, relayPorts) = (progress, host, json["cluster"].text ?? "", first...last)
+        self.progress = progress
+        self.host = host
+        cluster = json["cluster"].text ?? ""
+        relayPorts = first...last
         nodes = json["nodes"].elements.compactMap(\.text).compactMap { SocketAddress($0) }
         clients = json["clients"].elements.compactMap(\.text).compactMap { Network($0) }
         usesPublishedPorts = json["publishedPorts"].flag

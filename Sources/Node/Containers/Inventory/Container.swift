@@ -113,7 +113,10 @@ package struct Container: Sendable, Equatable {
         func text(_ key: String, bytesMax: Int = Container.textBytesMax) -> String {
             String((json[key].text ?? "").printable.cut(toBytes: bytesMax))
         }
-        (id, name, project, service) = (text("id"), text("name"), text("project"), text("service"))
+        id = text("id")
+        name = text("name")
+        project = text("project")
+        service = text("service")
         (createdMs, remark) = (json["created"].integer, text("remark", bytesMax: Self.remarkBytesMax))
         // A value of a later version must not be served.
         (state, finding) = (State(rawValue: text("state")) ?? .paused, Finding(rawValue: text("finding")) ?? .closed)

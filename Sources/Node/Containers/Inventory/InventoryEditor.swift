@@ -330,7 +330,10 @@ extension Container {
     /// Holds the name of a renamed container for as long as a `forwardauth` middleware refers to it.
     fileprivate func placeholder(at nowMs: Int) -> Container {
         var former = Container(id: "renamed".asName(identity: [id, name]), name: name)
-        (former.project, former.service, former.host, former.page) = (project, name, host, page)
+        former.project = project
+        former.service = name
+        former.host = host
+        former.page = page
         (former.state, former.finding, former.standing.changedMs) = (.forgotten, finding, nowMs)
         former.labels = Labels(["traefik.enable": "true"])
         return former

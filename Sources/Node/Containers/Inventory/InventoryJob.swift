@@ -54,7 +54,10 @@ package struct InventoryJob: Sendable {
 
     /// - Parameter known: may be older than the documents.
     package init(_ configuration: Configuration, _ documents: [Document], keys: [[UInt8]], known: Inventory) {
-        (self.configuration, self.documents, self.keys, self.known) = (configuration, documents, keys, known)
+        self.configuration = configuration
+        self.documents = documents
+        self.keys = keys
+        self.known = known
     }
 
     package func run(_ work: Work) -> Outcome {

@@ -82,7 +82,10 @@ final class ContainerReports: Component {
         guard let (work, ticket) = sweep(view).map({ ($0, nil) }) ?? queue.dequeue() else { return }
         var job = InventoryJob(
             view.configuration, view.table.documents.published, keys: view.documentKeys, known: view.containers)
-        (job.me, job.leader, job.leads, job.wallMs) = (view.me, view.leader, view.maintainsDocuments, view.wallMs)
+        job.me = view.me
+        job.leader = view.leader
+        job.leads = view.maintainsDocuments
+        job.wallMs = view.wallMs
         job.stamps = heard.mapValues(\.stamp)
         job.outdated = view.support(for: WireVersion.containers).older.filter(view.isAlive).map(view.name)
         job.recordsRemovals = view.support(for: WireVersion.removals).lacking.isEmpty

@@ -84,7 +84,10 @@ final class PortProbing: Component {
     }
 
     private func reset(now: Instant) {
-        (probes, verdict, received, state.areReachable) = (PortProbes(), PortVerdict(), [:], true)
+        probes = PortProbes()
+        verdict = PortVerdict()
+        received = [:]
+        state.areReachable = true
         (nextSecond, resetUntil) = (now, now.advanced(by: .seconds(1)))
         firewall.forget()
     }

@@ -32,7 +32,10 @@ final class CanaryRouting: Component {
     private var sent = (order: SplitOrder(), at: Instant(nanoseconds: 0))
 
     init(_ drivers: Drivers, _ output: Output<CanaryPath>) {
-        (machine, dataPlane, clients, _path) = (drivers.machine, drivers.dataPlane, VIPConnections(drivers), output)
+        machine = drivers.machine
+        dataPlane = drivers.dataPlane
+        clients = VIPConnections(drivers)
+        _path = output
     }
 
     override func deadline(now: Instant) -> Instant? { path.deadline(now: now) }

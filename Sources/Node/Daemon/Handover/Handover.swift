@@ -63,7 +63,10 @@ final class Handover: Component {
     private var pendingDrop: (order: UInt64, at: Instant)?
 
     init(_ drivers: Drivers, _ output: Output<MoveState>) {
-        (machine, dataPlane, unacked, _state) = (drivers.machine, drivers.dataPlane, UnackedBytes(drivers), output)
+        machine = drivers.machine
+        dataPlane = drivers.dataPlane
+        unacked = UnackedBytes(drivers)
+        _state = output
     }
 
     /// The end of the last connection is not an event, so a move polls.
@@ -140,7 +143,10 @@ final class Handover: Component {
 
     /// Drains a stopping node that has given up the VIP, and keeps it from being elected again.
     private func drainBeforeExit(_ view: NodeView) {
-        (target, keepsFlows, startedAt, awaitsGateUntil) = (nil, true, view.now, nil)
+        target = nil
+        keepsFlows = true
+        startedAt = view.now
+        awaitsGateUntil = nil
         unacked.reset()
         phase = .draining(Drain(.afterMove, startedAt: view.now, deadline: drainEnd(view)))
         feed(.resign)

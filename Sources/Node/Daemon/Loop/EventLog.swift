@@ -34,7 +34,10 @@ struct EventLog {
 
     init(node: String, _ settings: Configuration.LogSection, _ clock: any NodeClock, write: @escaping (String) -> Bool)
     {
-        (self.node, self.settings, self.clock, writeLine) = (node, settings, clock, write)
+        self.node = node
+        self.settings = settings
+        self.clock = clock
+        writeLine = write
         openSyslog()
     }
 

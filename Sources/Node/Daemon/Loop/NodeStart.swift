@@ -43,7 +43,10 @@ struct NodeStart {
         } else if recovered.lastRoster != roster {
             try? MembersFile.write(roster, in: file.data)
         }
-        (configuration, self.file, self.me, now) = (file, FileProposal(file), me, clock.now)
+        configuration = file
+        self.file = FileProposal(file)
+        self.me = me
+        now = clock.now
         let table = recovered.latestTable
         let keys = keyring.documentKeys(file.gossip.keys)
         editedFile = EditedFile(file, node: node, table, keys: keys)

@@ -67,9 +67,18 @@ struct NodeView {
     private let keyring: Keyring
 
     init(_ start: NodeStart, _ outputs: Outputs, _ drivers: Drivers) {
-        (self.outputs, clock, gossip, keyring) = (outputs, drivers.clock, start.gossip, start.keyring)
-        (me, core, configuration, file) = (start.me, start.core, start.configuration, start.file)
-        (startedAt, now, boot, roles) = (start.now, start.now, drivers.storage.boot, RoleHistory(now: start.now))
+        self.outputs = outputs
+        clock = drivers.clock
+        gossip = start.gossip
+        keyring = start.keyring
+        me = start.me
+        core = start.core
+        configuration = start.configuration
+        file = start.file
+        startedAt = start.now
+        now = start.now
+        boot = drivers.storage.boot
+        roles = RoleHistory(now: start.now)
         log = EventLog(node: configuration.nodes[me.index].id, configuration.log, clock, write: drivers.writeLog)
     }
 

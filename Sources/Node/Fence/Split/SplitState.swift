@@ -79,7 +79,11 @@ struct SplitState: Sendable {
     mutating func nextEffect() -> Effect? { effects.isEmpty ? nil : effects.removeFirst() }
 
     private mutating func reset() {
-        (isRunning, installed, pending, inFlight, deadline) = (false, nil, nil, nil, nil)
+        isRunning = false
+        installed = nil
+        pending = nil
+        inFlight = nil
+        deadline = nil
     }
 
     private mutating func writePending(now: Instant) {

@@ -22,7 +22,11 @@ package struct SplitOrder: Equatable, Sendable {
         var seed: UInt32
 
         package init(id: UInt64, target: MemberID, ports: [UInt16], clients: Int, seed: UInt32) {
-            (self.id, self.target, self.ports, self.clients, self.seed) = (id, target, ports, clients, seed)
+            self.id = id
+            self.target = target
+            self.ports = ports
+            self.clients = clients
+            self.seed = seed
         }
     }
 

@@ -134,7 +134,10 @@ struct FlowMirror: Sendable {
     private var nextIndex = 0
 
     init(me: MemberID, now: Instant) {
-        (self.me, owner, inheritedAt, nextReport) = (me, Owner(since: now), now, now)
+        self.me = me
+        owner = Owner(since: now)
+        inheritedAt = now
+        nextReport = now
     }
 
     var isOwner: Bool { if case .owner = role { true } else { false } }
@@ -217,7 +220,11 @@ struct FlowMirror: Sendable {
         if member != owner.member { owner = Owner(member: member, since: now, timeout: owner.timeout) }
         if member == me, !isOwner || term != current {
             if term != current { for peer in peers.keys { peers[peer]?.rewind() } }
-            (role, term, inheritedAt, sweep, nextReport) = (.owner(since: now), current, now, 0..<0, now)
+            role = .owner(since: now)
+            term = current
+            inheritedAt = now
+            sweep = 0..<0
+            nextReport = now
         } else if member != me, isOwner {
             (role, stream) = (.former(since: now), nil)
         }

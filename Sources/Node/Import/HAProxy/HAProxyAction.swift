@@ -68,7 +68,10 @@ struct HAProxyAction {
 
     /// A header removal that can't be converted. Its requests are denied instead.
     private init(unremoved why: String) {
-        (members, denies, loss, advice) = ([Self.refused], true, why, "list the headers to remove instead of answer")
+        members = [Self.refused]
+        denies = true
+        loss = why
+        advice = "list the headers to remove instead of answer"
     }
 
     /// A rewrite that can't be converted. Its requests are denied, because servers may rely on never seeing the original.

@@ -125,7 +125,11 @@ struct HAProxyCheck: Sendable {
     mutating func read(_ words: inout ImportWords) -> HAProxyProxy.Verdict {
         let second = words.next ?? ""
         if words.keyword == "tcp-check", !hasOwnSteps {
-            (hasOwnSteps, talk, connects, connectPort, isOverTLS) = (true, [], [], nil, false)
+            hasOwnSteps = true
+            talk = []
+            connects = []
+            connectPort = nil
+            isOverTLS = false
         }
         switch (words.keyword, second) {
         case ("option", "httpchk"): option(words)
@@ -189,7 +193,12 @@ struct HAProxyCheck: Sendable {
     private mutating func dropInherited(keepsRequest: Bool = false) {
         if isOwn { return }
         isOwn = true
-        (statuses, text, connectPort, isOverTLS, isConnected, lost) = (nil, nil, nil, false, false, [])
+        statuses = nil
+        text = nil
+        connectPort = nil
+        isOverTLS = false
+        isConnected = false
+        lost = []
         if keepsRequest { return }
         (request, unsupportedReason, isSent) = (ImportDraft.Check.HTTP(), nil, false)
     }

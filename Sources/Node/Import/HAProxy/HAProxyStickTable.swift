@@ -67,7 +67,10 @@ struct HAProxyLimit: Equatable {
         }
         let (events, unit) = Self.rate(count, per: max(period, 1), keepsBurst: counter == .connectionRate)
         guard counter == .connections || (1...1_000_000).contains(events) else { return nil }
-        (self.counter, self.count, self.match, rate) = (counter, count, match, "\(events)/\(unit)")
+        self.counter = counter
+        self.count = count
+        self.match = match
+        rate = "\(events)/\(unit)"
         (self.period, self.events) = (period, events)
     }
 

@@ -44,7 +44,11 @@ struct FilePlan {
         file: NodeFile, text: [UInt8], inUse: Configuration, log: RevisionLog, record: NodeRecord,
         fetch: @escaping Fetch
     ) {
-        (self.file, self.text, self.log, self.record, self.fetch) = (file, text, log, record, fetch)
+        self.file = file
+        self.text = text
+        self.log = log
+        self.record = record
+        self.fetch = fetch
         secrets = SecretFiles(NamedFile.all(in: text, file: file.usual), inUse: inUse)
         if let unfinished = record.unfinished.flatMap({ file.history.changes($0.files) }) { replay([unfinished]) }
     }

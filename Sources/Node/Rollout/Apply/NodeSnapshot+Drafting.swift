@@ -62,11 +62,12 @@ extension NodeSnapshot {
                 proposal, text, of: target, changesFiles: !changed.isEmpty, isForced: !order.checksServers)
         }
         // New files need a revision even if all reachable nodes have them: other nodes get them from the log.
-        if let last = log.last, last.text == proposal.text, proposal.files == nil || proposal.files == last.ownFiles,
-            changed.isEmpty, order.confirmSeconds == 0,
-            findings.values.allSatisfy({ $0.ownText.isEmpty && $0.edits.isEmpty && $0.running == last.text })
-        {
-            return nil
+        if let last = log.last, last.text == proposal.text, order.confirmSeconds == 0 {
+            let hasSameFiles = changed.isEmpty && (proposal.files == nil || proposal.files == last.ownFiles)
+            let isAlreadyInUse = findings.values.allSatisfy {
+                $0.ownText.isEmpty && $0.edits.isEmpty && $0.running == last.text
+            }
+            if hasSameFiles, isAlreadyInUse { return nil }
         }
 
         var next = log.keepingSentFiles

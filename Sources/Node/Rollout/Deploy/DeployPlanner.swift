@@ -16,7 +16,10 @@ package struct DeployPlanner {
 
     /// - Parameter configuration: with its host names resolved.
     package init(_ configuration: Configuration, backend index: Int, _ servers: ServerList, _ table: BackendTable) {
-        (self.configuration, self.index, active, self.table) = (configuration, index, servers.backends[index], table)
+        self.configuration = configuration
+        self.index = index
+        active = servers.backends[index]
+        self.table = table
     }
 
     private var backend: Configuration.Backend { configuration.backends[index] }

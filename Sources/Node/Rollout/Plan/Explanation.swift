@@ -38,7 +38,10 @@ package struct Explanation {
                 !field.utf8.contains(where: { $0 == 10 || $0 == 13 })
             else { throw UsageError("--\(option) must be 'NAME: VALUE'") }
         }
-        (self.url, self.method, self.fields, self.client) = (parsed, method ?? "GET", fields, address)
+        self.url = parsed
+        self.method = method ?? "GET"
+        self.fields = fields
+        self.client = address
         self.identity = identity.map { line in
             "\(line.prefix { $0 != ":" }): \(line.drop { $0 != ":" }.dropFirst().trimmed)"
         }

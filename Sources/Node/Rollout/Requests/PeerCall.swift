@@ -31,7 +31,10 @@ package struct PeerCall: Sendable, Equatable {
     ) throws(PeerRequestError) {
         // The numbers grow, as `ReplayWindow` needs. A wrong clock matters only once the window is full.
         number = UInt64(clamping: wallMs) << 20 | random & 0xf_ffff
-        (self.request, self.peer, usesTLS, vault) = (request, peer, configuration.status.usesTLS, .calls(configuration))
+        self.request = request
+        self.peer = peer
+        usesTLS = configuration.status.usesTLS
+        vault = .calls(configuration)
         var writer = ByteWriter(reserving: 512)
         writer.fixed64(number)
         writer.fixed64(peer.boot)

@@ -27,7 +27,10 @@ package struct PeerEvent: Equatable, Sendable {
     var text: String
 
     package init(sequence: UInt64, atMs: UInt64, kind: String, text: String) {
-        (self.sequence, self.atMs, self.kind, self.text) = (sequence, atMs, kind, text)
+        self.sequence = sequence
+        self.atMs = atMs
+        self.kind = kind
+        self.text = text
     }
 }
 

@@ -25,8 +25,15 @@ package final class ServerSecond: Sendable {
         situation: Situation = Situation(), agreed: AgreedState = AgreedState(), wallMs: Int64 = 0,
         coverage: Coverage = Coverage()
     ) {
-        (self.now, self.node, self.boot, self.configuration, self.servers) = (now, node, boot, configuration, servers)
-        (self.situation, self.agreed, self.wallMs, self.coverage) = (situation, agreed, wallMs, coverage)
+        self.now = now
+        self.node = node
+        self.boot = boot
+        self.configuration = configuration
+        self.servers = servers
+        self.situation = situation
+        self.agreed = agreed
+        self.wallMs = wallMs
+        self.coverage = coverage
     }
 }
 

@@ -12,7 +12,10 @@ package struct AddressFact: Fact {
     package let isOwn = true
 
     package init(node: String, address: String, strangers: [String], portProblems: [String]) {
-        (self.node, self.address, self.strangers, self.portProblems) = (node, address, strangers, portProblems)
+        self.node = node
+        self.address = address
+        self.strangers = strangers
+        self.portProblems = portProblems
     }
 
     package var problems: [Problem] {

@@ -12,7 +12,10 @@ package struct DiskFact: Fact {
     package var standstill: String?
 
     package init(data: String, lacksRoom: Bool = false, others: [String] = [], standstill: String? = nil) {
-        (self.data, self.lacksRoom, self.others, self.standstill) = (data, lacksRoom, others, standstill)
+        self.data = data
+        self.lacksRoom = lacksRoom
+        self.others = others
+        self.standstill = standstill
     }
 
     package var shared: [Problem] { DiskFact(data: data, lacksRoom: lacksRoom).problems }

@@ -16,7 +16,10 @@ package struct PlatformFact: Fact {
     package let isOwn = true
 
     package init(vip: String, node: String, platform: StatusReport.VIP.Platform?, failureReason: String? = nil) {
-        (self.vip, self.node, self.platform, self.failureReason) = (vip, node, platform, failureReason)
+        self.vip = vip
+        self.node = node
+        self.platform = platform
+        self.failureReason = failureReason
     }
 
     package func isRoutedHere(forSeconds seconds: Double) -> Bool {

@@ -30,7 +30,11 @@ package struct PortFact: Fact, Equatable {
     package let isOwn = true
 
     package init(node: String, frontend: String, address: String, state: State, firewall: String? = nil) {
-        (self.node, self.frontend, self.address, self.state, self.firewall) = (node, frontend, address, state, firewall)
+        self.node = node
+        self.frontend = frontend
+        self.address = address
+        self.state = state
+        self.firewall = firewall
     }
 
     private var kind: Problem.Kind {

@@ -14,7 +14,10 @@ package struct ProcessorFact: Fact {
     var stolen: Double
 
     package init(isShort: Bool = false, limit: Double = 0.0, standstills: Int = 0, stolen: Double = 0.0) {
-        (self.isShort, self.limit, self.standstills, self.stolen) = (isShort, limit, standstills, stolen)
+        self.isShort = isShort
+        self.limit = limit
+        self.standstills = standstills
+        self.stolen = stolen
     }
 
     package var problems: [Problem] {

@@ -58,7 +58,11 @@ package struct VIPFact: Fact {
     package init(
         node: String, vips: [String], isVacant: Bool, leader: String? = nil, hasQuorum: Bool, hasMajority: Bool
     ) {
-        (self.node, self.vips, self.isVacant, self.leader, self.hasQuorum) = (node, vips, isVacant, leader, hasQuorum)
+        self.node = node
+        self.vips = vips
+        self.isVacant = isVacant
+        self.leader = leader
+        self.hasQuorum = hasQuorum
         self.hasMajority = hasMajority
     }
 

@@ -12,7 +12,10 @@ package struct VIPProposalFact: Fact {
     package let isOwn = true
 
     package init(node: String, agreed: [String], changes: [String], awaited: [String]) {
-        (self.node, self.agreed, self.changes, self.awaited) = (node, agreed, changes, awaited)
+        self.node = node
+        self.agreed = agreed
+        self.changes = changes
+        self.awaited = awaited
     }
 
     package var problems: [Problem] {

@@ -32,8 +32,14 @@ package struct ReportDraft: Sendable {
         servers: ServerList, checks: Prober.Views, agreed: AgreedState = AgreedState(),
         situation: Situation = Situation()
     ) {
-        (self.report, self.now, self.wallMs, self.configuration) = (report, now, wallMs, configuration)
-        (self.core, self.servers, self.checks, self.agreed) = (core, servers, checks, agreed)
+        self.report = report
+        self.now = now
+        self.wallMs = wallMs
+        self.configuration = configuration
+        self.core = core
+        self.servers = servers
+        self.checks = checks
+        self.agreed = agreed
         self.situation = situation
     }
 

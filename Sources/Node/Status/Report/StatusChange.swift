@@ -23,7 +23,11 @@ extension StatusReport {
         package var untilMs: Int64?
 
         package init(phase: Phase, atMs: Int64, node: String, from: String, note: String) {
-            (self.phase, self.atMs, self.node, self.from, self.note) = (phase, atMs, node, from, note)
+            self.phase = phase
+            self.atMs = atMs
+            self.node = node
+            self.from = from
+            self.note = note
         }
     }
 }

@@ -23,10 +23,16 @@ package struct DeployStatus: Sendable, Equatable {
 
     package init(_ deploy: Deploy, detail: String, wallMs: Int64) {
         let (plan, progress) = (deploy.plan, deploy.progress)
-        (id, phase, origin, text, self.detail) = (deploy.id, progress.phase, plan.origin.rawValue, deploy.text, detail)
-        (failure, note, token, percent, closed) = (
-            progress.failure, plan.options.note, plan.token, progress.percent, progress.closed
-        )
+        id = deploy.id
+        phase = progress.phase
+        origin = plan.origin.rawValue
+        text = deploy.text
+        self.detail = detail
+        failure = progress.failure
+        note = plan.options.note
+        token = plan.token
+        percent = progress.percent
+        closed = progress.closed
         (servers, old, overridesFile) = (plan.addresses(.new, .kept), plan.addresses(.old), deploy.overridesFile)
         sinceSeconds = Double(max(0, wallMs - progress.atMs)) / 1000
     }
@@ -34,9 +40,11 @@ package struct DeployStatus: Sendable, Equatable {
     package init?(_ json: JSONValue) {
         func string(_ key: String) -> String { json[key].text ?? "" }
         guard let phase = Deploy.Phase(rawValue: string("phase")) else { return nil }
-        (id, self.phase, origin, text, detail) = (
-            json["id"].count, phase, string("origin"), string("text"), string("detail")
-        )
+        id = json["id"].count
+        self.phase = phase
+        origin = string("origin")
+        text = string("text")
+        detail = string("detail")
         (failure, note, token) = (string("failure"), string("note"), string("token"))
         (percent, closed) = (json["percent"].integer, json["closed"].integer)
         (servers, old) = (json["servers"].elements.compactMap(\.text), json["old"].elements.compactMap(\.text))

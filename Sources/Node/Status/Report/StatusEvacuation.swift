@@ -20,14 +20,20 @@ extension StatusReport {
         package var waitsFor = ""
 
         package init(_ record: Evacuation, wallMs: Int64) {
-            (machine, phase, note, token) = (record.machine, "\(record.phase)", record.note, record.token)
+            machine = record.machine
+            phase = "\(record.phase)"
+            note = record.note
+            token = record.token
             atMs = min(record.atMs, WallTime.msMax)
             sinceSeconds = Double(max(0, wallMs - atMs)) / 1000
         }
 
         init(_ json: JSONValue) {
             func text(_ key: String) -> String { json[key].text ?? "" }
-            (machine, phase, note, token) = (text("machine"), text("phase"), text("note"), text("token"))
+            machine = text("machine")
+            phase = text("phase")
+            note = text("note")
+            token = text("token")
             (atMs, sinceSeconds) = (WallTime.ms(text("since")) ?? 0, json["sinceSeconds"].number)
             (nodes, waitsFor) = (json["nodes"].elements.compactMap(\.text), text("waitsFor"))
         }

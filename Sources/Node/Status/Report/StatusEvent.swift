@@ -16,7 +16,10 @@ package struct StatusEvent: Sendable, Equatable {
     package var subject: EventSubject?
 
     package init(atMs: Int64, node: String, kind: String, text: String, about subject: EventSubject? = nil) {
-        (self.atMs, self.node, self.kind, self.text) = (atMs, node, kind, text)
+        self.atMs = atMs
+        self.node = node
+        self.kind = kind
+        self.text = text
         self.subject = subject
     }
 }

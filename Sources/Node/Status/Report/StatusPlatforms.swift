@@ -16,7 +16,10 @@ extension StatusReport.VIP {
         var problem: String?
 
         package init(leads: Destination, name: String? = nil, sinceSeconds: Double? = nil, problem: String? = nil) {
-            (self.leads, self.name, self.sinceSeconds, self.problem) = (leads, name, sinceSeconds, problem)
+            self.leads = leads
+            self.name = name
+            self.sinceSeconds = sinceSeconds
+            self.problem = problem
         }
     }
 }

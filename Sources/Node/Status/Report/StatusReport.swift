@@ -103,8 +103,15 @@ package struct StatusReport: Sendable, Equatable {
         node: String, cluster: String, version: String, uptimeSeconds: Double, role: String, term: UInt64,
         leader: String? = nil, quorum: Bool, state: State
     ) {
-        (self.node, self.cluster, self.version, self.uptimeSeconds) = (node, cluster, version, uptimeSeconds)
-        (self.role, self.term, self.leader, self.quorum, self.state) = (role, term, leader, quorum, state)
+        self.node = node
+        self.cluster = cluster
+        self.version = version
+        self.uptimeSeconds = uptimeSeconds
+        self.role = role
+        self.term = term
+        self.leader = leader
+        self.quorum = quorum
+        self.state = state
     }
 
     package struct VIP: Sendable, Equatable {
@@ -126,7 +133,10 @@ package struct StatusReport: Sendable, Equatable {
             address: String, interface: String, owner: String? = nil, lastOwner: String? = nil, heldHere: Bool,
             sinceSeconds: Double? = nil, platform: Platform? = nil
         ) {
-            (self.address, self.interface, self.owner, self.lastOwner) = (address, interface, owner, lastOwner)
+            self.address = address
+            self.interface = interface
+            self.owner = owner
+            self.lastOwner = lastOwner
             (self.heldHere, self.sinceSeconds, self.platform) = (heldHere, sinceSeconds, platform)
         }
     }
@@ -200,10 +210,20 @@ package struct StatusReport: Sendable, Equatable {
             gate: Bool? = nil, unfit: [String] = [], sample: PeerSample? = nil, loss: Double? = nil,
             disagrees: Bool = false, version: String? = nil, wireVersion: Int? = nil
         ) {
-            (self.id, self.url, self.alive, self.lastHeardMs, self.rttMs) = (id, url, alive, lastHeardMs, rttMs)
+            self.id = id
+            self.url = url
+            self.alive = alive
+            self.lastHeardMs = lastHeardMs
+            self.rttMs = rttMs
             (self.role, self.index, self.configDigest) = (role, index, configDigest)
-            (self.configDiffers, self.draining, self.gate, self.unfit) = (configDiffers, draining, gate, unfit)
-            (self.sample, self.loss, self.disagrees, self.version) = (sample, loss, disagrees, version)
+            self.configDiffers = configDiffers
+            self.draining = draining
+            self.gate = gate
+            self.unfit = unfit
+            self.sample = sample
+            self.loss = loss
+            self.disagrees = disagrees
+            self.version = version
             self.wireVersion = wireVersion
         }
     }
@@ -242,8 +262,14 @@ package struct StatusReport: Sendable, Equatable {
             name: String, balance: String = "roundrobin", stickCookie: String? = nil, servers: [Server],
             panic: Bool = false, slowStartMs: Int? = nil, outlier: Outlier? = nil, autoscale: Autoscale? = nil
         ) {
-            (self.name, self.balance, self.stickCookie, self.servers) = (name, balance, stickCookie, servers)
-            (self.panic, self.slowStartMs, self.outlier, self.autoscale) = (panic, slowStartMs, outlier, autoscale)
+            self.name = name
+            self.balance = balance
+            self.stickCookie = stickCookie
+            self.servers = servers
+            self.panic = panic
+            self.slowStartMs = slowStartMs
+            self.outlier = outlier
+            self.autoscale = autoscale
         }
     }
 
@@ -449,7 +475,10 @@ package struct EventCommandMetrics: Sendable, Equatable {
     package var dropped: UInt64
 
     package init(done: UInt64 = 0, failed: UInt64 = 0, killed: UInt64 = 0, dropped: UInt64 = 0) {
-        (self.done, self.failed, self.killed, self.dropped) = (done, failed, killed, dropped)
+        self.done = done
+        self.failed = failed
+        self.killed = killed
+        self.dropped = dropped
     }
 }
 

@@ -25,8 +25,15 @@ extension StatusReport {
             min: Int, max: Int, perServer: Int, unit: String, serving: Int = 0, desired: Int? = nil, reason: String,
             sinceSeconds: Double? = nil, load: Double? = nil, problem: String? = nil
         ) {
-            (self.min, self.max, self.perServer, self.unit, self.serving) = (min, max, perServer, unit, serving)
-            (self.desired, self.reason, self.sinceSeconds, self.load) = (desired, reason, sinceSeconds, load)
+            self.min = min
+            self.max = max
+            self.perServer = perServer
+            self.unit = unit
+            self.serving = serving
+            self.desired = desired
+            self.reason = reason
+            self.sinceSeconds = sinceSeconds
+            self.load = load
             self.problem = problem
         }
     }

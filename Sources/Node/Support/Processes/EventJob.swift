@@ -21,7 +21,10 @@ package struct EventJob: Sendable, Equatable {
     package init(
         command: [String], timeoutMs: Int, environment: [String], input: [UInt8] = [], isQuestion: Bool = false
     ) {
-        (self.command, self.timeoutMs, self.environment, self.input) = (command, timeoutMs, environment, input)
+        self.command = command
+        self.timeoutMs = timeoutMs
+        self.environment = environment
+        self.input = input
         self.isQuestion = isQuestion
     }
 }

@@ -24,7 +24,10 @@ package struct Subcommand: Sendable {
         var isList: Bool
 
         package init(name: String, required: Bool = true, values: Values = .any, isList: Bool = false) {
-            (self.name, self.required, self.values, self.isList) = (name, required, values, isList)
+            self.name = name
+            self.required = required
+            self.values = values
+            self.isList = isList
         }
     }
 
@@ -77,7 +80,10 @@ package struct Subcommand: Sendable {
         name: String, summary: String, positionals: [Positional] = [], options: [Option] = [], details: [String] = [],
         hidden: Bool = false, run: @escaping @Sendable (Arguments) throws(UsageError) -> Int32
     ) {
-        (self.name, self.summary, self.positionals, self.options) = (name, summary, positionals, options)
+        self.name = name
+        self.summary = summary
+        self.positionals = positionals
+        self.options = options
         (self.details, self.hidden, self.run) = (details, hidden, run)
     }
 
