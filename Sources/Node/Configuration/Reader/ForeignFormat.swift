@@ -10,6 +10,7 @@ enum ForeignFormat: String {
     case toml = "TOML"
     case ini = "an INI file"
     case xml = "XML"
+    case markdown = "Markdown"
 
     /// nil if the text looks like JSON5 or like no known format.
     init?(_ text: String) {
@@ -37,6 +38,7 @@ enum ForeignFormat: String {
             case .haproxy: "`triad import FILE` converts it"
             case .keepalived: "`triad import` converts it, together with haproxy.cfg"
             case .caddy, .nginx: "the manual's page caddy-nginx.md shows how to write each directive"
+            case .markdown: "keep only what is between the lines with ```"
             default: "`triad import` converts haproxy.cfg and keepalived.conf"
             }
         return "this is \(rawValue), but Triad reads JSON5: \(example); \(source)"
@@ -56,6 +58,7 @@ enum ForeignFormat: String {
         case "---": return .yaml
         default: break
         }
+        if line.hasPrefix("```") { return .markdown }
         if line.hasPrefix("<") { return .xml }
         if line.hasPrefix("[["), line.hasSuffix("]]") { return .toml }
         if let equals = line.firstIndex(of: "="), isKey(line.prefix(upTo: equals).trimmed) {

@@ -52,6 +52,8 @@ enum ForeignKeys {
             "Triad doesn't speak FastCGI: run a web server in front of PHP, and list it in a backend's servers"
         ),
         ("websocket websockets", "remove it: WebSockets work without a setting"),
+        ("http3 h3 quic", "remove it: Triad has no HTTP/3, and browsers use HTTP/2 instead"),
+        ("withoutquorum", #"write leadership: { withoutQuorum: "serve" } at the top level"#),
     ]
 
     /// What to write in an object with these keys; nil if the word means nothing there.
@@ -61,7 +63,7 @@ enum ForeignKeys {
         if let found = all.first(where: { known.contains(String($0.prefix { $0 != ":" })) }) {
             return "write it like this: \(found)"
         }
-        return elsewhere.first { $0.words.split(separator: " ").contains(word) }?.advice
+        return elsewhere.first { $0.words.split(separator: " ").contains { $0 == word || $0 == key } }?.advice
             ?? ruleAdvice(for: key, in: known)
     }
 
