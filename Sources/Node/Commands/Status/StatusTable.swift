@@ -174,11 +174,14 @@ struct StatusTable {
         if report.isVIPOnly { return rows }
         let here = report.traffic.totals
         let work = report.work
+        // The sums are up to a second old, and this node's counts are current.
+        let requests = max(Int(clamping: work[.requests]), here[.requests])
+        let clients = max(Int(clamping: work[.connections]), here[.connections])
         rows.append([
             Cell("all nodes: \(StatusText.rate(work.requestsPerSecond)) requests/s,"),
-            Cell("\(StatusText.count(work[.requests], "request")),"),
+            Cell("\(StatusText.count(requests, "request")),"),
             Cell("\(StatusText.count(work[.errors], "error")),", work.errorsPerSecond > 0 ? .bad : .none),
-            Cell("\(StatusText.count(work[.connections], "client"));"),
+            Cell("\(StatusText.count(clients, "client"));"),
             Cell("this node: \(StatusText.count(here[.requests], "request")),", .faint),
             Cell(StatusText.count(here[.connections], "client"), .faint),
         ])

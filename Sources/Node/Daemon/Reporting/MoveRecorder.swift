@@ -109,7 +109,10 @@ final class MoveRecorder: Component {
         case nil: break
         }
         if fenceDiedAt.map({ $0.duration(to: view.now) <= lease }) == true { return released(.fenceDied) }
-        guard view.hasStalled(within: lease), view.lastStall >= lease / 2 else { return released(.noQuorum) }
+        guard view.hasStalled(within: lease), view.lastStall >= lease / 2 else {
+            // A single node has no peers to lose.
+            return released(view.members.count == 1 ? .stalled : .noQuorum)
+        }
         // The fence removed the VIP while this process couldn't run.
         var event = released(.stalled, view.stallDetails)
         event.atMs -= Int64(max(.zero, view.lastStall - lease).wholeMilliseconds)

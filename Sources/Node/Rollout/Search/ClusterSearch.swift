@@ -98,14 +98,14 @@ package struct ClusterSearch: Sendable {
         writer.field("lost", lost)
         writer.array("notes") { writer in
             let hasFoundID = search.filter.id != nil && !requests.isEmpty
-            for node in nodes where !hasFoundID {
+            let starts: [String] = nodes.compactMap { node in
                 guard let ms = results[node]?.uptimeMs, ms < search.filter.sinceMs ?? Self.recentStartMs else {
-                    continue
+                    return nil
                 }
-                writer.element(
-                    "\(node) started \(StatusText.age(ms)) ago, and has no earlier requests but the failed ones that standbys or log.keep saved"
-                )
+                return "\(node) started \(StatusText.age(ms)) ago"
             }
+            if hasFoundID || starts.isEmpty { return }
+            writer.element("\(starts.listed). Older requests are listed only if they failed.")
         }
         // A missing node keeps its cursor.
         var next = search
