@@ -167,7 +167,9 @@ struct AlertChannel: Sendable {
     }
 
     private func hasNews(_ present: Present) -> Bool {
-        if hasNewFailover && !present.isCrashingAlone || mayHaveMissedMessage && present.retriesEarlierRun { return true }
+        if hasNewFailover && !present.isCrashingAlone || mayHaveMissedMessage && present.retriesEarlierRun {
+            return true
+        }
         return leader != .reporting && present.problems.episodes.contains { isNews($0, $1, present) }
     }
 
