@@ -24,6 +24,22 @@ from machine import Failure, Process
 HOST = "shop.example.com"
 FEW_REQUESTS, MANY_REQUESTS = 640, 7_040
 START_SECONDS = 120
+# A click on a link, with ten cookies of 1 KB in all.
+BROWSER_HEADERS = (
+    "user-agent: Mozilla/5.0 (X11; Linux x86_64) AppleWebKit/537.36 (KHTML, like Gecko) Chrome/140.0.0.0 Safari/537.36",
+    "accept: text/html,application/xhtml+xml,application/xml;q=0.9,image/avif,image/webp,*/*;q=0.8",
+    "accept-encoding: gzip, deflate, br, zstd",
+    "accept-language: en-US,en;q=0.9",
+    f"referer: https://{HOST}/products?page=2",
+    'sec-ch-ua: "Chromium";v="140", "Not=A?Brand";v="24"',
+    "sec-ch-ua-mobile: ?0",
+    'sec-ch-ua-platform: "Linux"',
+    "sec-fetch-dest: document",
+    "sec-fetch-mode: navigate",
+    "sec-fetch-site: same-origin",
+    "priority: u=0, i",
+    *(f"cookie: name{number}={'0123456789abcdef' * 6}" for number in range(10)),
+)
 
 
 @dataclass(frozen=True)
@@ -38,6 +54,7 @@ LOADS = (
     Load("HTTP", False, ("--h1", "-c", "64")),
     Load("HTTPS", True, ("--h1", "-c", "32")),
     Load("HTTP/2", True, ("-c", "8", "-m", "8")),
+    Load("browser", True, ("-c", "8", "-m", "8", *(f"--header={header}" for header in BROWSER_HEADERS))),
     Load("new connection", False, ("--h1", "-c", "64", "-H", "Connection: close")),
 )
 
