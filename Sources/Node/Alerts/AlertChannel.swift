@@ -28,7 +28,6 @@ struct AlertChannel: Sendable {
         let problems: RecentProblems
         let hasQuorum: Bool
         let isCrashingAlone: Bool
-        let retriesEarlierRun: Bool
         let settings: Configuration.AlertsSection
         let now: Instant
     }
@@ -167,9 +166,7 @@ struct AlertChannel: Sendable {
     }
 
     private func hasNews(_ present: Present) -> Bool {
-        if hasNewFailover && !present.isCrashingAlone || mayHaveMissedMessage && present.retriesEarlierRun {
-            return true
-        }
+        if hasNewFailover || present.isCrashingAlone && mayHaveMissedMessage { return true }
         return leader != .reporting && present.problems.episodes.contains { isNews($0, $1, present) }
     }
 

@@ -39,8 +39,6 @@ package struct AlertMachine: Sendable {
         package var isComplete = true
         /// This node is the only one, and is in a crash loop.
         package var isCrashingAlone = false
-        /// As in `CrashLoop.isRetryDue`.
-        package var retriesEarlierRun = false
         /// By node: the other nodes that are reachable.
         package var peers: [String: Standing] = [:]
 
@@ -151,8 +149,8 @@ package struct AlertMachine: Sendable {
         // The loop stands for each return from a crash.
         if observation.isCrashingAlone { _ = failovers.take() }
         let present = AlertChannel.Present(
-            problems: problems, hasQuorum: hasQuorum, isCrashingAlone: observation.isCrashingAlone,
-            retriesEarlierRun: observation.retriesEarlierRun, settings: settings, now: now)
+            problems: problems, hasQuorum: hasQuorum, isCrashingAlone: observation.isCrashingAlone, settings: settings,
+            now: now)
         for (index, destination) in channels.map(\.destination).enumerated() {
             if hasPeerSent(to: destination, observation) { channels[index].isSuperseded = true }
             channels[index].follow(leader(for: destination, observation), present)

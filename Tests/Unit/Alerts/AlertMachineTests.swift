@@ -406,10 +406,9 @@ private struct Bench {
         bench.observation.isCrashingAlone = true
         for run in 0..<9 {
             bench.broken = run < 3 ? [bench.settings.destinations[brokenAtFirst]] : []
-            bench.observation.retriesEarlierRun = run % 4 == 0
             bench.restart()
             if run < 6 { bench.run(5, loop) } else { bench.run(5, loop, outage) }
         }
-        #expect(bench.sentAt == [0, 20, 30, 30])
+        #expect(bench.sentAt == [0, 15, 30, 30])
     }
 }

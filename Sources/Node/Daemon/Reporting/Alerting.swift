@@ -93,11 +93,11 @@ final class Alerting: Component {
         // A node that has just started has yet to hear the others and to check servers.
         let isSettled = view.uptime > PeerFact.settlingTime
         let loop = ownCrashLoop(view)
-        guard machine != nil, isSettled || loop?.isRetryDue == true else { return }
+        // A short run may end before it has saved that its message arrived, so ever fewer of them try.
+        guard machine != nil, isSettled || loop?.count.nonzeroBitCount == 1 else { return }
         var observation = AlertMachine.Observation(isSettled ? problems : loop?.problems ?? [], wallMs: view.wallMs)
         observation.isComplete = isSettled
         observation.isCrashingAlone = loop != nil
-        observation.retriesEarlierRun = loop?.isRetryDue == true
         observation.lastMove = lastMove(view)
         observation.leader = view.leader.map(view.name)
         observation.hasQuorum = view.hasQuorum

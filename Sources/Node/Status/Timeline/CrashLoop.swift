@@ -11,7 +11,7 @@ package struct CrashLoop: Fact, Equatable {
 
     package let node: String
     /// The ends since the loop began.
-    private let count: Int
+    package let count: Int
     private let lastEndMs: Int64
     private let cause: String
 
@@ -33,9 +33,6 @@ package struct CrashLoop: Fact, Equatable {
 
     /// The node's clock may be ahead of the reader's.
     func lasts(atMs: Int64) -> Bool { abs(atMs - lastEndMs) <= Self.pauseMs }
-
-    /// Whether this run repeats a message that may not have arrived. The pauses double, up to about an hour.
-    package var isRetryDue: Bool { count.nonzeroBitCount == 1 || count.isMultiple(of: 64) }
 
     package var problems: [Problem] {
         let text =
