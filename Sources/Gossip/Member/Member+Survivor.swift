@@ -31,6 +31,8 @@ struct Survivor: Sendable {
     var vacantAt: Instant?
     /// No interface with a router has lost its link.
     var hasRoutedLinks = true
+    /// As lone owner: this node lacks a link, and a peer is fit.
+    var hasFitterPeer = false
     /// When this node has met another owner since it last followed a leader.
     var meetings: [Instant] = []
     /// The forced mode began by these rules, not by an operator's command.
@@ -116,14 +118,10 @@ extension Member {
     }
 
     /// A link that has returned may have another owner.
-    mutating func linksChanged(areRoutedUp: Bool, now: Instant) {
+    mutating func linksChanged(areRoutedUp: Bool) {
         survivor.hasRoutedLinks = areRoutedUp
         guard servesAlone else { return }
         guard areRoutedUp else { return stopServingAlone("the interface to its router has no link") }
-        let hasFitPeer = configuration.peers.contains {
-            hasRecentContact($0, now: now) && !configuration.isAside($0) && reportedCondition(of: $0)?.serves == true
-        }
-        if !fitness.hasLink, hasFitPeer { return stopServingAlone("a VIP's interface has no link") }
         survivor.lastProbe += 1
         emit(.link(.probe(LinkOrder.Probe(number: survivor.lastProbe, resolvesRouters: false, isTest: false))))
     }
@@ -248,11 +246,27 @@ extension Member {
     private mutating func checkLoneOwnership(now: Instant) {
         if let peer = forcedPeer(now: now) {
             giveWay(to: "\(configuration.name(peer)) reports that it has the VIP", now: now)
-        } else if !fitness.hasLink, loneObstacle == .unfit {
-            stopServingAlone("a VIP's interface has no link")
         } else if fence.heldUntil.map({ now >= $0 }) ?? true {
             holdLapsed()
+        } else {
+            checkLostLink(now: now)
         }
+    }
+
+    /// A fit peer may be unable to serve alone, so it gets only one chance.
+    private mutating func checkLostLink(now: Instant) {
+        let hadFitterPeer = survivor.hasFitterPeer
+        let hasFitterPeer =
+            !fitness.hasLink
+            && configuration.peers.contains {
+                hasRecentContact($0, now: now) && !configuration.isAside($0)
+                    && reportedCondition(of: $0)?.serves == true
+            }
+        survivor.hasFitterPeer = hasFitterPeer
+        guard hasFitterPeer && !hadFitterPeer || !fitness.hasLink && loneObstacle == .unfit else { return }
+        // The wait of a node that was left behind outlasts that peer's search.
+        survivor.record.isLeftBehind = hasFitterPeer
+        stopServingAlone("a VIP's interface has no link")
     }
 
     mutating func holdLapsed() {

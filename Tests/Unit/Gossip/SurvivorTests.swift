@@ -162,6 +162,24 @@ import Testing
         #expect(world.run(atMost: .seconds(8)) { $0.owners == [standbys[0]] })
     }
 
+    @Test func aLoneOwnerWithoutALinkYieldsToANodeThatBecomesFit() throws {
+        let world = try testedWorld {
+            $0.members = 5
+            $0.gated = Array(repeating: true, count: 5)
+        }
+        let owner = try #require(world.leader)
+        let standbys = world.followers
+        world.link?.hasInnerCarrier = Array(repeating: true, count: 5)
+        for node in standbys.dropFirst() { world.crash(node) }
+        for node in [standbys[0], owner] {
+            world.run(.seconds(4))
+            world.setInnerCarrier(of: node, false)
+        }
+        try #require(!world.run(atMost: .seconds(4)) { $0.owners != [owner] })
+        world.setInnerCarrier(of: standbys[0], true)
+        #expect(world.run(atMost: .seconds(4)) { $0.owners == [standbys[0]] })
+    }
+
     @Test func aLoneOwnerGivesWayAtOnceToAnOwnerOnALinkThatReturns() throws {
         let world = try testedWorld()
         let lone = try #require(world.followers.first)
