@@ -54,8 +54,8 @@ struct RouteTable {
     /// a host. Collisions are resolved by linear probing.
     private var buckets: ContiguousArray<Int32> = []
     private var text: ContiguousArray<UInt8> = []
-    /// The length of the longest host. It bounds the work for a request.
-    private var hostBytesMax = 0
+    /// The length of the longest wildcard's suffix. It bounds the work for a request.
+    private var suffixBytesMax = 0
 
     var count: Int { entries.count }
 
@@ -77,15 +77,13 @@ struct RouteTable {
             text.append(contentsOf: host)
             text.append(contentsOf: path)
             text.append(contentsOf: normalPath)
-            hostBytesMax = max(hostBytesMax, host.count)
+            if isSuffix { suffixBytesMax = max(suffixBytesMax, host.count) }
             hosts.append(host)
         }
         buckets.append(contentsOf: repeatElement(Self.noEntry, count: 2 &* hosts.count))
         // The last route comes first, so that each list is in the order of the routes.
         for (index, host) in zip(first..<count, hosts).reversed() {
-            var hash = StableHash()
-            for byte in host.reversed() { hash.combine(byte) }
-            let position = bucket(host.span, 0..<host.count, isSuffix: entries[index].isSuffix, hash, of: first..<count)
+            let position = bucket(host.span, 0..<host.count, isSuffix: entries[index].isSuffix, of: first..<count)
             entries[index].next = buckets[position]
             buckets[position] = Int32(clamping: index)
         }
@@ -179,30 +177,23 @@ struct RouteTable {
     {
         if rules.isEmpty { return Self.noEntry }
         var best = Self.noEntry
-        // The hash grows from the end of the host, so one pass yields that of every suffix.
-        var hash = StableHash()
-        var start = host.upperBound
-        var isCandidate = true
+        // The whole host comes first, then the suffix at each dot, and then the empty suffix.
+        var start = host.lowerBound
         while true {
-            if isCandidate {
-                let isSuffix = start > host.lowerBound || host.isEmpty
-                let first = buckets[bucket(bytes, start..<host.upperBound, isSuffix: isSuffix, hash, of: rules)]
-                best = firstMatch(from: first, before: best, fits)
-            }
-            guard start > host.lowerBound, host.upperBound &- start < hostBytesMax else { break }
-            start &-= 1
-            hash.combine(Bytes.lowercased(bytes[start]))
-            isCandidate = start == host.lowerBound || bytes[start] == UInt8(ascii: ".")
+            let isSuffix = start > host.lowerBound || host.isEmpty
+            let first = buckets[bucket(bytes, start..<host.upperBound, isSuffix: isSuffix, of: rules)]
+            best = firstMatch(from: first, before: best, fits)
+            if start == host.upperBound { return best }
+            let rest = max(start + 1, host.upperBound -| suffixBytesMax)..<host.upperBound
+            start = Bytes.find(UInt8(ascii: "."), bytes, rest) ?? host.upperBound
         }
-        return best
     }
 
     /// The bucket that has this host, or the empty one in which it belongs.
-    private func bucket(
-        _ bytes: Span<UInt8>, _ host: Range<Int>, isSuffix: Bool, _ hash: StableHash, of rules: Range<Int>
-    ) -> Int {
+    private func bucket(_ bytes: Span<UInt8>, _ host: Range<Int>, isSuffix: Bool, of rules: Range<Int>) -> Int {
+        let hash = Bytes.hash(bytes, host, seed: 0, ignoresCase: true)
         let (first, size) = (2 &* rules.lowerBound, 2 &* rules.count)
-        var offset = Int(truncatingIfNeeded: hash.value.multipliedFullWidth(by: UInt64(truncatingIfNeeded: size)).high)
+        var offset = Int(truncatingIfNeeded: hash.multipliedFullWidth(by: UInt64(truncatingIfNeeded: size)).high)
         while buckets[first &+ offset] != Self.noEntry {
             let entry = entries[Int(truncatingIfNeeded: buckets[first &+ offset])]
             if entry.isSuffix == isSuffix, hasHost(entry, bytes, host) { break }
@@ -237,9 +228,8 @@ struct RouteTable {
     private func hasHost(_ entry: Entry, _ bytes: Span<UInt8>, _ host: Range<Int>) -> Bool {
         let count = Int(truncatingIfNeeded: entry.hostCount)
         guard host.count == count else { return false }
-        let (from, start) = (host.lowerBound, Int(truncatingIfNeeded: entry.start))
-        for offset in 0..<count where Bytes.lowercased(bytes[from &+ offset]) != text[start &+ offset] { return false }
-        return true
+        let start = Int(truncatingIfNeeded: entry.start)
+        return Bytes.equal(bytes, host, lowercase: text.span.extracting(start..<start +| count))
     }
 
     private func fitsPath(

@@ -154,7 +154,10 @@ extension Bytes {
     // MARK: hashing
 
     /// A fast hash of a range. It is not cryptographic: use it only where a collision does little harm.
-    @inline(__always) static func hash(_ bytes: Span<UInt8>, _ range: Range<Int>, seed: UInt64) -> UInt64 {
+    @inline(__always) static func hash(
+        _ bytes: Span<UInt8>, _ range: Range<Int>, seed: UInt64, ignoresCase: Bool = false
+    ) -> UInt64 {
+        let caseBits: UInt64 = ignoresCase ? 0x2020_2020_2020_2020 : 0
         var at = range.lowerBound
         let end = range.upperBound
         guard at >= 0, end <= bytes.count else { return mix(seed, 0) }
@@ -167,7 +170,7 @@ extension Bytes {
         var last: UInt64 = 0
         if count >= 8 {
             while at &+ 8 < end {
-                hash = mix(hash, word(at, UInt64.self))
+                hash = mix(hash, word(at, UInt64.self) | caseBits)
                 at &+= 8
             }
             last = word(end &- 8, UInt64.self)
@@ -176,7 +179,7 @@ extension Bytes {
         } else if count >= 1 {
             last = word(at, UInt8.self) << 16 | word(at &+ count / 2, UInt8.self) << 8 | word(end &- 1, UInt8.self)
         }
-        return mix(mix(hash, last), 0)
+        return mix(mix(hash, last | caseBits), 0)
     }
 
     /// Adds a word to a hash.
@@ -197,6 +200,11 @@ extension Bytes {
         matches(bytes, range, small) { word, wanted in
             (word ^ wanted) & ~caseBits(wanted) == 0
         }
+    }
+
+    @inline(__always) static func equal(_ bytes: Span<UInt8>, _ range: Range<Int>, lowercase text: Span<UInt8>) -> Bool
+    {
+        text.isEmpty ? range.isEmpty : text.withUnsafeBufferPointer { equal(bytes, range, $0) }
     }
 
     /// Whether `bytes[range]` is `literal`, case included.
