@@ -122,6 +122,15 @@ struct HeaderEdits {
         return found
     }
 
+    /// Whether an entry is for this header. `name` must be in lower case.
+    @inline(__always) func names(_ name: StaticString, _ pool: borrowing BufferPool) -> Bool {
+        var edits = self
+        while let edit = edits.next(pool) {
+            if pool.bytes(edit.name, { Bytes.equal($0, 0..<$0.count, name) }) { return true }
+        }
+        return false
+    }
+
     /// Whether an entry adds `Cache-Control: no-transform`. That counts even if a later one replaces the header.
     func forbidsCompression(_ pool: borrowing BufferPool) -> Bool {
         var edits = self

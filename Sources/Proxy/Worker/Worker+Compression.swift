@@ -51,7 +51,7 @@ extension Worker {
         let needed = head.at + CompressibleHead.growthMax + Int(BodyFramer.roomBytes)
         guard !head.overflowed, needed <= Int(response.from.end) else { return }
         let rules = compression(slot)
-        guard rules.isOn else { return }
+        guard rules.isOn, !announcesShortContent(slot, &response, than: rules.bytesMin) else { return }
         let (offer, status) = (exchanges[slot].offer, response.head.status)
         let written = BufferRange(buffer: head.buffer, start: 0, end: Int32(head.at))
         let found = buffers.bytes(written) { CompressibleHead($0) }
@@ -74,6 +74,23 @@ extension Worker {
         head.rewind(to: 0)
         head.append(buffers, changed.buffer, 0..<changed.at)
         buffers.release(changed.buffer)
+    }
+
+    /// Whether the parsed fields show that `CompressibleHead` would leave the response alone for its length, which rules
+    /// can't change. That is much cheaper than reading the written head.
+    private func announcesShortContent(_ slot: ExchangeSlot, _ response: inout IncomingResponse, than bytesMin: Int)
+        -> Bool
+    {
+        guard response.head.framing.kind == .length, response.head.framing.remaining < bytesMin,
+            response.head.status != 206,
+            !HeaderEdits(exchanges[slot].rules.responseEdits).names("content-range", buffers)
+        else { return false }
+        return buffers.bytes(response.from) { bytes in
+            for index in 0..<fields.count where Bytes.equal(bytes, fields[index].nameRange, "content-range") {
+                return false
+            }
+            return true
+        }
     }
 
     /// Whether the whole body has arrived with its head and is shorter than `bytesMin`.
