@@ -71,13 +71,16 @@ struct HeaderEdits {
     }
 
     private func copy(_ head: BufferRange, _ pool: borrowing BufferPool, into writer: inout HeadWriter) {
+        let initials = replacedInitials(pool)
         pool.bytes(head) { bytes in
             var at = Self.lineEnd(bytes, from: 0)
             var kept = 0
             // The empty line has two bytes.
             while at < bytes.count - 2 {
                 let end = Self.lineEnd(bytes, from: at)
-                if replaces(bytes, at..<(Bytes.find(Bytes.colon, bytes, at..<bytes.count) ?? at), pool) {
+                if initials & Self.bit(of: bytes[at]) != 0,
+                    replaces(bytes, at..<(Bytes.find(Bytes.colon, bytes, at..<bytes.count) ?? at), pool)
+                {
                     writer.append(pool, head, kept..<at)
                     kept = end
                 }
@@ -91,6 +94,20 @@ struct HeaderEdits {
             writer.append(pool, edit.line)
         }
         writer.append(pool, "\r\n")
+    }
+
+    /// The first bytes of the names that the entries may set or remove, so that most lines need no comparison.
+    private func replacedInitials(_ pool: borrowing BufferPool) -> UInt64 {
+        var edits = self
+        var initials: UInt64 = 0
+        while let edit = edits.next(pool) {
+            initials |= edit.fit == .exact ? pool.bytes(edit.name) { Self.bit(of: $0[0]) } : .max
+        }
+        return initials
+    }
+
+    @inline(__always) private static func bit(of initial: UInt8) -> UInt64 {
+        1 << UInt64(clamping: ClientFields.folded(initial) % 64)
     }
 
     /// The offset after the line's CR LF.
