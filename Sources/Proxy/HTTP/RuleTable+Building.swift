@@ -39,8 +39,12 @@ extension RuleTable {
                 !entry.steers && !rule.changesResponses && rule.requestFields.allSatisfy { $0.kind == .remove }
             if rule.effect.isGuard || onlyRemoves { entry.readers = .any }
             entry.attention = Self.attention(of: rule)
+            if !entry.guarded.contains(where: { conditions[$0].isExpression }) {
+                entry.pathCondition = entry.guarded.first { conditions[$0].part == .path }
+            }
             rules.append(entry)
 
+            if entry.pathCondition == nil { list.isForSomePaths = false }
             list.attention = max(list.attention, entry.attention)
             if rule.effect.isGuard || rule.answer != nil || entry.replacesHeaders { list.protectsServers = true }
             if rule.effect.isGuard { list.lastGuard = Int32(clamping: rules.count - 1) }

@@ -63,6 +63,26 @@ extension RuleTable {
         return true
     }
 
+    /// Returns false if the path has only one reading, and that alone keeps every rule of the list from matching.
+    /// - Parameter target: a request head from its target on.
+    func mayApply(
+        _ list: RuleList, toTarget target: BufferRange, of client: SocketAddress, _ fields: FieldTable,
+        _ pool: borrowing BufferPool
+    ) -> Bool {
+        let plainEnd: Int? = pool.bytes(target) { bytes in
+            let end = RequestPath.skipPlain(bytes, from: 0)
+            return bytes[0] == UInt8(ascii: "/") && (bytes[end] == Bytes.space || bytes[end] == UInt8(ascii: "?"))
+                ? end : nil
+        }
+        guard let plainEnd else { return true }
+        let request = RuleRequest(head: target, target: 0..<plainEnd, path: target.part(0..<plainEnd), client: client)
+        for index in list.rules.range {
+            guard let path = rules[index].pathCondition, !holds(conditions[path], by: .any, request, fields, pool)
+            else { return true }
+        }
+        return false
+    }
+
     /// The backend that a rule chooses for one reading of a request that has passed all checkpoints; -1: none does.
     func backend(_ list: RuleList, for reading: RuleRequest, _ fields: FieldTable, _ pool: borrowing BufferPool)
         -> Int32

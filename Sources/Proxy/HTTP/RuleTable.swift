@@ -22,6 +22,8 @@ struct RuleList: BitwiseCopyable {
     var dropsTrailers = false
     /// The list has a guard, a redirect or a rule that replaces request headers, so requests must not evade it.
     var protectsServers = false
+    /// Every rule has a `Rule.pathCondition`.
+    var isForSomePaths = true
 
     var isEmpty: Bool { rules.count == 0 }
 }
@@ -66,6 +68,8 @@ struct RuleTable {
         var conditions = 0..<0
         /// The same conditions for `Readers.any`, with the wider paths of `RuleEffect.controlsAccess`.
         var guarded = 0..<0
+        /// The one of `guarded` that limits the rule to some paths, unless the rule has a regular expression.
+        var pathCondition: Int?
         /// A range in `exceptions`.
         var exceptions = 0..<0
         /// The backend's slot; -1: none.

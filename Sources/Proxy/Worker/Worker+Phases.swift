@@ -217,7 +217,7 @@ extension Worker {
         Rewrite.request(request, fields, buffers, into: &writer)
         writer.reopen()
         endHead(slot, &writer, writesID: request.policy.writesID)
-        guard request.hasRules else { return writer }
+        guard request.hasRules, mayChangeHeaders(slot) else { return writer }
         return changeRequest(slot, request, &writer) ? writer : nil
     }
 

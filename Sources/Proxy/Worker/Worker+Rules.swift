@@ -141,6 +141,11 @@ extension Worker {
         return true
     }
 
+    /// The frontend has rules for request headers, or a login service may have supplied some.
+    @inline(__always) func mayChangeHeaders(_ slot: ExchangeSlot) -> Bool {
+        frontends[Int(exchanges[slot].frontend)].ruleList.changesRequests || exchanges[slot].rules.hasWaited
+    }
+
     /// Applies the frontend's header changes to the written head. If it returns false, it has released the head.
     mutating func changeRequest(_ slot: ExchangeSlot, _ request: IncomingRequest, _ head: inout HeadWriter) -> Bool {
         guard let asked = request.asked else { return true }
@@ -156,6 +161,12 @@ extension Worker {
         _ slot: ExchangeSlot, _ request: inout IncomingRequest, _ head: inout HeadWriter
     ) -> Bool {
         if backends[Int(exchanges[slot].backend)].ruleList.isEmpty || head.overflowed { return true }
+        guard backendRulesMayApply(slot, &request, head) else {
+            if backends[Int(exchanges[slot].backend)].ruleList.dropsTrailers {
+                exchanges[slot].rules.dropsTrailers = true
+            }
+            return true
+        }
         let original = request.asked ?? ruleRequest(slot, request)
         var withheld = HeadWriter(buffers, buffers.acquire())
         let front = frontends[Int(exchanges[slot].frontend)].ruleList
@@ -168,6 +179,17 @@ extension Worker {
         swap(&fields, &sentFields)
         if stop != nil { buffers.release(head.buffer) }
         return proceed(slot, unless: stop, of: .backend, request)
+    }
+
+    /// Returns false if all rules are for other paths than that of the written head, which then needn't be parsed. A head
+    /// with values from rules or login services is always parsed, because that also validates it.
+    private func backendRulesMayApply(_ slot: ExchangeSlot, _ request: inout IncomingRequest, _ head: HeadWriter)
+        -> Bool
+    {
+        let list = backends[Int(exchanges[slot].backend)].ruleList
+        guard list.isForSomePaths, request.pathStart.isEmpty, !mayChangeHeaders(slot) else { return true }
+        let target = head.written(from: Int(exchanges[slot].lineStart) + request.head.methodEnd + 1)
+        return tables.rules.mayApply(list, toTarget: target, of: request.peer, fields, buffers)
     }
 
     private mutating func evaluateBackendRules(
