@@ -218,7 +218,7 @@ extension Worker {
         writer.reopen()
         endHead(slot, &writer, writesID: request.policy.writesID)
         guard request.hasRules, mayChangeHeaders(slot) else { return writer }
-        return changeRequest(slot, request, &writer) ? writer : nil
+        return changeRequest(slot, &request, &writer) ? writer : nil
     }
 
     /// Takes a buffer for a request to the exchange's backend, and writes the PROXY header if its servers need one.

@@ -104,11 +104,11 @@ extension Worker {
         resumeCheckpoints(slot, of: list, .frontend, &asked)
         let stop = recordResponseEdits(slot, of: list, &asked)
         request.asked = asked
-        return proceed(slot, unless: stop, of: .frontend, request)
+        return proceed(slot, unless: stop, of: .frontend, &request)
     }
 
     /// The request as the client sent it.
-    func ruleRequest(_ slot: ExchangeSlot, _ request: IncomingRequest) -> RuleRequest {
+    @inline(__always) func ruleRequest(_ slot: ExchangeSlot, _ request: IncomingRequest) -> RuleRequest {
         var asked = RuleRequest(request, client: exchanges[slot].client, fields, buffers)
         asked.id = exchanges[slot].id
         return asked
@@ -130,7 +130,7 @@ extension Worker {
         let list = frontends[Int(exchanges[slot].frontend)].ruleList
         var decision = Decision()
         let stop = decide(slot, by: list, .frontend, &asked, original: asked, &decision)
-        guard proceed(slot, unless: stop, of: .frontend, request) else { return false }
+        guard proceed(slot, unless: stop, of: .frontend, &request) else { return false }
         request.asked = asked
         if decision.backend >= 0 { (exchanges[slot].backend, request.hasBackend) = (decision.backend, true) }
         request.isRoutedByRule = decision.backend >= 0
@@ -147,11 +147,13 @@ extension Worker {
     }
 
     /// Applies the frontend's header changes to the written head. If it returns false, it has released the head.
-    mutating func changeRequest(_ slot: ExchangeSlot, _ request: IncomingRequest, _ head: inout HeadWriter) -> Bool {
+    mutating func changeRequest(_ slot: ExchangeSlot, _ request: inout IncomingRequest, _ head: inout HeadWriter)
+        -> Bool
+    {
         guard let asked = request.asked else { return true }
         let stop = change(slot, &head, by: frontends[Int(exchanges[slot].frontend)].ruleList, asked)
         if stop != nil { buffers.release(head.buffer) }
-        return proceed(slot, unless: stop, of: .frontend, request)
+        return proceed(slot, unless: stop, of: .frontend, &request)
     }
 
     // MARK: the backend's rules
@@ -178,7 +180,7 @@ extension Worker {
         buffers.release(withheld.buffer)
         swap(&fields, &sentFields)
         if stop != nil { buffers.release(head.buffer) }
-        return proceed(slot, unless: stop, of: .backend, request)
+        return proceed(slot, unless: stop, of: .backend, &request)
     }
 
     /// Returns false if all rules are for other paths than that of the written head, which then needn't be parsed. A head
@@ -294,7 +296,7 @@ extension Worker {
 
     /// Returns true if there is no stop. Otherwise the request is answered, or it waits.
     @inline(__always) private mutating func proceed(
-        _ slot: ExchangeSlot, unless stop: RuleStop?, of stage: RuleStage, _ request: IncomingRequest
+        _ slot: ExchangeSlot, unless stop: RuleStop?, of stage: RuleStage, _ request: inout IncomingRequest
     ) -> Bool {
         guard let stop else { return true }
         perform(slot, stop, of: stage, request)
