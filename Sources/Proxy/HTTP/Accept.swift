@@ -10,8 +10,7 @@ enum Accept {
         var namesHTMLFirst = false
         var cursor = list.lowerBound
         while let element = Bytes.nextElement(bytes, &cursor, list.upperBound) {
-            var nameEnd = element.lowerBound
-            while nameEnd < element.upperBound, bytes[nameEnd] != UInt8(ascii: ";") { nameEnd += 1 }
+            let nameEnd = Bytes.find(UInt8(ascii: ";"), bytes, element) ?? element.upperBound
             let name = Bytes.trimmed(bytes, element.lowerBound..<nameEnd)
             if Bytes.equal(bytes, name, "text/html") {
                 html = max(html, quality(bytes, nameEnd..<element.upperBound))

@@ -162,6 +162,15 @@ extension ByteQueue {
         bytes.withUnsafeBytes { append(UnsafeRawBufferPointer(rebasing: $0[range]), store) }
     }
 
+    mutating func append(lowercasing bytes: Span<UInt8>, _ range: Range<Int>, _ store: BlockStore) {
+        let target = room(range.count, store)
+        for offset in 0..<range.count {
+            target.storeBytes(
+                of: Bytes.lowercased(bytes[range.lowerBound + offset]), toByteOffset: offset, as: UInt8.self)
+        }
+        wrote(range.count)
+    }
+
     /// Appends the lowest `count` bytes of a word, then a range of bytes. Reserves room for the whole word.
     /// - Parameter count: at most 8.
     mutating func append(

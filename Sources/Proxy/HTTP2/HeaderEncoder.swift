@@ -181,7 +181,7 @@ struct HeaderEncoder: BitwiseCopyable {
         write(int: name, bits: 4, isSecret ? 0x10 : 0)
         if let newName {
             write(int: newName.count, bits: 7, 0)
-            for at in newName { block.append(Bytes.lowercased(bytes[at]), store) }
+            block.append(lowercasing: bytes, newName, store)
         }
         write(int: value.count, bits: 7, 0)
         block.append(bytes, value, store)
