@@ -2,7 +2,7 @@
 
 @testable import Proxy
 
-/// The result doesn't depend on how the file is divided, and the set contains exactly what its lines say.
+/// The result doesn't depend on how the file is split, and the set contains exactly the listed networks.
 enum AddressListFuzz {
     static func run(_ input: [UInt8]) throws {
         var (division, pieces, rest) = (Division(input), [[UInt8]](), input[...])

@@ -1,5 +1,5 @@
-// AnswerFuzz: responses of HTTP/1.1 as checks, commands and the authorities' client read them: alike in whatever pieces they come, within
-// the limits, and with nothing in a field that could begin another one.
+// AnswerFuzz: the HTTP/1.1 response parser of checks, commands and the ACME client. Results must stay within the limits
+// and not depend on how the input is split. No field value may inject a header.
 
 @testable import Proxy
 
@@ -16,12 +16,12 @@ enum AnswerFuzz {
                 try require(outcome == same, "\(outcome) in one piece, \(same) in several")
                 guard case .status(let status) = outcome else { continue }
                 try require(100...599 ~= status, "status \(status)")
-                try require(whole.body == other.body && whole.isCut == other.isCut, "other bodies in pieces")
+                try require(whole.body == other.body && whole.isCut == other.isCut, "splitting changes the body")
                 try require(whole.body.count <= bodyBytesMax, "a body of \(whole.body.count) bytes")
                 try require(!isHead || whole.body.isEmpty, "HEAD is answered with a body")
                 for name in ["location", "retry-after", "grpc-status"] {
-                    try require(whole.field(name) == other.field(name), "another \(name) in pieces")
-                    try require(whole.trailer(name) == other.trailer(name), "another \(name) behind the body in pieces")
+                    try require(whole.field(name) == other.field(name), "splitting changes header \(name)")
+                    try require(whole.trailer(name) == other.trailer(name), "splitting changes trailer \(name)")
                     let value = whole.field(name) ?? ""
                     try require(!value.utf8.contains { $0 < 32 && $0 != 9 }, "\(name): \(value.debugDescription)")
                 }
@@ -42,7 +42,7 @@ enum AnswerFuzz {
             rest = rest.dropFirst(next.count)
         }
         let end = reader.end()
-        try require(end != .needMore, "a server that has left is waited for")
+        try require(end != .needMore, "the parser wants more input after EOF")
         return (reader, end)
     }
 }

@@ -1,7 +1,7 @@
-// AuthorityFuzz: what certificate authorities answer: directories, orders, problems, advice when to renew, dates. Whatever they say, what is
-// made of it can be reckoned with and shown.
+// AuthorityFuzz: CA responses: directories, orders, problems, renewal windows and dates. Parsed values must be in range
+// and printable.
 //
-// An input is a response of HTTP/1.1, or its body alone; and a date by itself.
+// The input is parsed as an HTTP/1.1 response, as a body and as a date.
 
 @testable import NodeCertificates
 @testable import NodeConfiguration
@@ -35,16 +35,16 @@ enum AuthorityFuzz {
     private static func answer(_ http: HTTPAnswer) throws {
         let (answer, problem) = (ACMEResponse(http), ACMEResponse.problem(http, at: "https://ca.example"))
         for patience in [answer.retryAfter, problem.retryAfter].compactMap(\.self) {
-            try require(.zero...Duration.seconds(30 * 86_400) ~= patience, "to be asked again after \(patience)")
+            try require(.zero...Duration.seconds(30 * 86_400) ~= patience, "Retry-After out of range: \(patience)")
         }
         try require(problem.description.utf8.count <= 1_024, "a problem of \(problem.description.utf8.count) bytes")
         if let window = answer.window {
-            try require((0...WallTime.msMax).contains(window.upperBound), "to be renewed in \(window)")
+            try require((0...WallTime.msMax).contains(window.upperBound), "renewal window out of range: \(window)")
         }
         for place in [answer.url, answer.next, answer.json["newOrder"].text].compactMap(\.self) {
             guard let address = WebAddress(place) else { continue }
             let head = address.host + address.path
-            try require(head.utf8.allSatisfy { 33...126 ~= $0 }, "\(head.debugDescription) would stand in a request")
+            try require(head.utf8.allSatisfy { 33...126 ~= $0 }, "\(head.debugDescription) is unsafe in a request")
         }
     }
 }

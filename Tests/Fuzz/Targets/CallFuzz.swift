@@ -1,10 +1,10 @@
-// CallFuzz: servers of HTTP/2 as a check meets them. What comes of their frames is the same in whatever pieces they come, and neither the
-// answer nor what the check says to them grows beyond its limits.
+// CallFuzz: the HTTP/2 client of health checks. The result must not depend on how the server's frames are split, and
+// the client's output must be bounded.
 
 @testable import Proxy
 
 enum CallFuzz {
-    /// Settings, acknowledgements and answers to pings, of which a server may ask for some.
+    /// Allows for settings and for the acknowledgements that a server can request.
     private static let outputBytesMax = 64 << 10
 
     static func run(_ input: [UInt8]) throws {
@@ -13,10 +13,10 @@ enum CallFuzz {
         let other = try talk(input) { division.next(40) }
         try require(whole.outcome == other.outcome, "\(whole.outcome) in one piece, \(other.outcome) in several")
         guard case .status(let status) = whole.outcome else { return }
-        try require(whole.response.body == other.response.body, "other bodies in pieces")
+        try require(whole.response.body == other.response.body, "splitting changes the body")
         try require(
             GRPCHealth.evaluate(whole.response, status: status) == GRPCHealth.evaluate(other.response, status: status),
-            "other verdicts in pieces")
+            "splitting changes the health result")
     }
 
     private static func talk(_ input: [UInt8], piece: () -> Int) throws -> HTTP2Call {
@@ -30,7 +30,7 @@ enum CallFuzz {
             said += call.drainOutput().count
             try turn.end()
         }
-        try require(said <= outputBytesMax, "\(said) bytes said to a server")
+        try require(said <= outputBytesMax, "\(said) bytes sent to the server")
         return call
     }
 }

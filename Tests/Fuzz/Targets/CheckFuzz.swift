@@ -1,7 +1,7 @@
-// CheckFuzz: what services answer to checks that speak their protocol. The verdict doesn't depend on the pieces in which an answer comes,
-// a talk has an end, and no piece costs more than a turn of the control thread may take.
+// CheckFuzz: responses to protocol-specific health checks. Every check must terminate, with the same result however the
+// response is split. No step may exceed the control thread's CPU budget.
 //
-// An input is an octet that chooses the check, one that says how much of the rest comes before TLS, and what the server says.
+// Input: a byte that selects the check, a byte that counts the bytes before TLS starts, then the server's response.
 
 import Glibc
 
@@ -9,7 +9,7 @@ import Glibc
 @testable import Proxy
 
 enum CheckFuzz {
-    /// More than there are pieces.
+    /// Exceeds the number of reads.
     private static let stepsMax = 2 * ServiceCheck.answerBytesMax
 
     static func run(_ input: [UInt8]) throws {
@@ -25,7 +25,7 @@ enum CheckFuzz {
         }
         let isSecure = choice & 0x40 != 0 && check.startsTLS
         var said = Array(input.dropFirst(2))
-        // The same again and again, as much as a server may say.
+        // Repeat the response until it exceeds the size limit.
         if choice & 0x80 != 0, !said.isEmpty {
             while said.count <= ServiceCheck.answerBytesMax { said += said }
         }
@@ -48,7 +48,7 @@ enum CheckFuzz {
             case .secure: (part, at) = (part + 1, 0)
             case .passed, .failed: return step
             case .listen:
-                try require(!hasEnded, "it goes on to listen to a server that has left")
+                try require(!hasEnded, "the check keeps reading after EOF")
                 let heard = parts[min(part, parts.count - 1)].dropFirst(at).prefix(piece())
                 hasEnded = heard.isEmpty
                 at += heard.count
@@ -56,13 +56,13 @@ enum CheckFuzz {
             }
             try turn.end()
         }
-        throw FuzzFinding(description: "a talk without end")
+        throw FuzzFinding(description: "the check doesn't terminate")
     }
 }
 
-/// What one turn of the control thread costs, in its own processor time.
+/// Limits the CPU time of one iteration of the control loop.
 struct Turn {
-    /// Without the optimiser everything takes some twenty times as long.
+    /// Debug builds are about 20 times slower.
     private static let msMax: Int = _isDebugAssertConfiguration() ? 300 : 15
 
     private let startNs = Self.nowNs

@@ -1,9 +1,9 @@
-// ChunkedFuzz: bodies. Where a body ends and what it holds doesn't depend on how it arrives, and agrees with a second
-// reading of RFC 9112, 7.1 that shares no code with the framer.
+// ChunkedFuzz: chunked bodies. A body's end and content must not depend on how it is split, and must match an
+// independent reference parser for RFC 9112, 7.1.
 
 @testable import Proxy
 
-/// The framer over the same bytes in one piece and in several.
+/// Compares the framer's results for whole and split input.
 enum FramerPieces {
     @discardableResult
     static func compare(_ framer: BodyFramer, _ bytes: [UInt8]) throws -> (framer: BodyFramer, end: Int) {
@@ -23,7 +23,7 @@ enum FramerPieces {
 }
 
 extension BodyFramer {
-    /// Moves over all of the body's bytes, extensions included; returns where it ends, or what there is of it.
+    /// Consumes the body, including extensions, and returns the number of bytes consumed.
     fileprivate mutating func consume(_ bytes: Span<UInt8>) -> Int {
         var at = advance(bytes)
         while at < bytes.count, !isDone, !isBroken { at = step(bytes, from: at).end }
@@ -55,21 +55,21 @@ enum ChunkedFuzz {
         try require(stepper == framer && at == end, "step and advance differ: \(at) and \(end)")
         let plain = PlainBody(input)
         if framer.isDone {
-            try require(plain.end == end, "the body ends at \(end), and reads as ending at \(plain.end ?? -1)")
+            try require(plain.end == end, "the body ends at \(end), expected \(plain.end ?? -1)")
             try require(plain.content == content, "\(content.count) bytes of content read as \(plain.content.count)")
             let passed = PlainBody(forwarded)
-            try require(passed.end == forwarded.count && passed.content == content, "what is forwarded reads otherwise")
+            try require(passed.end == forwarded.count && passed.content == content, "forwarding changes the body")
             try require(!passed.hasExtensions, "an extension is forwarded")
         }
-        // A body that reads well is refused for its limits only.
+        // A valid body may be rejected only for exceeding a limit.
         if plain.end != nil, framer.isBroken {
-            try require(plain.isLong, "refused, though it reads well and is within the limits")
+            try require(plain.isLong, "a valid body within the limits is rejected")
         }
     }
 }
 
 extension ChunkedFuzz {
-    /// A body whose lines may end with LF alone is forwarded as one that reads the same to who wants CR LF.
+    /// A body with bare LF line endings must be forwarded with CRLF and the same content.
     private static func forwardLoosely(_ input: [UInt8]) throws {
         var (whole, content, at) = (BodyFramer.looselyChunked, [UInt8](), 0)
         while at < input.count, !whole.isDone, !whole.isBroken {
@@ -92,7 +92,7 @@ extension ChunkedFuzz {
             forwarded += pool.bytes(range.part(0..<end)) { bytes in (0..<bytes.count).map { bytes[$0] } }
             at += piece.count
         }
-        try require(framer.isDone == whole.isDone, "in pieces it ends otherwise")
+        try require(framer.isDone == whole.isDone, "splitting changes whether the body is complete")
         guard framer.isDone else { return }
         var (strict, passed) = (BodyFramer.chunked, [UInt8]())
         at = 0
@@ -101,17 +101,17 @@ extension ChunkedFuzz {
             if piece.kind == .data { passed += forwarded[at..<piece.end] }
             at = piece.end
         }
-        try require(strict.isDone && at == forwarded.count && passed == content, "what is forwarded reads otherwise")
+        try require(strict.isDone && at == forwarded.count && passed == content, "forwarding changes the body")
     }
 }
 
-/// A second reading of a chunked body.
+/// Reference parser for chunked bodies.
 struct PlainBody {
     private(set) var content: [UInt8] = []
-    /// nil: it doesn't end, or is malformed.
+    /// nil if the body is incomplete or malformed.
     private(set) var end: Int?
     private(set) var hasExtensions = false
-    /// Something in it has a limit that is exceeded.
+    /// The size lines or trailers exceed their limit.
     private(set) var isLong = false
 
     private static let namesOfHeads: Set<String> = [
@@ -119,7 +119,7 @@ struct PlainBody {
         "x-request-id",
     ]
 
-    /// As a program would read the name.
+    /// Whether the normalized name is forbidden in trailers.
     private static func isOfHeads(_ name: ArraySlice<UInt8>) -> Bool {
         let letters = String(decoding: name, as: UTF8.self).lowercased().map { $0.isLetter || $0.isNumber ? $0 : "-" }
         let text = String(letters)
@@ -128,7 +128,7 @@ struct PlainBody {
 
     init(_ bytes: [UInt8]) {
         var at = 0
-        /// The next line without its CRLF; nil when there is none, or it has bytes that no line may have.
+        /// The next line without its CRLF; nil if it is incomplete or has forbidden bytes.
         func line() -> ArraySlice<UInt8>? {
             var stop = at
             while stop < bytes.count, bytes[stop] != 13 {

@@ -1,5 +1,5 @@
-// ConfigurationFuzz: texts as configuration files. Reading ends with a configuration or with problems that point into the
-// text; what is accepted can be run by every node, and means the same when it is read again with a comment added.
+// ConfigurationFuzz: configuration files. Errors must have positions inside the file. An accepted configuration must be
+// usable on every node, and adding a comment must not change it.
 
 import Gossip
 import Proxy
@@ -8,7 +8,7 @@ import Proxy
 @testable import NodeDaemon
 @testable import NodeSupport
 
-/// A disk without files: a text that names one must not reach this machine's.
+/// An empty file system, so that inputs can't read this machine's files.
 struct NoFiles: FileLayer {
     private static let missing = FileFault(code: 2)
 
@@ -40,7 +40,7 @@ enum ConfigurationFuzz {
             try require(!problems.all.isEmpty, "refused without a reason")
             let lines = input.count + 1
             for problem in problems.all {
-                try require(!problem.text.isEmpty, "a problem without words")
+                try require(!problem.text.isEmpty, "an error message is empty")
                 let isInside = problem.position.map { 1...lines ~= $0.line && 1...lines ~= $0.column } ?? true
                 try require(isInside, "a problem outside of the text: \(problem)")
                 let isPlain = problem.description.utf8.allSatisfy { $0 >= 32 && $0 != 127 }
@@ -48,16 +48,16 @@ enum ConfigurationFuzz {
             }
         case .success(let configuration):
             try runs(configuration)
-            // Behind a value JSON5 allows spaces and comments only, and they count for nothing.
+            // JSON5 ignores whitespace and comments around the value.
             let text = Array(try SavedText.decode(input).utf8)
             guard case .success(var again) = read(Array("/**/".utf8) + text + Array("\n// x\n".utf8)) else {
-                throw FuzzFinding(description: "a comment more, and it is refused")
+                throw FuzzFinding(description: "adding a comment makes the file invalid")
             }
-            // They are the same ones, four columns on.
+            // The comment shifts the warnings' columns.
             try require(
-                again.warnings.count == configuration.warnings.count, "a comment more, and it is another warning")
+                again.warnings.count == configuration.warnings.count, "adding a comment changes the warnings")
             again.warnings = configuration.warnings
-            try require(again == configuration, "a comment more, and it means something else")
+            try require(again == configuration, "adding a comment changes the configuration")
         }
     }
 
@@ -67,23 +67,24 @@ enum ConfigurationFuzz {
         return reader.read(input)
     }
 
-    /// Whatever a node makes of its file at its start.
+    /// Builds what a node derives from its file at startup.
     private static func runs(_ configuration: Configuration) throws {
         try require(configuration.digest.count == 16, "the digest \(configuration.digest)")
         try require(
-            configuration.sectionsDiffering(from: configuration.sectionDigests).isEmpty, "it differs from itself")
+            configuration.sectionsDiffering(from: configuration.sectionDigests).isEmpty,
+            "the section digests don't match")
         var again = configuration
         again.setDigests()
-        try require(again == configuration, "its digests change when they are made again")
+        try require(again == configuration, "recomputing changes the digests")
         try require(configuration.gossipAddresses.count == configuration.nodes.count, "a node without an address")
-        try require(configuration.fenceAddresses.count == configuration.vips.count, "a VIP that is no address")
+        try require(configuration.fenceAddresses.count == configuration.vips.count, "a VIP has no valid address")
         let vips = VIPList(configuration.vips)
-        try require(VIPList(bytes: vips.bytes) == vips, "its VIPs are others in the log")
-        try require(vips.isNamed(by: configuration.sectionDigests), "it doesn't name its own VIPs")
+        try require(VIPList(bytes: vips.bytes) == vips, "a round trip changes the VIPs")
+        try require(vips.isNamed(by: configuration.sectionDigests), "the digests don't match the VIPs")
         let settings = configuration.proxySettings(workers: configuration.workers ?? 1)
         try require(settings.frontends.count == configuration.frontends.count, "a frontend without an address")
         let servers = ServerList(configuration: configuration, table: BackendTable())
-        // Where a host name leads is only known later.
+        // Host names are resolved later.
         let named = configuration.backends.flatMap(\.servers).count { $0.hostName != nil }
         try require(
             servers.probeTargets(configuration: configuration).count == configuration.serverIDs.count - named,
@@ -96,7 +97,7 @@ enum ConfigurationFuzz {
             let member = Member(
                 configuration.clusterConfiguration(me: me), recovered: RecoveredState(), boot: 1, seed: 1,
                 now: Instant(nanoseconds: 0))
-            try require(member.deadline != nil, "a member that never does anything")
+            try require(member.deadline != nil, "the member has no timer scheduled")
         }
     }
 }

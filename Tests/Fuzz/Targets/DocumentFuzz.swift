@@ -1,8 +1,8 @@
-// DocumentFuzz: the documents that the cluster has agreed on, as a later version or a fault may have written them. They reach all nodes.
+// DocumentFuzz: replicated documents, which reach all nodes and may be corrupt or come from a later version.
 //
-// The first byte says what the rest is: `c` a certificate's document, `o` an order's, `a` an account's, `t` a snapshot of the agreed
-// state, `s` bytes that nobody sealed, `r` revisions of the configuration, `q` what nodes ask and answer about them, `j` what operators send, `i` what
-// machines that join say and are told (JoinFuzz), `x` a list of TXT records.
+// The first byte selects the type: `c` certificate, `o` order, `a` account, `t` state snapshot, `s` unauthenticated
+// bytes, `r` configuration revisions, `q` peer requests and responses, `j` operator requests, `i` join messages
+// (JoinFuzz), `x` TXT records.
 
 import Proxy
 
@@ -29,7 +29,7 @@ enum DocumentFuzz {
         case UInt8(ascii: "t"): try snapshot(bytes)
         case UInt8(ascii: "s"):
             let document = Document(name: "order.x", revision: 1, bytes: bytes)
-            try require(vault.open(document) == nil, "bytes that nobody sealed are opened")
+            try require(vault.open(document) == nil, "a forged document is accepted")
             let records = KeyringRecord.all(in: bytes)
             try require(records.allSatisfy { $0.open(with: [[7]]) == nil }, "a forged keyring is opened")
         case UInt8(ascii: "r"):
@@ -37,7 +37,7 @@ enum DocumentFuzz {
                 try require(PendingChange(pending.bytes) == pending, "a pending change differs after a round trip")
             }
             guard let log = RevisionLog(bytes) else { return }
-            try require(RevisionLog(log.bytes) == log, "written and read again they are other revisions")
+            try require(RevisionLog(log.bytes) == log, "a round trip changes the revisions")
         case UInt8(ascii: "q"):
             try peerMessage(bytes)
             if let files = CarriedFiles(bytes) {
@@ -83,18 +83,18 @@ enum DocumentFuzz {
     private static func snapshot(_ bytes: [UInt8]) throws {
         guard let table = BackendTable.decode(bytes) else { return }
         let written = table.encode()
-        try require(BackendTable.decode(written) == table, "written and read again it is another state")
+        try require(BackendTable.decode(written) == table, "a round trip changes the state")
     }
 
-    /// Whatever a node makes of a document: plans, answers to authorities, and what people are shown.
+    /// Derives the certificate plan, challenge responses and status output from a document.
     private static func agreed(_ bytes: [UInt8], _ kind: String) throws {
         let name = "\(kind).\(DocumentID.site(site.names, directory: directory))"
-        guard let sealed = vault.seal(bytes, as: name) else { throw FuzzFinding(description: "it can't be sealed") }
+        guard let sealed = vault.seal(bytes, as: name) else { throw FuzzFinding(description: "encryption failed") }
         let state = AgreedState(
             [Document(name: name, revision: 5, bytes: sealed)], vault, former: AgreedState())
-        try require(state.unreadable.isEmpty && state.aged.isEmpty, "what the first key sealed isn't opened")
+        try require(state.unreadable.isEmpty && state.aged.isEmpty, "the current key can't decrypt the document")
         for order in state.orders {
-            try require(AgreedOrder(order.order.bytes) == order.order, "written and read again it is another order")
+            try require(AgreedOrder(order.order.bytes) == order.order, "a round trip changes the order")
         }
         let plan = CertificatePlan([site], directory: directory, state, nowMs: 1_767_225_600_000)
         _ = plan.next(nowMs: 1_767_225_600_000)
@@ -104,6 +104,6 @@ enum DocumentFuzz {
             for site in plan.sites { site.write(hasQuorum: true, to: &writer) }
             for certificate in state.certificates { certificate.certificate.write(to: &writer) }
         }
-        try require(JSON5.parse(writer.bytes).value != nil, "what the status says of it isn't JSON")
+        try require(JSON5.parse(writer.bytes).value != nil, "the status isn't valid JSON")
     }
 }

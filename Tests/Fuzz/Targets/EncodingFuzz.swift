@@ -29,7 +29,7 @@ enum EncodingFuzz {
         try require(choice([list, refusal], [.zstd, .brotli, .gzip]) != chosen, "\(chosen) is chosen with weight 0")
     }
 
-    /// A head that the proxy would forward is still valid after the change, and says what the change is.
+    /// A forwarded head must stay valid when it is rewritten for compression, and declare the change.
     private static func changeHead(_ received: [UInt8]) throws {
         let pool = BufferPool(smallBytes: 16 << 10, smallMax: 3)
         var fields = FieldTable(max: 2_000)

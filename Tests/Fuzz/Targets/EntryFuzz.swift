@@ -1,5 +1,5 @@
-// EntryFuzz: entries of the access log, of whatever clients say. What was reserved suffices, and each entry is one line of visible bytes that
-// can be written in one piece.
+// EntryFuzz: access log entries with arbitrary client data. Each entry must fit its reserved space and produce one
+// printable line that fits a single write.
 
 @testable import Proxy
 
@@ -11,7 +11,7 @@ enum EntryFuzz {
             defer { rest = rest.dropFirst(count) }
             return rest.prefix(count)
         }
-        // Ten numbers, then a method, a target, and what else a request may say. A short text is repeated, as far as it is allowed.
+        // Input: ten numbers, a method, a target, then other request fields. The target appears up to four times.
         let numbers = (0..<10).map { _ in rest.popFirst() ?? 0 }
         let (method, target) = (take(RequestHead.methodBytesMax).map(visible), take(2_048).map(visible))
         let (name, id, trace) = (Array(take(400)), Array(take(80)), Array(take(80)))
@@ -29,7 +29,7 @@ enum EntryFuzz {
         let ring = LogRing(capacity: 8_192)
         var log = RequestLog(ring: ring, capacity: 2)
         (log.isOn, log.keepsQuery) = (true, numbers[0] & 4 == 0)
-        // The second place, so that a text that is too long lies in what isn't reserved.
+        // Use the last slot, so that an overflow leaves the allocation.
         _ = log.begin(record(numbers))
         let entry = log.begin(record(numbers))
         if numbers[0] & 8 == 0 { log.keepLine(entry, head, text.span) }
@@ -68,7 +68,7 @@ enum EntryFuzz {
             var format = LogFormat(style: style)
             format.add(record, text: text, atMs: Int64(record.startMs), names)
             try require(format.bytes.count <= LogFormat.lineBytesMax, "a line of \(format.bytes.count) bytes")
-            try require(format.bytes.last == Bytes.lf, "a line has no end")
+            try require(format.bytes.last == Bytes.lf, "a line doesn't end with LF")
             let isPlain = format.bytes.dropLast().allSatisfy { 0x20...0x7e ~= $0 || $0 > 0x7f && record.isCut }
             try require(isPlain, "a line with other bytes: \(String(decoding: format.bytes, as: UTF8.self))")
         }

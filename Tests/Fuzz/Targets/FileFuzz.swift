@@ -1,5 +1,5 @@
-// FileFuzz: bytes as each file that a configuration names: keys, tokens, passwords, users, error pages, certificates and their keys.
-// Each is read, or refused in words, whatever it holds.
+// FileFuzz: the files that a configuration refers to: keys, tokens, passwords, users, error pages and certificates.
+// Each must be accepted, or rejected with a printable error.
 
 import Gossip
 import Synchronization
@@ -56,11 +56,11 @@ enum FileFuzz {
                 _ = (certificate.issuer, certificate.renewalID, certificate.validFrom, certificate.validUntil)
                 let names = CertificateNames([(certificate.names, .rsa)], defaults: [])
                 for name in certificate.names where !name.contains(":") && !name.hasPrefix("*") {
-                    try require(names.choice(for: name) != nil, "nobody gets the certificate of \(name)")
+                    try require(names.choice(for: name) != nil, "no certificate is selected for \(name)")
                 }
                 let text = Array(PEMText.write(certificate.bytes, "CERTIFICATE").utf8)
                 let again = try PEMFile("again.pem", bytes: text).certificates()
-                try require(again.map(\.fingerprint) == [certificate.fingerprint], "written again, it is another one")
+                try require(again.map(\.fingerprint) == [certificate.fingerprint], "a round trip changes the digest")
             }
             let certificate = try TLSCertificate("file.pem", pem: input)
             for now in [0, certificate.validFrom, certificate.validUntil, .max / 2] {
@@ -68,7 +68,7 @@ enum FileFuzz {
             }
             try require(
                 try TLSCertificate("again.pem", pem: Array(certificate.pem.utf8)) == certificate,
-                "it changes with writing")
+                "a round trip changes the certificate")
         } catch let error as TLSError {
             try isPlain(error.description)
         }
@@ -81,7 +81,7 @@ enum FileFuzz {
     }
 }
 
-/// A disk on which every file has the same bytes, few enough for one call. It is read, and nothing else.
+/// A file system in which every file returns the same bytes in one read. Writes are ignored.
 private final class SameFiles: FileLayer {
     private let content: [UInt8]
     private let isAtEnd = Atomic(false)

@@ -1,10 +1,10 @@
-// FuzzTarget: what the fuzzer feeds with bytes, and the words it has for what must hold. Each target is one function from
-// an input to nothing, which keeps no state: so an input alone shows a finding again, under the fuzzer and in a test.
+// FuzzTarget: the list of fuzz targets and their shared assertions. Targets carry no state between inputs, so an input
+// alone reproduces a finding, in the fuzzer or in a test.
 
 /// A property that an input broke.
 struct FuzzFinding: Error, CustomStringConvertible {
     let description: String
-    /// It may be the machine's doing: it counts when it happens each time.
+    /// A timing failure, which counts only if it recurs on every retry.
     var isOfTime = false
 }
 
@@ -14,7 +14,7 @@ enum FuzzTarget: String, CaseIterable {
     case status, rules, rewrites, worker, calls, entries, storage, files, samples
     case lists, containers, traefik, hour, journal
 
-    /// Bytes that make sense as one input; the fuzzer stays below.
+    /// Longer inputs are truncated.
     static let inputBytesMax = 4096
 
     /// - Throws: the property that doesn't hold for these bytes.
@@ -63,18 +63,18 @@ enum FuzzTarget: String, CaseIterable {
     }
 }
 
-/// - Parameter text: what must hold, as a sentence.
+/// - Parameter text: the failure message.
 func require(_ holds: Bool, _ text: @autoclosure () -> String) throws {
     if !holds { throw FuzzFinding(description: text()) }
 }
 
-/// Cuts an input into pieces, the same way each time: how an input arrives is drawn from what it is.
+/// Splits an input at pseudorandom positions, seeded by the input itself.
 struct Division {
     private var state: UInt64
 
     init(_ input: [UInt8]) { state = input.reduce(0xcbf2_9ce4_8422_2325) { ($0 ^ UInt64($1)) &* 0x100_0000_01b3 } }
 
-    /// 1 … `limit`; small ones are likely.
+    /// A length in 1...limit, often small.
     mutating func next(_ limit: Int) -> Int {
         state = state &* 6_364_136_223_846_793_005 &+ 1_442_695_040_888_963_407
         let most = state >> 60 < 8 ? min(3, limit) : limit

@@ -1,8 +1,8 @@
-// GossipFuzz: datagrams, without the key and with it. Without it nothing changes, whatever they hold; with it a message
-// is read whole or not at all, and no message, however odd, brings a member down.
+// GossipFuzz: forged and authenticated datagrams. Forged datagrams must be dropped. Authenticated messages must survive
+// a round trip if they decode, and must never crash a member.
 //
-// The first byte says which: `r` the rest is a datagram as it is, `x` it is laid over a genuine one, `m` it is a message
-// that a peer with the key sends, which may be followed by others: each begins with its length.
+// The first byte selects the type: `r` a raw datagram, `x` an XOR mask for a genuine datagram, `m` length-prefixed
+// messages from authenticated peers.
 
 @testable import Gossip
 
@@ -39,21 +39,21 @@ enum GossipFuzz {
         return bytes
     }
 
-    /// Nothing that the key didn't make counts, or changes what counts afterwards.
+    /// A forged datagram is dropped and doesn't affect later genuine ones.
     private static func forged(_ datagram: [UInt8]) throws {
         if datagram == genuine { return }
         var receiver = envelope(me, myBoot)
         let drops = DropReason.allCases.map { receiver.drops($0) }
         for _ in 0..<2 {
             guard case .dropped = receiver.open(datagram) else {
-                throw FuzzFinding(description: "a datagram without the key counts")
+                throw FuzzFinding(description: "a forged datagram is accepted")
             }
         }
         let now = DropReason.allCases.map { receiver.drops($0) }
         try require(zip(now, drops).reduce(0) { $0 + $1.0 - $1.1 } == 2, "dropped and not counted")
-        try require(receiver.knownBoots == [myBoot, peerBoot, 0], "a boot was learnt from it")
+        try require(receiver.knownBoots == [myBoot, peerBoot, 0], "a forged datagram changes the known boots")
         guard case .message(let sender, peerBoot, _, false) = receiver.open(genuine), sender == peer else {
-            throw FuzzFinding(description: "a genuine datagram doesn't count any more")
+            throw FuzzFinding(description: "a genuine datagram is rejected after a forged one")
         }
     }
 
@@ -68,8 +68,8 @@ enum GossipFuzz {
             rest = rest.dropFirst(payload.count)
             guard let message = Message.decode(payload) else { continue }
             let encoded = message.encode()
-            try require(Message.decode(encoded) == message, "written and read again it is another message")
-            // Who speaks and when it comes is drawn from the message as well.
+            try require(Message.decode(encoded) == message, "a round trip changes the message")
+            // The payload also determines the sender and arrival time.
             let sender = MemberID(payload.count % 2 + 1)
             now = now.advanced(by: .milliseconds(Int(payload.last ?? 0)))
             try step(&member, .message(message, from: sender, boot: peerBoot), now: now)
@@ -92,10 +92,10 @@ enum GossipFuzz {
         var taken = 0
         while let effect = member.nextEffect() {
             taken += 1
-            try require(taken < 10_000, "effects without end")
+            try require(taken < 10_000, "the member emits too many effects")
             switch effect {
             case .send(let message, _):
-                try require(message.encode().count <= Envelope.payloadBytesMax, "a message that no datagram holds")
+                try require(message.encode().count <= Envelope.payloadBytesMax, "a message exceeds the datagram size")
             case .persist(_, let ticket): member.step(.persisted(ticket: ticket), now: now)
             case .hold(_, let term, _): try require(term == member.term, "holds in term \(term)")
             default: break

@@ -1,16 +1,16 @@
-// HTTP2Fuzz: headers and whole connections of HTTP/2. Whatever a client sends, what comes out of a stream is one message of HTTP/1.1 at
-// most, and the same however the bytes arrive.
+// HTTP2Fuzz: HTTP/2 header blocks and connections. Each stream must yield at most one HTTP/1.1 message, which must not
+// depend on how the input is split.
 
 @testable import Proxy
 
 enum HPACKFuzz {
-    /// A block is read alike by two decoders, and its fields lie behind each other.
+    /// Two decoders must agree on each block, and store its fields contiguously.
     static func run(_ input: [UInt8]) throws {
         let shared = HTTP2Shared(headBytesMax: 4 << 10)
         defer { shared.free() }
         var decoders = [HeaderDecoder(shared.state.pointee.tables), HeaderDecoder(shared.state.pointee.tables)]
         defer { for decoder in decoders { decoder.free() } }
-        // Blocks of one connection, each with its length before it.
+        // Length-prefixed header blocks of one connection.
         var rest = input[...]
         while let length = rest.popFirst() {
             let block = Array(rest.prefix(Int(length)))
@@ -21,11 +21,11 @@ enum HPACKFuzz {
                 guard (try? decoders[index].decode(block.span, into: &list)) != nil else { return nil }
                 var end = 0
                 for place in 0..<list.count {
-                    try require(Int(list[place].start) == end, "field \(place) begins elsewhere")
+                    try require(Int(list[place].start) == end, "field \(place) isn't contiguous")
                     try require(list[place].nameEnd <= list[place].end, "field \(place) ends before it begins")
                     end = Int(list[place].end)
                 }
-                try require(end == list.end, "something lies behind the last field")
+                try require(end == list.end, "extra bytes after the last field")
                 return list.read { bytes in (0..<bytes.count).map { bytes[$0] } }
             }
             try require(texts[0] == texts[1], "\(texts)")
@@ -35,11 +35,11 @@ enum HPACKFuzz {
 }
 
 enum FramesFuzz {
-    /// What became of a client's bytes.
+    /// The result of one connection.
     private struct Outcome {
-        /// As it was read; in which chunks a body comes depends on how it arrives.
+        /// Each stream's raw output. Its chunking depends on how the input is split.
         var texts: [UInt32: [UInt8]] = [:]
-        /// Heads with their content.
+        /// Heads with dechunked bodies.
         var messages: [UInt32: [UInt8]] = [:]
         var whole: Set<UInt32> = []
         var refused: Set<UInt32> = []
@@ -52,7 +52,7 @@ enum FramesFuzz {
         let other = talk(input, pieces: { division.next(40) })
         try require(
             other.messages == outcome.messages && other.fault == outcome.fault && other.refused == outcome.refused,
-            "in pieces it is understood otherwise")
+            "splitting changes the result")
         for (stream, text) in outcome.texts where !outcome.refused.contains(stream) && outcome.fault == nil {
             try check(text, isWhole: outcome.whole.contains(stream))
         }
@@ -111,7 +111,7 @@ enum FramesFuzz {
         return message
     }
 
-    /// The rules for HTTP/1.1 either refuse the head, or the message ends where the text does.
+    /// If the HTTP/1.1 parser accepts the head, no bytes may follow the message.
     private static func check(_ text: [UInt8], isWhole: Bool) throws {
         var fields = FieldTable(max: 1_024)
         guard let end = headEnd(text) else { return try require(false, "no head: \(text)") }
@@ -120,10 +120,10 @@ enum FramesFuzz {
         var framer = head.framing
         let body = Array(text[end...])
         let seen = framer.advance(body.span)
-        // Trailers may be refused, as HTTP/1.1's are.
+        // Trailers may be rejected, as in HTTP/1.1.
         guard !framer.isBroken else { return }
-        try require(seen == body.count, "\(body.count - seen) bytes behind the message")
-        // The other way round a client may still say more than its length allows, which ends the stream.
-        try require(framer.isDone || !isWhole, "the message has no end")
+        try require(seen == body.count, "\(body.count - seen) bytes after the message")
+        // The converse doesn't hold: a stream can still be open after its declared length has arrived.
+        try require(framer.isDone || !isWhole, "the stream ended with an incomplete message")
     }
 }

@@ -1,9 +1,9 @@
-// HeadFuzz: heads of requests and responses. What is accepted is accepted however it arrives, lies within its bytes, agrees
-// with a second reading that shares no code with the parser, and is written anew as something that means the same.
+// HeadFuzz: request and response heads. An accepted head must not depend on how the input is split, must have offsets
+// in bounds, must match an independent reference parser, and must keep its meaning when forwarded.
 
 @testable import Proxy
 
-/// A buffer pool with the input in one buffer and what is written in another.
+/// A buffer pool with one buffer for input and one for output.
 struct HeadStage: ~Copyable {
     let pool = BufferPool(smallBytes: 16 << 10, smallMax: 2)
     let source: Int32
@@ -19,7 +19,7 @@ struct HeadStage: ~Copyable {
         BufferRange(buffer: source, start: Int32(range.lowerBound), end: Int32(range.upperBound))
     }
 
-    /// Where the head that starts at `start` ends; nil when it doesn't, or is refused.
+    /// The end of the head at `start`; nil if it is incomplete or rejected.
     func end(of input: [UInt8], from start: Int) throws -> Int? {
         var whole = HeadScan()
         let outcome = whole.advance(pool, range(start..<input.count))
@@ -37,7 +37,7 @@ struct HeadStage: ~Copyable {
         return start + count
     }
 
-    /// What was written is one head with nothing behind it.
+    /// Requires the output to be exactly one head.
     func written(_ count: Int) throws -> BufferRange {
         let range = BufferRange(buffer: target, start: 0, end: Int32(count))
         var scan = HeadScan()
@@ -52,12 +52,12 @@ struct HeadStage: ~Copyable {
     func text(_ range: BufferRange) -> [UInt8] { pool.bytes(range) { span in (0..<span.count).map { span[$0] } } }
 }
 
-/// A second reading of a head: naive, on arrays.
+/// A naive reference parser for heads.
 struct PlainHead {
     let first: [UInt8]
     let fields: [(name: String, value: String)]
 
-    /// nil: no line of it may be read as something else by a more lenient reader.
+    /// Fails if a line is malformed, so that parsers could disagree on it.
     init?(_ bytes: [UInt8]) {
         guard bytes.last == 10 else { return nil }
         let lines = bytes.dropLast().split(separator: 10, omittingEmptySubsequences: false).map {
@@ -81,7 +81,7 @@ struct PlainHead {
 
     func values(_ name: String) -> [String] { fields.filter { $0.name == name }.map(\.value) }
 
-    /// The pairs of all Cookie lines. A lone `=` is none: neither name nor value.
+    /// The pairs of all Cookie lines, except for a lone `=`.
     var cookies: [(name: [UInt8], pair: [UInt8])] {
         func trimmed(_ bytes: some Sequence<UInt8>) -> [UInt8] {
             func blank(_ byte: UInt8) -> Bool { byte == 32 || byte == 9 }
@@ -103,7 +103,7 @@ struct PlainHead {
 }
 
 extension BodyFramer {
-    /// Whether it delimits a body alike, however its lines may end.
+    /// Whether both have the same framing, ignoring line endings.
     fileprivate func isLike(_ other: BodyFramer) -> Bool { kind == other.kind && remaining == other.remaining }
 }
 
@@ -127,7 +127,7 @@ extension FieldTable {
 enum RequestFuzz {
     static func run(_ input: [UInt8]) throws {
         let stage = HeadStage(input)
-        // Empty lines before a request are read over (RFC 9112, 2.2).
+        // Empty lines before a request are skipped (RFC 9112, 2.2).
         var start = 0
         while input[start...].starts(with: [13, 10]) { start += 2 }
         guard let end = try stage.end(of: input, from: start) else { return }
@@ -150,14 +150,14 @@ enum RequestFuzz {
         try table.requireWithin(head.fieldsStart, count)
     }
 
-    /// What a careful reader of the plain text says about its framing.
+    /// Compares the framing with the reference parser's.
     private static func second(_ head: RequestHead, _ bytes: [UInt8]) throws -> PlainHead {
         guard let plain = PlainHead(bytes) else {
-            throw FuzzFinding(description: "accepted, though a line of it can be read in two ways")
+            throw FuzzFinding(description: "a head with an ambiguous line is accepted")
         }
         let codings = plain.values("transfer-encoding")
         let lengths = plain.values("content-length")
-        try require(codings.isEmpty || lengths.isEmpty, "a coding and a length")
+        try require(codings.isEmpty || lengths.isEmpty, "both Transfer-Encoding and Content-Length")
         try require(codings.count <= 1 && lengths.count <= 1, "two codings or two lengths")
         try require(plain.values("host").count <= 1, "two hosts")
         let framing: BodyFramer
@@ -170,7 +170,7 @@ enum RequestFuzz {
         } else {
             framing = .empty
         }
-        try require(head.framing.isLike(framing), "framed as \(head.framing), and reads as \(framing)")
+        try require(head.framing.isLike(framing), "framed as \(head.framing), expected \(framing)")
         return plain
     }
 
@@ -189,13 +189,13 @@ enum RequestFuzz {
         var again = FieldTable(max: 200)
         let second = stage.pool.bytes(written) { try? RequestHead.parse($0, into: &again, bodyMax: 1 << 40) }
         guard let second, let text = PlainHead(stage.text(written)) else {
-            throw FuzzFinding(description: "what is forwarded would be refused here")
+            throw FuzzFinding(description: "the forwarded head is invalid")
         }
         try require(second.framing.isLike(head.framing), "framed as \(head.framing), forwarded as \(second.framing)")
         try require(second.method == head.method, "the method \(head.method) is forwarded as \(second.method)")
-        try require(second.upgrades == head.upgrades, "the wish to switch protocols isn't forwarded as it was")
+        try require(second.upgrades == head.upgrades, "forwarding changes the upgrade request")
         try require(text.values("host").count == 1, "hosts forwarded: \(text.values("host"))")
-        try require(second.authority.isEmpty && second.minorVersion == 1, "not in the form that servers get")
+        try require(second.authority.isEmpty && second.minorVersion == 1, "not forwarded as origin-form HTTP/1.1")
         let named = Set(plain.elements("connection")).subtracting(["upgrade"])
         let options = text.elements("connection")
         try require([[], ["upgrade"], ["te"]].contains(options), "forwarded with Connection: \(options)")
@@ -203,7 +203,7 @@ enum RequestFuzz {
         for name in ["keep-alive", "proxy-connection", "proxy", "x_forwarded_for"] {
             try require(text.values(name).isEmpty, "\(name) is forwarded")
         }
-        // Ours are written anew; what frames a message or names its host is never taken away by being named.
+        // Headers listed in Connection are removed, except for these and the proxy's own X-Forwarded headers.
         let identity = ["server", "via", "x-powered-by"]
         let framed = ["host", "content-length", "transfer-encoding", "expect", "upgrade", "te", "max-forwards"]
         let kept = framed + identity
@@ -211,7 +211,7 @@ enum RequestFuzz {
             try require(kept.contains(field.name), "\(field.name) is forwarded, though Connection names it")
         }
         let others = named.contains("cookie") ? [] : plain.cookies.filter { $0.name != [115] }.map(\.pair)
-        try require(text.cookies.map(\.pair) == others, "of cookies \(text.cookies) are forwarded, not \(others)")
+        try require(text.cookies.map(\.pair) == others, "forwarded cookies \(text.cookies), expected \(others)")
     }
 }
 
@@ -239,7 +239,7 @@ enum ResponseFuzz {
 
     private static func second(_ head: ResponseHead, _ bytes: [UInt8], isHead: Bool) throws {
         guard let plain = PlainHead(bytes) else {
-            throw FuzzFinding(description: "accepted, though a line of it can be read in two ways")
+            throw FuzzFinding(description: "a head with an ambiguous line is accepted")
         }
         let codings = plain.values("transfer-encoding").map { $0.lowercased() }
         let lengths = plain.elements("content-length")
@@ -255,10 +255,10 @@ enum ResponseFuzz {
             try require(Set(lengths.map { UInt64($0) }).count == 1, "two lengths that differ")
             framing = .length(UInt64(lengths[0]) ?? .max)
         } else {
-            try require(!head.keepsAlive, "kept alive without an end")
+            try require(!head.keepsAlive, "keep-alive with a close-delimited body")
             framing = .untilClose
         }
-        try require(head.framing.isLike(framing), "framed as \(head.framing), and reads as \(framing)")
+        try require(head.framing.isLike(framing), "framed as \(head.framing), expected \(framing)")
     }
 
     private static func rewritten(
@@ -276,7 +276,7 @@ enum ResponseFuzz {
         var again = FieldTable(max: 200)
         let second = stage.pool.bytes(written) { try? ResponseHead.parse($0, into: &again, isHead: isHead) }
         guard let second, let text = PlainHead(stage.text(written)) else {
-            throw FuzzFinding(description: "what is forwarded would be refused here")
+            throw FuzzFinding(description: "the forwarded head is invalid")
         }
         let expected = decoded && head.framing.kind == .chunked ? BodyFramer.untilClose : head.framing
         try require(second.framing == expected, "framed as \(head.framing), forwarded as \(second.framing)")

@@ -1,4 +1,4 @@
-// HourFuzz: the last hour of other nodes. An hour that is accepted survives encoding, and can be merged and drawn.
+// HourFuzz: other nodes' metrics for the last hour. Accepted data must survive encoding, merging and rendering.
 
 @testable import NodeAdminServer
 @testable import NodeStatus

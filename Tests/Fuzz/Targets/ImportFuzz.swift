@@ -1,5 +1,5 @@
-// ImportFuzz: texts as the files that `triad import` reads: as they come, or made of lines and words of haproxy's and keepalived's
-// manuals. Nothing ends the program, no line is without a note, and the result is a file that `triad check` takes, or a note says why not.
+// ImportFuzz: input files of `triad import`, either raw or generated from haproxy and keepalived directives. The import
+// must not crash. The result must pass `triad check`, or a note must explain why it doesn't.
 
 import Proxy
 
@@ -7,7 +7,7 @@ import Proxy
 @testable import NodeSupport
 
 enum ImportFuzz {
-    /// Behind a zero stands haproxy.cfg, behind a one keepalived.conf; else the input chooses lines and words of both.
+    /// First byte: 0 for a raw haproxy.cfg, 1 for a raw keepalived.conf, any other value to generate both.
     static func run(_ input: [UInt8]) throws {
         let rest = input.dropFirst()
         switch input.first {
@@ -24,7 +24,7 @@ enum ImportFuzz {
     private static let smallest =
         "defaults\n mode http\nbackend b\n server s 10.0.0.1:80\nfrontend f\n bind :80\n default_backend b\n"
 
-    /// The ones of Tests/System/haproxy, each behind the word that says where it belongs.
+    /// The directives in Tests/System/haproxy, each prefixed with its context.
     private static let lines: [String] = {
         let folders = #filePath.split(separator: "/", omittingEmptySubsequences: false).dropLast(3)
         let file = (folders + ["System", "haproxy", "directives.txt"]).joined(separator: "/")
@@ -41,14 +41,14 @@ enum ImportFuzz {
             return try require(!error.text.isEmpty && error.line > 0, "refused without a reason")
         }
         let isNamed = result.notes.contains { $0.isLost }
-        // What `.if` leaves out isn't read, as in haproxy, and no loss.
+        // As in haproxy, lines that `.if` excludes are skipped.
         let listens =
             haproxy.contains("bind") && !haproxy.contains(".if") || keepalived?.contains("virtual_server") ?? false
-        try require(result.text != nil || isNamed || !listens, "nothing comes of it, and no note says why")
+        try require(result.text != nil || isNamed || !listens, "no output, and no note explains why")
         try require(result.problems.isEmpty || isNamed, "\(result.problems) without a note")
     }
 
-    /// Makes a text of an input: which line comes next, and now and then another word in it.
+    /// Generates a file: the input selects directives and mutates some of their words.
     private struct Writer {
         private var rest: ArraySlice<UInt8>
         private static let oddWords = ["1e30", "-1", "99999999999999999999", "\"\"", "0", "%[", "{", "!"]

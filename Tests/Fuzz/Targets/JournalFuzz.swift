@@ -1,5 +1,4 @@
-// JournalFuzz: journals on disk and of other nodes. Records that are accepted survive encoding, and make rows that are
-// safe to show.
+// JournalFuzz: journals from disk and from peers. Accepted records must survive encoding and produce printable rows.
 
 import Gossip
 

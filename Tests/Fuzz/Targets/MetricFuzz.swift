@@ -1,7 +1,7 @@
-// MetricFuzz: what a node with the key says of its work, true or not: the others take it in, and show it in every way there is.
+// MetricFuzz: arbitrary metric bulletins from authenticated peers. A node must be able to record them and render its status.
 //
-// Before each bulletin stand two bytes: the first says which node it is of (its rest by 3) and how long after the one before it comes (its
-// third part, in tenths of a second), the second how long it is.
+// Each bulletin has a two-byte prefix. The first byte gives the sender (value % 3) and the delay in tenths of a second
+// (value / 3). The second byte gives the length.
 
 import Gossip
 import Proxy
@@ -36,13 +36,13 @@ enum MetricFuzz {
 
     static func run(_ input: [UInt8]) throws { try hear(input).show() }
 
-    /// What the control thread has to do with it, and more: the rest is the reporter's.
+    /// Processes the bulletins, which includes all of the control thread's work on them.
     @discardableResult
     static func hear(_ input: [UInt8]) throws -> Listener {
         guard let configuration else { throw FuzzFinding(description: "the configuration isn't valid") }
         var listener = Listener(configuration, tickets)
         var rest = input[...]
-        // As many as a turn of the control thread takes.
+        // The limit for one control loop iteration.
         for _ in 0..<GossipSocket.datagramsPerTurn {
             guard let header = rest.popFirst(), let length = rest.popFirst() else { break }
             let payload = Array(rest.prefix(Int(length)))
@@ -52,7 +52,7 @@ enum MetricFuzz {
         return listener
     }
 
-    /// Node a, as `Telemetry` and the reporter have it.
+    /// Node a's state in `Telemetry` and the reporter.
     struct Listener {
         let configuration: Configuration
         let core: Member
@@ -81,7 +81,7 @@ enum MetricFuzz {
             ServerSecond(now: now, node: 0, boot: 1, configuration: configuration, servers: servers)
         }
 
-        /// The end of a second.
+        /// Ends a one-second interval.
         private mutating func close() {
             closedAt = now
             _ = ledger.close(second, Metrics())
@@ -96,7 +96,7 @@ enum MetricFuzz {
             guard let bulletin = Bulletin.decode(payload) else { return }
             let written = bulletin.encode()
             try require(
-                Bulletin.decode(written)?.encode() == written, "written and read again it is another bulletin")
+                Bulletin.decode(written)?.encode() == written, "a round trip changes the bulletin")
             switch bulletin {
             case .metrics(let rows):
                 ledger.record(rows.filter { !$0.name.isEmpty }, from: node, boot: 1, at: now)
@@ -107,7 +107,7 @@ enum MetricFuzz {
             case .events(let items): news.record(items, from: node, id: configuration.nodes[node].id, boot: 1)
             case .outages(let texts): peerProblems = texts.map { Problem(.outage, formerText: $0) }
             case .problems(let problems, _, _, _): peerProblems = problems
-            case .probes(let report): try require(report.doubtedPorts.count <= payload.count, "ports from nowhere")
+            case .probes(let report): try require(report.doubtedPorts.count <= payload.count, "more ports than bytes")
             case .paths(let report):
                 let faults = PathVerdict.faults(in: report.readings, references: [report.readings])
                 try require(faults.isEmpty, "a node is worse than itself")
@@ -140,7 +140,7 @@ enum MetricFuzz {
                 flows.table.paths.values.reduce(0, +) == flows.state(now: now).count, "the flows are miscounted")
         }
 
-        /// What people, scripts and Prometheus get.
+        /// Renders JSON, metrics, CSV and HTML.
         func show() throws {
             let draft = ReportDraft(
                 report: report, now: now, wallMs: 1_767_225_600_000, configuration: configuration, core: core,

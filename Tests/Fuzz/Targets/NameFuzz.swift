@@ -1,5 +1,5 @@
-// NameFuzz: what name servers answer when they are asked for a service. What is read can be a server's, doesn't change with what follows
-// the answer, and reads the same when it is written anew.
+// NameFuzz: DNS responses, mainly SRV records. Parsed records must describe valid servers, be unaffected by trailing
+// bytes, and survive a round trip.
 
 @testable import NodeSupport
 
@@ -11,7 +11,7 @@ enum NameFuzz {
         _ = HostsFile(input).addresses(of: "web")
         try turn.end()
         for record in response?.records ?? [] where record.kind != .text {
-            try require(record.value.printable == record.value, "\(record) can't be shown")
+            try require(record.value.printable == record.value, "\(record) isn't printable")
         }
         guard let answer else { return }
         for record in answer.services {
@@ -19,14 +19,14 @@ enum NameFuzz {
             try require(
                 record.port > 0 && labels.allSatisfy { 1...63 ~= $0.utf8.count }, "\(record) can't be a server")
         }
-        try require(DNSAnswer(input + [0, 1, 0xc0, 0x0c]) == answer, "what follows an answer changes it")
+        try require(DNSAnswer(input + [0, 1, 0xc0, 0x0c]) == answer, "trailing bytes change the result")
         let records = answer.services
-        try require(DNSAnswer(written(records))?.services == records, "written anew it reads otherwise")
+        try require(DNSAnswer(written(records))?.services == records, "a round trip changes the records")
         let shares = ServerShare.all(records.map { (record: $0, addresses: answer.addresses) })
-        try require(shares.values.allSatisfy { 1...256 ~= $0.weight }, "a weight that no server can have")
+        try require(shares.values.allSatisfy { 1...256 ~= $0.weight }, "a weight is out of range")
     }
 
-    /// The whole answer, without questions; each owner's name is the root.
+    /// Encodes a response with no questions and the root as owner name.
     private static func written(_ records: [ServiceRecord]) -> [UInt8] {
         func number(_ value: Int) -> [UInt8] { [UInt8(value >> 8), UInt8(value & 0xff)] }
         var bytes: [UInt8] = [0, 1, 0x81, 0x80, 0, 0] + number(records.count) + [0, 0, 0, 0]

@@ -1,5 +1,5 @@
-// ProxyHeaderFuzz: PROXY headers of both versions. What is read is read alike however it arrives, is decided at the same byte
-// whatever follows, agrees with a second reading that shares no code with the parser, and survives being written anew.
+// ProxyHeaderFuzz: PROXY v1 and v2 headers. The result must not depend on how the input is split or on later bytes. It
+// must match an independent reference parser and survive a round trip.
 
 import Glibc
 
@@ -14,7 +14,7 @@ enum ProxyHeaderFuzz {
             return try require(plain == nil, "\(whole), and reads as \(String(describing: plain))")
         }
         try require(header.count > 0 && header.count <= input.count, "\(header.count) bytes of \(input.count)")
-        guard let plain = PlainProxyHeader(input) else { throw FuzzFinding(description: "accepted, and reads as none") }
+        guard let plain = PlainProxyHeader(input) else { throw FuzzFinding(description: "invalid header accepted") }
         try require(plain.count == header.count, "\(header.count) bytes read as \(plain.count)")
         try require(
             plain.addresses == header.addresses.map { [$0.source, $0.destination] },
@@ -22,7 +22,7 @@ enum ProxyHeaderFuzz {
         if let addresses = header.addresses { try writeAnew(addresses) }
     }
 
-    /// Bytes that arrive later don't change what was decided, and nothing is decided before it must be.
+    /// A prefix must give either `needMore` or the same result as the whole input.
     private static func compareArrivals(_ input: [UInt8], _ whole: ProxyHeader.Outcome) throws {
         var division = Division(input)
         var seen = 0
@@ -32,7 +32,7 @@ enum ProxyHeaderFuzz {
             if early == .needMore { continue }
             return try require(early == whole, "\(early) after \(seen) bytes, \(whole) in one piece")
         }
-        try require(whole == .needMore || input.isEmpty, "in one piece \(whole), in pieces never")
+        try require(whole == .needMore || input.isEmpty, "in one piece \(whole), but incomplete when split")
     }
 
     private static func writeAnew(_ addresses: ProxyHeader.Addresses) throws {
@@ -51,7 +51,7 @@ enum ProxyHeaderFuzz {
     }
 }
 
-/// A second reading: naive, on arrays and the C library's reading of addresses. nil: no complete, correct header.
+/// A naive reference parser that uses `inet_pton`. Returns nil for an incomplete or invalid header.
 struct PlainProxyHeader {
     let count: Int
     let addresses: [SocketAddress]?
@@ -118,7 +118,7 @@ struct PlainProxyHeader {
         }
     }
 
-    /// As the data plane keeps it: what stands for an IPv4 address is one.
+    /// Converts IPv4-mapped addresses to IPv4, as the data plane does.
     private static func address(_ bytes: ArraySlice<UInt8>, _ port: UInt16) -> SocketAddress {
         let mapped = [UInt8](repeating: 0, count: 10) + [255, 255]
         let plain = bytes.count == 16 && bytes.starts(with: mapped) ? bytes.suffix(4) : bytes

@@ -1,5 +1,5 @@
-// RewriteFuzz: the texts that rules build from outside bytes: captures in redirects and paths, a server's Location, and
-// the identity headers of a login service. None of them can add a header line or leave its place in a URL.
+// RewriteFuzz: strings that rules build from untrusted input: captures in redirects and paths, a server's Location, and
+// a login service's identity headers. None may inject a header or escape its URL component.
 
 @testable import Proxy
 

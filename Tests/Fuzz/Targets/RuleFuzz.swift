@@ -1,5 +1,5 @@
-// RuleFuzz: what rules look at in a request: its path, its cookies and its credentials. However servers read a path, a rule that keeps
-// clients out of it isn't got around.
+// RuleFuzz: the paths, queries, cookies and credentials that rules inspect. Differences in how servers parse a path
+// must not bypass a deny rule.
 
 @testable import Proxy
 
@@ -13,7 +13,7 @@ enum RuleFuzz {
 
     // MARK: paths
 
-    /// `/admin` is closed. The input's first line is a path.
+    /// `/admin` is denied. The input's first line is a path.
     private static func paths(_ input: [UInt8]) throws {
         let path = [UInt8(ascii: "/")] + input.prefix { Bytes.isTarget($0) && $0 != UInt8(ascii: "?") }.prefix(2_000)
         let pool = BufferPool(smallBytes: 16 << 10, smallMax: 8)
@@ -74,7 +74,7 @@ enum RuleFuzz {
         var last = 0
         while let pair = Cookies.next(input.span, &cursor, input.count) {
             try require(
-                pair.whole.lowerBound >= last && pair.whole.upperBound == cursor, "\(pair.whole) behind \(last)")
+                pair.whole.lowerBound >= last && pair.whole.upperBound == cursor, "\(pair.whole) after \(last)")
             for part in [pair.name, pair.value] {
                 try require(
                     part.lowerBound >= pair.whole.lowerBound && part.upperBound <= cursor, "\(part) in \(pair.whole)")
@@ -85,11 +85,11 @@ enum RuleFuzz {
     }
 
     private static func credentials(_ input: [UInt8]) throws {
-        // Without a hash no password is right; what is read on the way must hold all the same.
+        // An empty user list must reject all credentials without trapping.
         let users = UserList(realm: "a", hashes: [:])
-        try require(!users.admits(input), "nobody is admitted")
+        try require(!users.admits(input), "an empty user list admits a client")
         if let plain = Base64.decode(String(decoding: input, as: UTF8.self)) {
-            try require(Array(Base64.encode(plain).utf8) == input, "credentials that can be written in two ways")
+            try require(Array(Base64.encode(plain).utf8) == input, "non-canonical Base64 is accepted")
         }
         var turns = PasswordTurns<Int>()
         var waiting = 0
@@ -108,7 +108,7 @@ enum RuleFuzz {
     }
 }
 
-/// Servers as Sources/Proxy/READINGS.md has them, each written down plainly: the segments of a path that its programs get, without parameters.
+/// Models of the servers in Sources/Proxy/READINGS.md. Each returns the path segments that applications see, without parameters.
 private enum PathReaders {
     typealias Segments = [[UInt8]]
 

@@ -1,5 +1,5 @@
-// StatusFuzz: whatever comes to the status port, and whatever a command gets from one. A request is the same however it arrives;
-// nobody changes anything or reads of clients without the token; a change is written as it was read; what is shown steers no terminal.
+// StatusFuzz: status port requests and responses. Parsing must not depend on how a request is split. Changes and client
+// data require authentication, changes survive a round trip, and output has no terminal escape sequences.
 
 import Proxy
 
@@ -42,7 +42,7 @@ enum StatusFuzz {
             if case .refused = outcome { break }
         }
         switch (whole, outcome) {
-        // A refusal may come sooner, and whoever waits to be told to go on has sent more meanwhile.
+        // Split input may be rejected earlier, or be past the point of 100 Continue.
         case (.refused, .refused), (.needHead, .refused), (.expectsContinue, .needBody): break
         default: try require(whole == outcome, "in one piece \(whole), in pieces \(outcome)")
         }
@@ -55,17 +55,17 @@ enum StatusFuzz {
             let caller = challenges.authenticate(request, access, now: 1)
             try require(!caller.isKnown, "\(request.authorization ?? "") is let in")
             switch StatusRoute(request, access, caller: caller) {
-            // Another node's question is sealed, and needs none.
+            // Peer and join requests have their own authentication.
             case .change(.configuration(let request)) where [.question, .join].contains(request.verb): break
             case .change(let change): throw FuzzFinding(description: "\(change) without the token")
             case .view(let view):
                 let isOpen =
                     view == .ready || access.user == nil && (!request.isBrowser || access.names.has(request.host))
-                try require(isOpen && !view.seesClients, "\(view) is shown to anybody")
+                try require(isOpen && !view.seesClients, "\(view) is served without authentication")
             case .reply(let response):
                 let head = response.head(keepsAlive: true)
                 try require(head.count { $0 == 13 } == head.count { $0 == 10 }, "a head with a broken line")
-                try require(isShown(response.body), "an answer with control characters")
+                try require(isShown(response.body), "a response with control characters")
             }
         }
     }
@@ -91,14 +91,14 @@ enum StatusFuzz {
     }
 
     private static func url(_ text: [UInt8]) throws {
-        // Nobody is asked where a name leads.
+        // The stub avoids DNS lookups.
         guard let url = try? StatusURL(String(decoding: text, as: UTF8.self), lookUp: { _ in "192.0.2.1" }) else {
             return
         }
         try require(!url.addresses.isEmpty && !url.authority.contains("@"), "the URL \(url.text)")
     }
 
-    /// Nothing in it steers a terminal, but for line ends.
+    /// Whether LF is the only control character.
     private static func isShown(_ bytes: [UInt8]) -> Bool {
         String(decoding: bytes, as: UTF8.self).unicodeScalars.allSatisfy { $0 == "\n" || !Printable.isSteering($0) }
     }

@@ -1,5 +1,5 @@
-// StorageFuzz: bytes as a log file, and as what stands in its records behind right checksums, where no checksum keeps
-// nonsense away. What is taken for a log can be written anew and says the same then, and a node can start with it.
+// StorageFuzz: Raft log files, both raw and as arbitrary records with valid checksums. A recovered log must survive a
+// round trip, and a node must be able to start from it.
 
 import Gossip
 
@@ -10,17 +10,17 @@ enum StorageFuzz {
         try holds(input)
         let (file, last) = records(input)
         try holds(file)
-        // A crash cuts the last write short: what was there before it stays.
+        // Earlier records must survive a torn last write.
         guard last > StorageFormat.preamble.count, let whole = try? StorageFormat.recover(Array(file[..<last])) else {
             return
         }
         var division = Division(input)
         let cut = last + division.next(file.count - last) - 1
         let recovery = try StorageFormat.recover(Array(file[..<cut]))
-        try require(recovery.image == whole.image && recovery.end == last, "cut at \(cut), it is another log")
+        try require(recovery.image == whole.image && recovery.end == last, "truncation at \(cut) changes the log")
     }
 
-    /// A log file with the input's records, each behind two bytes with its length, and where the last one begins.
+    /// Builds a log from records with two-byte length prefixes. `last` is the last record's offset.
     private static func records(_ input: [UInt8]) -> (file: [UInt8], last: Int) {
         var (file, last, sequence) = (StorageFormat.preamble, 0, UInt64(0))
         var rest = input[...]
@@ -44,12 +44,12 @@ enum StorageFuzz {
         var image = recovery.image
         try require(recovery.end + recovery.tornBytes == file.count, "bytes that are neither good nor torn")
         let again = try StorageFormat.recover(StorageFormat.file(image))
-        try require(again.image == image, "written anew, it says something else")
+        try require(again.image == image, "a round trip changes the log")
         if let snapshot = image.state.snapshot, !BackendTable.isReadable(snapshot.bytes) { return }
         try starts(&image)
     }
 
-    /// As a node does with what its disk holds.
+    /// Starts a member from the recovered state.
     private static func starts(_ image: inout StorageImage) throws {
         image.boot += 1
         let configuration = ClusterConfiguration(
@@ -59,7 +59,7 @@ enum StorageFuzz {
             configuration, recovered: image.state, boot: image.boot, seed: 9, now: Instant(nanoseconds: 0))
         for _ in 0..<20 {
             guard let deadline = member.deadline else {
-                throw FuzzFinding(description: "a member that never does anything")
+                throw FuzzFinding(description: "the member has no timer scheduled")
             }
             member.step(.tick, now: deadline)
             while let effect = member.nextEffect() {

@@ -1,13 +1,13 @@
-// TLSFuzz: what is read of TLS here, not by OpenSSL: the name in a client's first bytes.
+// TLSFuzz: Triad's own ClientHello parser, which extracts the server name without OpenSSL.
 
 @testable import Proxy
 
-/// The name is the same however the bytes arrive, and nothing is decided before it must be.
+/// A name or final result from a prefix must match that of the whole input.
 enum HelloFuzz {
     static func run(_ input: [UInt8]) throws {
         let whole = ClientHello(input.span)
         if let needed = whole.neededBytes {
-            try require(needed > input.count, "of \(input.count) bytes \(needed) are wanted")
+            try require(needed > input.count, "has \(input.count) bytes, but waits for \(needed)")
         }
         var division = Division(input)
         var seen = 0

@@ -1,5 +1,5 @@
-// WorkerFuzz: a whole worker between clients and servers that say pieces of real traffic, cut, repeated, changed, in any order. Nothing traps,
-// nothing is left behind, no turn of the loop follows the other without end, and a client that behaves is served meanwhile.
+// WorkerFuzz: a real worker whose clients and servers send truncated, repeated, corrupted and reordered traffic. The
+// worker must not trap, leak or spin, and must still serve a well-behaved client.
 
 import Synchronization
 
@@ -14,7 +14,7 @@ enum WorkerFuzz {
         try stages.withLock { stages in
             if stages.isEmpty { stages = try [WorkerStage(bufferBytes: 4 << 10), WorkerStage(bufferBytes: 16 << 10)] }
             var script = Script(bytes: input[...])
-            // Where clients connect, and how they begin.
+            // Select the frontend, buffer size and protocol.
             let frontend = script.next() % (WorkerStage.frontends * WorkerStage.backends)
             let kind = script.next()
             let stage = stages[kind & 1]
@@ -24,7 +24,7 @@ enum WorkerFuzz {
                 try stage.empty()
                 try stage.requireQuiet()
             } catch {
-                // What it broke isn't the next input's.
+                // Give the next input fresh workers.
                 stages = []
                 throw error
             }
@@ -42,10 +42,10 @@ enum WorkerFuzz {
     ) throws {
         _ = try stage.connect(frontend, prefersHTTP2: prefersHTTP2)
         try stage.settle()
-        /// What is said gathers, and arrives together.
+        /// While true, writes are batched.
         var holds = false
         for _ in 0..<stepsMax where !script.isOver {
-            // Five bits say what is done, one which side does it, two which of its connections.
+            // Five bits select the action, one the side, and two the connection.
             let step = script.next()
             let peers = step & 32 == 0 ? stage.clients : stage.answerers
             let peer = peers.isEmpty ? nil : peers[(step >> 6) % peers.count]

@@ -1,18 +1,18 @@
-// WorkerPieces: real traffic in pieces, from which the fuzzer puts conversations together. An input names a piece by its place, so new ones
-// come last.
+// WorkerPieces: fragments of real traffic that the fuzzer combines. Inputs refer to fragments by index, so add new ones
+// at the end.
 
 enum WorkerPieces {
-    /// Of HTTP/1.1, PROXY headers and TLS: what either side may say.
+    /// HTTP/1.1, PROXY and TLS fragments for either side.
     static let texts: [[UInt8]] =
         requests.map { Array("\($0)\r\n\r\n".utf8) } + answers.map { Array($0.utf8) }
         + bodies.map { Array($0.utf8) } + [proxyHeader, hello]
 
-    /// Of HTTP/2: frames for any stream.
+    /// HTTP/2 frames for any stream.
     static let frames: [[UInt8]] = [
         Array("PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n".utf8) + frame(4),
         frame(4), frame(4, 1), frame(4, 0, [0, 4, 0, 0, 0, 1]), frame(4, 0, [0, 4, 0x7f, 0xff, 0xff, 0xff]),
         frame(4, 0, [0, 1, 0, 0, 0, 0, 0, 3, 0, 0, 0, 1]),
-        // Requests, then responses: each with its end, and without.
+        // Requests, then responses, with and without END_STREAM.
         frame(1, 5, get), frame(1, 4, get), frame(1, 4, post), frame(1, 0, get), frame(1, 5, get + long),
         frame(1, 5, get + [UInt8](repeating: 0xbe, count: 60)), frame(1, 4, webSocket),
         frame(1, 5, [0x88]), frame(1, 4, [0x88]), frame(1, 4, [0x88, 0x0f, 0x0d, 1, 0x35]),
@@ -78,7 +78,7 @@ enum WorkerPieces {
     private static let post: [UInt8] = [0x83, 0x87, 0x84, 0x41, 1, 0x61]
     private static let webSocket: [UInt8] =
         [0x02, 7] + Array("CONNECT".utf8) + [0x86, 0x84, 0x41, 1, 0x61] + field(":protocol", "websocket")
-    /// A field that the other side is to remember.
+    /// A field that enters the HPACK dynamic table.
     private static let long = [0x40] + field("x-a", String(repeating: "v", count: 120)).dropFirst()
 
     private static func field(_ name: String, _ value: String) -> [UInt8] {
@@ -89,7 +89,7 @@ enum WorkerPieces {
         [0, UInt8(payload.count >> 8), UInt8(payload.count & 255), kind, flags, 0, 0, 0, 0] + payload
     }
 
-    /// The frame with a stream's number in it, where its kind has one.
+    /// Returns a frame with its stream ID set, if its type has one.
     static func frame(_ index: Int, stream: UInt8) -> [UInt8] {
         var frame = frames[index % frames.count]
         guard frame.count >= 9, frame[0] == 0, frame[3] != 4, frame[3] != 6, frame[3] != 7, stream > 0 else {

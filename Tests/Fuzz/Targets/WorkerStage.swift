@@ -1,6 +1,5 @@
-// WorkerStage: a whole worker between clients and servers that the fuzzer speaks for: real sockets of loopback, settings as the
-// configuration makes them, and a clock that only the fuzzer moves. Starting one costs more than most inputs, so a process has one for each
-// size of buffers, and every input has to leave it as it was.
+// WorkerStage: a real worker with loopback sockets, whose clients, servers and clock the fuzzer controls. Startup is
+// expensive, so a process reuses one stage per buffer size, and every input must leave it idle.
 
 import Glibc
 
@@ -9,9 +8,9 @@ import Glibc
 /// The fuzzer's end of a connection.
 final class WorkerPeer {
     private var channel: Channel
-    /// Steps of a handshake that are left; 0: there is none, or it is done.
+    /// Remaining TLS handshake steps; 0 if finished or without TLS.
     private var steps: Int
-    /// Takes what comes. Otherwise it gathers in the worker.
+    /// If false, data backs up in the worker.
     var reads = true
     private var isOver = false
     private var isClosed = false
@@ -27,8 +26,8 @@ final class WorkerPeer {
 
     func say(_ bytes: some Collection<UInt8>) { unsent += bytes.prefix(Self.bytesMax - unsent.count) }
 
-    /// Moves what can be moved now; false when that was nothing.
-    /// - Parameter buffer: for what comes; its content means nothing.
+    /// Does non-blocking I/O, and returns whether it progressed.
+    /// - Parameter buffer: scratch space for reads.
     func go(_ buffer: inout [UInt8]) -> Bool {
         guard !isOver else { return false }
         (channel.isReadable, channel.isWritable) = (true, true)
@@ -48,7 +47,7 @@ final class WorkerPeer {
         guard reads else { return hasMoved }
         switch buffer.withUnsafeMutableBytes({ channel.receive(into: $0) }) {
         case .moved(let count):
-            // Enough to know a short answer.
+            // Enough for a short response.
             heard += buffer[..<min(count, max(0, 1_024 - heard.count))]
             return true
         case .wouldBlock: break
@@ -59,7 +58,7 @@ final class WorkerPeer {
 
     func endSending() { if steps == 0, !isClosed { channel.endSending() } }
 
-    /// Leaves nothing in the kernel either, such as a port that waits.
+    /// Resets the connection to avoid TIME_WAIT.
     func close() {
         guard !isClosed else { return }
         channel.resetOnClose()
@@ -69,7 +68,7 @@ final class WorkerPeer {
 }
 
 final class WorkerStage {
-    /// How the fuzzer's servers speak, each with a listener of its own. The last one is always well-behaved.
+    /// A backend server's listener. The last server is always well-behaved.
     private struct Server {
         let listener: Int32
         let isSecure: Bool
@@ -84,7 +83,7 @@ final class WorkerStage {
     private(set) var answerers: [WorkerPeer] = []
     private var witness: WorkerPeer?
     private var buffer = [UInt8](repeating: 0, count: 64 << 10)
-    /// What a worker has when nobody is there.
+    /// The resource counts of an idle worker.
     private var quiet = Belongings()
 
     private struct Belongings: Equatable {
@@ -118,7 +117,7 @@ final class WorkerStage {
         }
         plane.publish(ServerTable(version: 1, backends: entries))
         try settle()
-        // One request of each kind before the first input, so that what is kept is there.
+        // Connect to each frontend once, so that the baseline includes retained resources.
         for frontend in 0..<Self.frontends * Self.backends { _ = try connect(frontend, prefersHTTP2: false) }
         try settle()
         try empty()
@@ -215,7 +214,7 @@ final class WorkerStage {
 
     func pause(ms: UInt64) { nowUs += 1_000 * ms }
 
-    /// Turns the worker's loop until nothing happens before time goes on.
+    /// Runs the worker's loop until it is idle, without advancing time.
     func settle() throws {
         for _ in 0..<Self.turnsMax {
             let count = plane.threads[0].worker.reactor.wait(timeoutMs: 0)
@@ -225,7 +224,7 @@ final class WorkerStage {
             if let witness, witness.go(&buffer) { hasMoved = true }
             if count == 0, !hasMoved, plane.threads[0].worker.waitMs() > 0 { return }
         }
-        try require(false, "the worker goes on without end: \(belongings())")
+        try require(false, "the worker never becomes idle: \(belongings())")
     }
 
     private func acceptWorker() -> Bool {
@@ -242,7 +241,7 @@ final class WorkerStage {
 
     // MARK: what must hold
 
-    /// Whatever others do, a client that behaves is served.
+    /// Requires that a well-behaved client is still served.
     func serveWitness() throws {
         let client = try connect(Self.frontends * Self.backends, prefersHTTP2: false)
         client.say("GET /witness HTTP/1.1\r\nHost: a\r\n\r\n".utf8)
@@ -255,7 +254,7 @@ final class WorkerStage {
             text.hasPrefix("HTTP/1.1 200 ") && text.hasSuffix("\r\n\r\nok"), "a response didn't arrive: \(text)")
     }
 
-    /// All peers leave, and time goes on until the worker has forgotten them.
+    /// Closes all peers, and advances time past the worker's timeouts.
     func empty() throws {
         for peer in clients + answerers { peer.close() }
         witness?.close()
@@ -269,7 +268,7 @@ final class WorkerStage {
 
     func requireQuiet() throws {
         let left = belongings()
-        try require(left == quiet, "something is left behind: \(left) instead of \(quiet)")
+        try require(left == quiet, "resource leak: \(left) instead of \(quiet)")
     }
 
     private func belongings() -> Belongings {
