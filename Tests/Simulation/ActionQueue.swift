@@ -1,7 +1,6 @@
-// ActionQueue: what is to happen in a simulated world, by time; equal times in the order planned.
+// ActionQueue: a simulation's scheduled actions, ordered by time and then by insertion.
 //
-// A binary heap of small keys. The actions lie in a table of slots beside it, since moving them about would cost more
-// than all else the world does.
+// A binary heap of small keys. Actions are stored separately, because moving them would dominate the run time.
 
 import Gossip
 
@@ -49,7 +48,7 @@ struct ActionQueue {
         return (first.at, action)
     }
 
-    /// Puts a key in from the top.
+    /// Sifts a key down from the root.
     private mutating func sink(_ key: Key) {
         var position = 0
         while true {

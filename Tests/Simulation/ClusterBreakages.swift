@@ -1,4 +1,4 @@
-// ClusterBreakages: shows that the simulator bites. Each deliberate fault of the core has to be found within some lives.
+// ClusterBreakages: shows that the simulator finds each deliberate bug in the core within a limited number of runs.
 //
 // Only where TRIAD_BREAKAGES is defined; a release build has none of it.
 
@@ -7,7 +7,7 @@
 
     package struct BreakageSearch {
         package struct Found {
-            /// Lives until a promise broke.
+            /// Runs until the first violation.
             package let runs: Int
             package let seed: UInt64
             package let violation: String
@@ -19,7 +19,7 @@
 
         package init(_ breakage: Breakage) {
             self.breakage = breakage
-            // Leaders whose log ends differ need more nodes and time to fall out over it.
+            // Conflicts between leaders' logs need more nodes.
             if breakage == .commitOldTerm { members = 5 }
             if breakage == .voteUnstickyInTerm || breakage == .fileDecides { members = 5 }
             // Two new machines beside one founder.
@@ -31,7 +31,7 @@
             .servesUntested, .leftBehindHurries, .leftBehindGivesUp, .loneOwnerKeepsSessions, .loneOwnerStays,
         ]
 
-        /// Lives from the first seed on until one breaks a promise; nil when none of so many does.
+        /// Tries seeds from 0 until one violates an invariant; nil if none does.
         package func run(runsMax: Int) -> Found? {
             for seed in 0..<UInt64(runsMax) {
                 if let violation = violation(seed: seed) {

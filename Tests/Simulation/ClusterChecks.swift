@@ -1,9 +1,9 @@
-// ClusterChecks: what must hold after every step of a simulated cluster, as far as terms, log and table go.
+// ClusterChecks: invariants of terms, log and table, checked after every simulation step.
 //
-// Kept apart from the members, so that it believes nothing they say about themselves that can be seen from outside.
-// Each check looks only at what the step touched. Leases, votes and who answers for the VIP: ClusterPromises; verdicts:
-// ClusterVerdicts. Raft's names for these properties: election safety, leader append-only, log matching, leader
-// completeness, state machine safety (dissertation, figure 3.2).
+// The checks keep their own state, and prefer observation to what members report. Each covers only what the step
+// changed. ClusterPromises checks leases, votes and VIP ownership; ClusterVerdicts checks agreed health. The Raft
+// properties are election safety, leader append-only, log matching, leader completeness and state machine safety
+// (dissertation, figure 3.2).
 
 import Gossip
 
@@ -14,7 +14,7 @@ struct ClusterChecks {
         let previousTerm: UInt64
     }
 
-    /// A node as it was seen last, in its present life.
+    /// A node's last observed state since its start.
     struct Seen {
         var role = Role.follower
         var term: UInt64 = 0
@@ -22,7 +22,7 @@ struct ClusterChecks {
         var applied: UInt64 = 0
     }
 
-    /// The first broken promise; nothing runs after it.
+    /// The first violation, which stops the run.
     private(set) var violation: String?
 
     /// By term - 1.
@@ -31,14 +31,14 @@ struct ClusterChecks {
     var written: [[Written]] = []
     /// By index - 1; nil where an entry was only ever seen in a snapshot.
     var committed: [Entry?] = []
-    /// In which term each was, by the first node to know; a leader of an earlier one, woken late, need not have it.
+    /// The term in which each entry was first committed. A stale leader of an earlier term may lack the entry.
     fileprivate var committedIn: [UInt64] = []
     /// Where requests were committed.
     private var positions: [RequestID: UInt64] = [:]
     /// The table made of the committed entries, and its digest after each; by index.
     private var reference = BackendTable()
     private var digests: [UInt64] = [0]
-    /// Answered as done in this step.
+    /// Requests acknowledged in this step.
     var acknowledged: [RequestID] = []
     var seen: [Seen]
     var promises: ClusterPromises
@@ -55,7 +55,7 @@ struct ClusterChecks {
         if violation == nil { violation = text }
     }
 
-    /// A node's memory is that of its disk again.
+    /// Resets a node's volatile state.
     mutating func started(_ node: Int) {
         seen[node] = Seen()
         promises.started(node)
@@ -63,7 +63,7 @@ struct ClusterChecks {
 
     mutating func acknowledge(_ request: RequestID) { acknowledged.append(request) }
 
-    /// Where a request was committed; nil when it wasn't, or only snapshots tell.
+    /// A request's commit index; nil if uncommitted or seen only in snapshots.
     func index(of request: RequestID) -> UInt64? { positions[request] }
 
     mutating func record(leader node: Int, term: UInt64) {
@@ -74,7 +74,7 @@ struct ClusterChecks {
         leaders[Int(term) - 1] = node
     }
 
-    /// Log matching: what has the same index and term is the same, and so is all before it.
+    /// Log matching: entries with the same index and term are equal, as are their predecessors.
     mutating func record(written entry: Entry, after previousTerm: UInt64, node: Int) {
         let position = Int(entry.index) - 1
         while written.count <= position { written.append([]) }
@@ -100,7 +100,7 @@ struct ClusterChecks {
             }
             return false
         }
-        // Gone into a snapshot in the same step: there is only one that it can be, unless terms fought over the place.
+        // An entry compacted in the same step is still known if only one was ever written at its index.
         let entry =
             entry ?? (written.count > position && written[position].count == 1 ? written[position][0].entry : nil)
         while committed.count < position {
@@ -124,7 +124,7 @@ struct ClusterChecks {
         fail("n\(node)'s table at index \(index) is not what the committed entries make")
     }
 
-    /// What the log makes of a server; nil while that isn't known.
+    /// A server's record according to the log; nil if unknown.
     func expected(_ server: ServerID) -> ServerRecord? { reference[server] }
     var expectedDigest: UInt64? { digests.count == committed.count + 1 ? reference.digest : nil }
 }
@@ -201,13 +201,13 @@ extension ClusterWorld {
         if let digest = nodes[node].member?.table.digest { checks.record(digest: digest, at: applied, node: node) }
     }
 
-    /// Told to the operator as done: then it is committed. (That a majority's disks hold it was checked when it was.)
+    /// An acknowledged request must be committed. `checkCommit` has already checked its durability.
     private func checkAcknowledged(_ request: RequestID) {
         guard checks.index(of: request) == nil, !checks.committed.contains(nil) else { return }
         checks.fail("\(request) is acknowledged, but nobody has committed it")
     }
 
-    /// What a member asks its disk for.
+    /// Records and checks a member's writes.
     func recordPersist(_ node: Int, _ operations: [StorageOperation]) {
         for operation in operations {
             switch operation {
@@ -231,7 +231,7 @@ extension ClusterWorld {
         }
     }
 
-    /// Once all is settled: every table is what the committed entries make, each request counted once, in log order.
+    /// After convergence, the leader's table must equal a replay of the committed entries.
     func checkTableAgainstLog() {
         guard let leader else { return checks.fail("nobody leads") }
         guard let expected = checks.expectedDigest, let member = nodes[leader].member else { return }

@@ -1,10 +1,9 @@
-// ClusterDisk: a node's storage, with the moments between asking and being durable.
+// ClusterDisk: a model of a node's storage, including writes that aren't durable yet.
 //
-// It keeps the contract of Persistence.swift: operations in order, completion after all of a ticket are durable. A
-// crash loses what wasn't durable, except a prefix that happened to reach the disk, whose last write may be torn. A
-// disk that refuses keeps what it was asked and writes it, in order, once it works again; so does one that hangs, and the node
-// says so after a while. One that is slow for long makes whatever came in during a write durable with the next one, as the
-// product's storage does.
+// As Persistence.swift requires, operations run in order, and a ticket completes when all its operations are durable. A
+// crash keeps only a prefix of the pending writes, and may tear the last one. A failing or hanging disk queues writes
+// until it recovers; the node reports a hang after a timeout. A permanently slow disk batches the operations that
+// arrive during a write, like the real storage.
 
 import Gossip
 
@@ -14,17 +13,17 @@ struct ClusterDisk {
     private var busyUntil: UInt64 = 0
     /// When the last write that was planned begins.
     private var nextBegins: UInt64 = 0
-    /// Writes take this long instead of what is usual, for a while.
+    /// Temporary override of the write latency.
     var slowness: ClosedRange<UInt64>?
-    /// The same for good: no repair changes it.
+    /// Permanent override of the write latency.
     var lasting: ClosedRange<UInt64>?
-    /// Nothing can be written at present.
+    /// Writes fail.
     var refuses = false
-    /// The same, and nothing fails either.
+    /// Writes block without an error.
     var hangs = false
-    /// Since when something has been waiting for it.
+    /// When the first write blocked.
     var hangingSince: UInt64?
-    /// Grew when a write failed and shrinks when all is written.
+    /// Set when a write fails, and cleared by a successful retry.
     var hasFailed = false
 
     var pendingOperations: Int { pending.reduce(0) { $0 + $1.operations.count } }
@@ -52,7 +51,7 @@ struct ClusterDisk {
     mutating func crash(keeping count: Int, torn: UInt64) {
         let operations = pending.flatMap(\.operations)
         for operation in operations.prefix(count) { durable.apply(operation) }
-        // Of a write that is cut, the records that are whole count.
+        // The complete records of a torn write survive.
         if count < operations.count, case .append(let entries) = operations[count] {
             durable.apply(.append(Array(entries.prefix(Int(torn % UInt64(entries.count + 1))))))
         }
@@ -61,7 +60,7 @@ struct ClusterDisk {
         (hasFailed, hangingSince) = (false, nil)
     }
 
-    /// It is as quick again as it ever was: what was asked so far is done by then.
+    /// Clears temporary faults. Pending writes finish by `time`.
     mutating func recover(by time: UInt64) {
         (refuses, hangs, hangingSince) = (false, false, nil)
         slowness = nil
@@ -93,7 +92,7 @@ struct ClusterDisk {
 }
 
 extension RecoveredState {
-    /// What a disk holds after that write, in lives and in transcripts.
+    /// Applies a write. Simulations and transcripts share this.
     mutating func apply(_ operation: StorageOperation) {
         switch operation {
         case .vote(let term, let votedFor): (self.term, self.votedFor) = (term, votedFor)
@@ -114,7 +113,7 @@ extension RecoveredState {
 }
 
 extension ClusterWorld {
-    /// The disk is done with a ticket, or says that it can't be.
+    /// Completes a ticket, or reports a storage failure.
     func written(_ node: Int, ticket: UInt64) {
         if nodes[node].disk.hangs { return hang(node, ticket: ticket) }
         nodes[node].disk.hangingSince = nil
@@ -142,7 +141,7 @@ extension ClusterWorld {
         }
     }
 
-    /// All that was refused is tried again, in order.
+    /// Retries the failed writes in order.
     func retryDisk(_ node: Int) {
         if nodes[node].disk.refuses {
             return plan(.retry(node: node, incarnation: nodes[node].incarnation), at: now + 50_000_000)

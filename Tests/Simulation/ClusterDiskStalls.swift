@@ -1,6 +1,6 @@
-// ClusterDiskStalls: disks that are full, fail or hang: one, some or all of them. Among other faults, where only what is always promised
-// counts; and while all else is well. Then whoever has the VIP keeps it as long as too few disks work to elect another one, verdicts
-// go on, and the network may be cut for a moment. Drawn apart, so that lives without it stay as they are.
+// ClusterDiskStalls: full, failing or hanging disks on any number of nodes. During other faults, only safety is
+// checked. In an otherwise healthy cluster, health updates must continue. If too few disks work for an election, the
+// owner must keep the VIP, and regain it after a brief partition. A separate generator leaves other runs unchanged.
 
 import Gossip
 
@@ -9,7 +9,7 @@ extension ClusterRun {
     private static var gapMax: Duration { .milliseconds(50) }
     private static var pollInterval: Duration { .milliseconds(5) }
 
-    /// In an episode's trouble.
+    /// Schedules disk faults for an episode's fault phase.
     func planBadDisks(_ world: ClusterWorld) {
         var random = SplitMix64(state: seed &* 32_452_843 &+ world.now)
         var at = random.within(100_000_000...1_500_000_000)
@@ -31,11 +31,11 @@ extension ClusterRun {
         return areAll || ill.isEmpty ? nodes : ill
     }
 
-    /// Nothing else is wrong.
-    /// - Returns: what went wrong, or nil.
+    /// Fails disks in a healthy cluster.
+    /// - Returns: the violation, or nil.
     func standStill(_ world: ClusterWorld) -> String? {
         guard settings.hasVIP, let owner = world.owners.first, let term = world.leaderTerm else { return nil }
-        // Who came back with an empty disk in this term has no vote in the next one: then a move costs an election.
+        // A node whose disk was wiped in this term can't vote in the next, so a move would need an extra election.
         guard world.nodes.allSatisfy({ $0.member?.votesFromTerm ?? 0 <= term + 1 }) else { return nil }
         var random = SplitMix64(state: seed &* 49_979_687 &+ world.now)
         let voters = world.voters
@@ -50,7 +50,7 @@ extension ClusterRun {
             for node in ill { (world.nodes[node].disk.hangs, world.nodes[node].disk.refuses) = (false, false) }
         }
         world.propose(.setWeight(settings.servers[0], weight: 5), at: voters[Int(random.below(UInt64(voters.count)))])
-        // Until every node knows of its disk.
+        // Wait until the nodes detect the fault.
         if let failure = serve(world, for: .seconds(isHanging ? 7 : 3), by: isFixed ? owner : nil) { return failure }
         if let failure = verify(world, .down, owner: isFixed ? owner : nil) { return failure }
         if isFixed, voters.count > 1 {
@@ -66,8 +66,8 @@ extension ClusterRun {
         return verify(world, .up, owner: isFixed ? owner : nil)
     }
 
-    /// Somebody answers for the VIP all the time.
-    /// - Parameter owner: who; nil: it may move.
+    /// Requires that the VIP stays served.
+    /// - Parameter owner: the required owner; nil if the VIP may move.
     private func serve(_ world: ClusterWorld, for span: Duration, by owner: Int?) -> String? {
         var gap = Duration.zero
         for _ in 0..<Int(span / Self.pollInterval) {
@@ -82,7 +82,7 @@ extension ClusterRun {
         return nil
     }
 
-    /// All see a server change: its owner goes by that.
+    /// The leader must adopt a health change that all nodes observe.
     private func verify(_ world: ClusterWorld, _ health: Health, owner: Int?) -> String? {
         let isChecked = { (server: ServerID) in
             world.leader.map { world.nodes[$0].member?.table[server]?.admin != .maint } ?? false

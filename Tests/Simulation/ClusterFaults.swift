@@ -1,9 +1,9 @@
-// ClusterFaults: the entries of a schedule, done to a world. Each one ends by itself, or when all is mended.
+// ClusterFaults: injects a schedule's faults. Each lasts for its duration or until `repairAll`.
 
 import Gossip
 
 extension ClusterWorld {
-    /// Who is meant at this moment.
+    /// The node that is currently the target.
     func resolve(_ aim: Aim) -> Int {
         switch aim {
         case .node(let node): return node % nodes.count
@@ -14,7 +14,7 @@ extension ClusterWorld {
         }
     }
 
-    /// The ways that a cut means, from sender to receiver.
+    /// The directed links that a partition blocks.
     func directedLinks(of cut: Cut) -> [(from: Int, to: Int)] {
         var links: [(from: Int, to: Int)] = []
         func block(where isBlocked: (Int, Int) -> Bool) {
@@ -49,7 +49,7 @@ extension ClusterWorld {
         return links
     }
 
-    /// Cuts, and heals after a while; nil: not by itself.
+    /// Partitions the network for `span`, or indefinitely if nil.
     func apply(_ cut: Cut, span: UInt64?) {
         let links = directedLinks(of: cut)
         guard !links.isEmpty else { return }
@@ -159,7 +159,7 @@ extension ClusterWorld {
         }
     }
 
-    /// An orderly end: it lets go, and leaves a little later.
+    /// Graceful shutdown: the node resigns, then exits.
     private func stop(_ node: Int, down: UInt64) {
         guard nodes[node].member != nil, !nodes[node].isFrozen else { return }
         logEvent("n\(node) is stopped")
@@ -172,7 +172,7 @@ extension ClusterWorld {
         later(20_000_000 + down) { $0.start(node) }
     }
 
-    /// A machine gets an empty disk: only while there are others, and all of them run and have all there is.
+    /// Wipes a disk, but only if there are other members and all are running and up to date.
     private func wipe(_ node: Int, down: UInt64) {
         let members = settings.spares > 0 ? voters.map { nodes[$0] } : nodes
         // While one node becomes three, the first one's disk is a majority of the former voters.
@@ -185,7 +185,7 @@ extension ClusterWorld {
             })
         else { return }
         logEvent("n\(node)'s disk is replaced")
-        // Whoever gives a machine an empty disk gives it the present file.
+        // A rebuilt machine gets the current configuration.
         if let roster = nodes[node].roster, settings.spares > 0 { nodes[node].file.nodes = roster.nodes }
         crash(node)
         nodes[node].disk.replace()
@@ -213,7 +213,7 @@ extension ClusterWorld {
         }
     }
 
-    /// Everything is well again, at once.
+    /// Ends all faults at once.
     func repairAll() {
         logEvent("everything is mended")
         isRepaired = true
@@ -232,7 +232,7 @@ extension ClusterWorld {
             start(node)
         }
         repairFiles()
-        // After what waited for those that stood still.
+        // Runs after the thawed nodes' backlogs.
         after(.milliseconds(1)) { world in
             world.repairSelections()
             world.repairServices()

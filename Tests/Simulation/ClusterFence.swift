@@ -3,11 +3,11 @@
 //   process   runs ── frozen ── runs         killed ── main notices, starts another: it sweeps, says `gate`, goes on
 //   kernel    silent ──line that opens──▶ answers ──line that closes, element's or address's end, sweep──▶ silent
 //
-// Orders reach the process through a pipe; what it does are lines to `nft` or `ip`, carried out in order, each a little
-// later than it was written and at the latest `lineGrace` later (then the child is killed). A gate's line carries a
-// timeout from its execution, so what is carried out late ends late: no later than `until + lineGrace + 4 ms`. Without
-// a gate the kernel keeps the address for its lifetime once nobody renews it. All of it goes on while processes stand
-// still. Ownership is whether the kernel answers, not what any member or fence believes.
+// The fence receives orders through a pipe and writes command lines to `nft` or `ip`. Lines execute in order, within
+// `lineGrace`; after that the child is killed. A gate's timeout starts when its line executes, so it expires by
+// `until + lineGrace + 4 ms`. Without a gate, an address that isn't renewed stays until its lifetime expires. The
+// kernel keeps running while processes are frozen. Ownership means that the kernel answers for the VIP, whatever
+// members and fences believe.
 
 import Gossip
 
@@ -21,11 +21,11 @@ enum FenceCommand {
     case heard(LinkReport)
     /// The connections kept after a yield are over.
     case drained
-    /// A hold's end may have come.
+    /// A hold may have expired.
     case expire
     /// The main process is gone: close, then tell the peers.
     case orphaned
-    /// Says again that the lease is released; datagrams get lost.
+    /// Repeats the lease release, in case of packet loss.
     case tellReleased(rest: Int)
     /// A new fence has removed what an earlier one left.
     case swept(hasGate: Bool)
@@ -33,9 +33,9 @@ enum FenceCommand {
 
 /// What `nft`, `ip` and the kernel do, whether or not any process of the node runs.
 enum KernelCommand {
-    /// A line that opens is carried out.
+    /// Starts or renews ownership of the VIP.
     case open(until: UInt64, writtenAt: UInt64, order: UInt64)
-    /// A line that closes is carried out.
+    /// Ends ownership of the VIP.
     case close(order: UInt64)
     /// The element's timeout or the address's lifetime may be over.
     case end
@@ -52,7 +52,7 @@ struct FenceModel {
     fileprivate(set) var route: FlowRoute?
     fileprivate(set) var until: Instant?
     fileprivate(set) var term: UInt64 = 0
-    /// The last order taken in.
+    /// The last order received.
     fileprivate var order: UInt64 = 0
     fileprivate(set) var isFrozen = false
     /// The process has ended.
@@ -60,7 +60,7 @@ struct FenceModel {
     fileprivate(set) var isOrphaned = false
     /// The main process has heard whether it has a gate.
     fileprivate var hasReported = false
-    /// Grows with each start and end of a fence; what was planned for an earlier one is stale.
+    /// Incremented at each fence start and exit, to invalidate scheduled actions.
     fileprivate(set) var generation = 0
     fileprivate var backlog: [FenceCommand] = []
     /// Commands through one pipe are carried out in order, as are lines; and reports come back in order.
@@ -68,7 +68,7 @@ struct FenceModel {
     fileprivate var lineUntil: UInt64 = 0
     fileprivate var reportsUntil: UInt64 = 0
     fileprivate var expiryPlannedAt: UInt64 = 0
-    /// When the kernel lets go by itself; `.max` while a running fence renews an address.
+    /// When the VIP expires in the kernel; `.max` while a running fence renews the address.
     fileprivate var endsAt: UInt64 = .max
     fileprivate var endPlannedAt: UInt64 = 0
     /// What the last fence knew, kept for when its main process is gone.
@@ -76,7 +76,7 @@ struct FenceModel {
     fileprivate var boot: UInt64 = 0
     fileprivate var envelope: Envelope?
     fileprivate var slots: [Int?] = []
-    /// The main process's end: what a new fence is told, and what it is told of an old one.
+    /// The main process's state, which outlives a fence restart.
     fileprivate var wantedRoute: FlowRoute?
     fileprivate var lastOrder: UInt64 = 0
     fileprivate var lostOrder: UInt64?
@@ -85,7 +85,7 @@ struct FenceModel {
 extension ClusterWorld {
     // MARK: the process
 
-    /// The main process starts a fence. It sweeps first, and says what it can do before it holds anything.
+    /// Starts a fence, which cleans up and reports its gate support before it holds the VIP.
     func startFence(_ node: Int) {
         nodes[node].fence.generation += 1
         nodes[node].fence.isDead = false
@@ -115,7 +115,7 @@ extension ClusterWorld {
 
     func recordFenceMessage(_ node: Int) { nodes[node].fence.hasReported = true }
 
-    /// What the main process says to its fence.
+    /// Sends a command to the node's fence.
     func commandFence(_ node: Int, _ command: FenceCommand) {
         mark(node, 4)
         if logsMessages { logEvent("n\(node) to its fence: \(command)") }
@@ -128,7 +128,7 @@ extension ClusterWorld {
             checkHold(node, until: until)
             nodes[node].fence.lastOrder = order
             if nodes[node].fence.isDead { nodes[node].fence.lostOrder = order }
-            // What a lease behind a gate allows is no fence's that may have none.
+            // The lease may assume a gate, so wait for the fence's report.
             if !nodes[node].fence.hasReported { return }
         case .drop(let order), .yield(let order):
             nodes[node].fence.lastOrder = order
@@ -145,7 +145,7 @@ extension ClusterWorld {
     func performFence(_ node: Int, _ command: FenceCommand) {
         if nodes[node].fence.isFrozen {
             if case .expire = command { return }
-            // What fits no pipe any more is left out if it is a hold.
+            // Holds are dropped when the pipe is full.
             if case .hold = command, nodes[node].fence.backlog.count > 30 { return }
             return nodes[node].fence.backlog.append(command)
         }
@@ -178,12 +178,12 @@ extension ClusterWorld {
     }
 
     private func hold(_ node: Int, until: Instant, term: UInt64) {
-        // Too late to hold anything; the answer has to name the order all the same.
+        // The hold has expired, but the reply must still name the order.
         guard local(node) < until else { return close(node) }
         nodes[node].fence.until = until
         nodes[node].fence.term = term
         if nodes[node].fence.isPresent, nodes[node].fence.lineUntil < now, !random.happens(3) {
-            // A renewal; that it is carried out a moment later makes no difference but to what ends by itself.
+            // Renew immediately: a short delay would only affect the expiry time.
             renew(node, until: world(node, until), writtenAt: now)
         } else {
             let late = random.happens(20) ? random.within(0...lineGraceNs(node)) : random.within(settings.lineNs)
@@ -229,7 +229,7 @@ extension ClusterWorld {
         setPresent(node, false)
         nodes[node].fence.endsAt = .max
         nodes[node].fence.hasGate = hasGate
-        // The table goes with all its rules; what is to be forwarded is said next.
+        // Cleanup deletes all rules. The next command restores forwarding.
         forward(node, to: nil)
         if settings.fencing.allowsGate { report(node, .gate(isUsable: hasGate)) }
         if let lost = nodes[node].fence.lostOrder { report(node, .dropped(order: lost)) }
@@ -264,7 +264,7 @@ extension ClusterWorld {
     // MARK: the kernel and its tools
 
     private func lineGraceNs(_ node: Int) -> UInt64 {
-        // Without a gate `ip` is what is late, by less.
+        // Without a gate, the shorter delay of `ip` applies.
         nodes[node].fence.hasGate ? UInt64(nodes[node].timing.lineGrace.nanoseconds) : 31_000_000
     }
 
@@ -297,7 +297,7 @@ extension ClusterWorld {
         }
     }
 
-    /// A line that opens is in force: for a gate, with what is left of the lease when it was written.
+    /// Sets the gate's timeout to the lease time that remained when the line was written.
     private func renew(_ node: Int, until: UInt64, writtenAt: UInt64) {
         guard nodes[node].fence.hasGate else { return }
         #if TRIAD_BREAKAGES
@@ -347,10 +347,10 @@ extension ClusterWorld {
         planFence(node, .orphaned, at: at)
     }
 
-    /// The process ends. Nobody renews anything any more; the kernel keeps what it has for what is left of its time.
+    /// Ends the fence process. The kernel keeps the VIP until it expires.
     func loseFence(_ node: Int) {
         guard !nodes[node].fence.isDead else { return }
-        // One that stood still hasn't renewed anything since then either.
+        // A frozen fence has already stopped renewing.
         if !nodes[node].fence.isFrozen { leaveToKernel(node) }
         nodes[node].fence.generation += 1
         nodes[node].fence.isDead = true
@@ -363,7 +363,7 @@ extension ClusterWorld {
 
     /// The fence alone is killed; its main process starts another.
     func killFence(_ node: Int, after pause: UInt64) {
-        // `trust` doesn't wait for an address that nobody looks after for a while.
+        // `trust` doesn't wait for an orphaned address to expire.
         guard nodes[node].member != nil, !nodes[node].fence.isDead, !nodes[node].fence.isFrozen,
             settings.fencing != .trust
         else { return }
@@ -390,8 +390,8 @@ extension ClusterWorld {
         setPresent(node, false)
     }
 
-    /// A new main process knows nothing of what an earlier one said to its fence.
-    /// - Parameter returns: but that there was one.
+    /// Clears the main process's fence state.
+    /// - Parameter returns: the new process knows that an earlier fence existed.
     func forgetFence(_ node: Int, returns: Bool = false) {
         nodes[node].fence.route = nil
         nodes[node].fence.wantedRoute = nil
@@ -404,7 +404,7 @@ extension ClusterWorld {
         nodes[node].fence.isFrozen = true
         nodes[node].fence.expiryPlannedAt = 0
         if let until = nodes[node].fence.until, local(node) < until, random.happens(500) {
-            // It had just written a line, which its child carries out in its own time.
+            // The child still executes a line written just before the freeze.
             let late = random.within(0...lineGraceNs(node))
             planLine(
                 node, .open(until: world(node, until), writtenAt: now, order: nodes[node].fence.order), after: late)
@@ -417,7 +417,7 @@ extension ClusterWorld {
         nodes[node].fence.isFrozen = false
         if !nodes[node].fence.hasGate { nodes[node].fence.endsAt = .max }
         expire(node)
-        // What the kernel said meanwhile is heard now.
+        // Report changes made during the freeze.
         if nodes[node].fence.isPresent { report(node, .held) }
         let backlog = nodes[node].fence.backlog
         nodes[node].fence.backlog = []

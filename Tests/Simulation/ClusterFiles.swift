@@ -1,9 +1,8 @@
-// ClusterFiles: operators change the nodes' files while all else goes on: who belongs to the cluster, where nodes are, whether there
-// is a VIP, how long things take. A new file goes from node to node in any order, with a restart or without one, and perhaps not to all; the next one may come
-// before that is done.
+// ClusterFiles: configuration changes during faults: membership, addresses, VIPs and timing. A new file reaches the
+// nodes in any order, with or without a restart, and may miss some. Rollouts can overlap.
 //
-// Drawn apart, so that lives without it stay as they are. What a member's number means depends on whose it is: slots are given to
-// others, and a node that has nothing on its disk counts by its file.
+// A separate generator leaves other runs unchanged. Member IDs are local to a node: slots are reused, and a node with
+// an empty disk numbers members by its file.
 
 import Gossip
 
@@ -12,7 +11,7 @@ struct ClusterFile: Equatable {
     var nodes: [Roster.Node]
     var timing: Timing
 
-    /// What a leader's rounds bind others to differs. The heartbeats of each suit the patience of all.
+    /// The leases differ, but every heartbeat interval suits every election timeout.
     static let timings = [
         Timing(
             heartbeat: .milliseconds(15), lease: .milliseconds(75), electionTimeoutMin: .milliseconds(100),
@@ -34,7 +33,7 @@ extension ClusterSettings {
         gated += (0..<spares).map { _ in fencing != .auto || !random.happens(200) }
     }
 
-    /// The most patient that a node may be.
+    /// The longest timeouts that a node may use.
     var slowestTiming: Timing { spares > 0 ? ClusterFile.timings[2] : timing }
 }
 
@@ -54,12 +53,12 @@ extension ClusterSchedule {
 extension ClusterWorld {
     // MARK: Numbers and names
 
-    /// Whom a node means by that number; nil: nobody.
+    /// The node that `node` knows by this member ID, if any.
     func node(_ member: MemberID, of node: Int) -> Int? {
         nodes[node].slots.indices.contains(member.index) ? nodes[node].slots[member.index] : nil
     }
 
-    /// Which number a node has for another one; nil: it doesn't know it.
+    /// The member ID that `node` uses for `other`, if any.
     func member(_ other: Int, of node: Int) -> MemberID? {
         nodes[node].slots.firstIndex(of: other).map { MemberID($0) }
     }
@@ -70,7 +69,7 @@ extension ClusterWorld {
     func updateSlots(_ node: Int) {
         guard let roster = nodes[node].member?.configuration.roster else { return }
         nodes[node].roster = roster
-        // Who has another one's number hasn't said anything yet. Shells say it again each second.
+        // Slots may have been reassigned. The real daemon repeats versions every second.
         nodes[node].reportedVersions = Array(repeating: 0, count: nodes.count)
         nodes[node].slots = (0..<roster.count).map { Self.node(named: roster.name(MemberID($0))) }
         guard var envelope = nodes[node].envelope else { return }
@@ -78,7 +77,7 @@ extension ClusterWorld {
         nodes[node].envelope = envelope
     }
 
-    /// What a process of that node says is for members by their names.
+    /// Makes the envelope address members by name.
     func name(_ envelope: inout Envelope, of node: Int) {
         guard settings.spares > 0, !goesByFile(node), let roster = nodes[node].roster else { return }
         let names = (0..<roster.count).map { roster.name(MemberID($0)) }
@@ -86,14 +85,14 @@ extension ClusterWorld {
         envelope.name(Naming(cluster: "sim", members: names, formerTag: former))
     }
 
-    /// What nodes of the former version know each other by.
+    /// The cluster tag of the former wire version.
     func formerTag(_ roster: Roster, _ timing: Timing) -> UInt64 {
         clusterTag(
             name: "sim", members: roster.members.map(roster.name), lease: timing.lease,
             electionTimeoutMin: timing.electionTimeoutMin)
     }
 
-    /// Who should lead, by these slots. `settings` say it by nodes.
+    /// Converts the leadership rules from node indices to slots.
     func rules(_ roster: Roster) -> LeadershipRules {
         var rules = settings.leadership
         if rules.votesOnly.isEmpty { return rules }
@@ -103,14 +102,14 @@ extension ClusterWorld {
         return rules
     }
 
-    /// As shells do when members have changed.
+    /// Reconfigures after a membership change, like the daemon.
     func updateRules(_ node: Int) {
         guard !settings.leadership.votesOnly.isEmpty, let roster = nodes[node].roster else { return }
         let event = Event.reconfigured(servers: settings.servers, digest: 7, sections: [], leadership: rules(roster))
         plan(.event(node: node, incarnation: nodes[node].incarnation, event), at: now)
     }
 
-    /// The same packets' ways, by nodes.
+    /// Converts member IDs to node indices.
     func route(_ route: FlowRoute?, of node: Int) -> FlowRoute? {
         guard let route, let next = self.node(route.next, of: node) else { return nil }
         let overrides = route.overrides.compactMap { hop in
@@ -122,14 +121,14 @@ extension ClusterWorld {
         return FlowRoute(MemberID(next), overrides: overrides)
     }
 
-    /// Who says something to that node; nil: it doesn't listen to such a one.
+    /// The sender's member ID at `node`; nil if `node` ignores it.
     func sender(_ from: Int, at node: Int) -> MemberID? {
         if filesDecide, nodes[from].startFile != nodes[node].startFile { return nil }
         if goesByFile(from) || goesByFile(node), !haveSameTag(from, node) { return nil }
         return member(from, of: node)
     }
 
-    /// As before wire version 5: each process goes by the file that it started with, and hears those with the same.
+    /// As before wire version 5, a process uses its startup file and accepts only peers with the same file.
     var filesDecide: Bool {
         #if TRIAD_BREAKAGES
             isBroken(.fileDecides)
@@ -140,7 +139,7 @@ extension ClusterWorld {
 
     // MARK: What operators do
 
-    /// Who votes, as far as the node knows that has committed most.
+    /// The voters, according to the node with the highest commit index.
     var voters: [Int] {
         let knowing = nodes.indices.filter { nodes[$0].member?.isRecovering == false }.max {
             (nodes[$0].member?.commitIndex ?? 0) < (nodes[$1].member?.commitIndex ?? 0)
@@ -169,7 +168,7 @@ extension ClusterWorld {
         }
     }
 
-    /// The last VIP goes, and one comes again. Each node hears of it in its own time.
+    /// Removes the last VIP and adds one again, at different times on each node.
     private func removeVIPs(_ random: inout SplitMix64) {
         for node in nodes.indices {
             let goes = random.below(300_000_000)
@@ -183,7 +182,7 @@ extension ClusterWorld {
         }
     }
 
-    /// Two at least of those that vote and remember: nobody can tell new machines, all of which are here, from a new cluster.
+    /// Keeps at least two voters with intact disks, because only new machines would look like a new cluster.
     private func drawNodes(_ random: inout SplitMix64) -> [Roster.Node]? {
         var voters = voters.filter { nodes[$0].disk.durable.votesFromTerm != nil }
         let kept = min(2, self.voters.count)
@@ -201,9 +200,9 @@ extension ClusterWorld {
         }
     }
 
-    /// - Parameter down: nil: it is told to read the file again, which is enough for who belongs to the cluster.
+    /// - Parameter down: the downtime; nil for a reload, which suffices for membership changes.
     private func give(_ file: ClusterFile, to node: Int, restartsFor down: UInt64?) {
-        // Whoever gave it an empty disk gave it the present file. With an older one it might begin a cluster of its own.
+        // A rebuilt node keeps the current file. With an older one it might found a separate cluster.
         if nodes[node].disk.wasReplaced, nodes[node].disk.durable.votesFromTerm == nil { return }
         // The former version has to be upgraded first.
         if goesByFile(node) { return }
@@ -215,7 +214,7 @@ extension ClusterWorld {
         after(.nanoseconds(Int64(down))) { $0.start(node) }
     }
 
-    /// All nodes get the same file; often the one that names those who belong to the cluster already.
+    /// Gives all nodes the same node list, often that of the current members.
     func repairFiles() {
         guard settings.spares > 0 else { return }
         upgradeAll()
@@ -225,7 +224,7 @@ extension ClusterWorld {
         logEvent("all have one file: \(nodes[0].file.summary)")
     }
 
-    /// Those that the files name belong to the cluster, by the word of all of them, and nobody else votes.
+    /// Whether all nodes in the file agree that exactly they are the members.
     var haveMembersConverged: Bool {
         guard settings.spares > 0, !filesDecide else { return true }
         let file = nodes[0].file.nodes

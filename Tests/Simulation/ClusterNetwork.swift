@@ -1,8 +1,8 @@
-// ClusterNetwork: how datagrams of a simulated cluster get lost, late, doubled and cut off, and how boots protect.
+// ClusterNetwork: packet loss, delay, duplication and partitions, and replay protection by boot IDs.
 //
-// Unless the world is sealed, the envelope's promise is modelled (a message counts only when it names the receiver's
-// present boot and comes from the sender's latest known one), since hashing in a debug build would cost most of the
-// time. Duplicates are let through to the member then: it has to bear them, though the envelope would not pass them.
+// Hashing is slow in debug builds, so unless `sealed` is set the envelope is only modelled: a message must name the
+// receiver's current boot and come from the sender's latest known one. Unlike the real envelope, the model passes
+// duplicates, which the member must tolerate.
 
 import Gossip
 
@@ -16,12 +16,12 @@ struct Datagram {
     let from: Int
     let to: Int
     var content: Content
-    /// Which nodes the sender means by which numbers; what is sealed says so itself.
+    /// The sender's map of slots to nodes. Unused when sealed.
     var slots: [Int?] = []
     /// A bit of it was changed on the way.
     var isDamaged = false
 
-    /// As it arrives with one bit turned.
+    /// A copy with one bit flipped.
     func damaged(_ choice: UInt64) -> Datagram {
         guard case .sealed(var bytes) = content else { return self }
         bytes[Int(choice / 8 % UInt64(bytes.count))] ^= 1 << UInt8(choice % 8)
@@ -56,7 +56,7 @@ extension ClusterWorld {
         if isCut(from: datagram.from, to: datagram.to) || random.happens(settings.loss) { return }
         var datagram = datagram
         if random.happens(settings.corruption) {
-            // What isn't sealed has no envelope to notice it by: it counts as lost.
+            // Without an envelope, corruption is modelled as loss.
             guard settings.sealed else { return }
             datagram = datagram.damaged(random.next())
         }

@@ -1,5 +1,5 @@
-// ClusterPromises: what members and fences promise each other about votes, leases and the VIP, checked from what passes
-// between them: messages, writes to disk, orders to fences, and what kernels answer for.
+// ClusterPromises: invariants of votes, leases and VIP ownership, checked by observing messages, disk writes, fence
+// orders and kernel state.
 
 import Gossip
 
@@ -9,25 +9,24 @@ struct ClusterPromises {
         var term: UInt64 = 0
         /// By the leader's clock; the latest 64.
         var rounds: [(round: UInt64, sentAt: Instant)] = []
-        /// For each member, when the latest round was sent of which the leader has got its answer.
+        /// For each member, the send time of the latest round whose reply reached the leader.
         var answered: [Instant?]
     }
 
     var leads: [Lead]
-    /// For each node and leader, the last round answered, when by the node's own clock, and how long that binds; it outlives
-    /// restarts.
+    /// For each node and leader, the last reply's term, local time and promise duration. Survives restarts.
     var answers: [[(term: UInt64, at: Instant, promise: Duration)?]]
-    /// For each node and leader, how long an answer to its last round binds.
+    /// For each node and leader, the promise duration last requested.
     var asked: [[Duration]]
     /// By term: whom each node voted for.
     var votes: [UInt64: [Int?]] = [:]
-    /// For each node, up to which term it (or its fence) said that it lets go.
+    /// For each node, the highest term that it or its fence has released.
     var released: [UInt64]
     /// For each node, the last term in which it was asked to take over.
     var offers: [UInt64]
     /// For each node, the latest end of its lease that its fence was told, by its own clock.
     var heldUntil: [Instant?]
-    /// Since when forwarding has gone in circles.
+    /// When the current forwarding loop began.
     var loopSince: UInt64?
     private let members: Int
 
@@ -128,11 +127,11 @@ extension ClusterWorld {
         checks.promises.votes[term] = given
     }
 
-    /// A member decides on a vote: not within the time it promised to any leader of an earlier term, unless one asked for
-    /// it or that one let go. What it promised itself as a leader doesn't count: a leader that is deposed owes itself
-    /// nothing, since its vote tells of its own rounds, and the new leader waits for them.
+    /// A member must not vote while its promise to an earlier term's leader lasts, unless there was a handover or that
+    /// leader released its lease. A deposed leader's promise to itself is exempt: its vote reports its own rounds, and
+    /// the new leader waits for them.
     func recordVote(_ node: Int, term: UInt64, for candidate: Int) {
-        // Unless too few of the nodes that its file names remember anything.
+        // A wiped node may vote only if no majority in its file has an intact disk.
         let named = nodes[node].file.nodes.compactMap { Self.node(named: $0.name) }
         let remembering = named.count { nodes[$0].disk.durable.votesFromTerm != nil }
         if nodes[node].disk.wasReplaced, nodes[node].member?.isRecovering == true, remembering * 2 > named.count {
@@ -156,12 +155,12 @@ extension ClusterWorld {
 
     // MARK: leases
 
-    /// A member tells its fence to hold: no longer than a majority's answers allow.
+    /// A hold must not outlast the lease that a majority acknowledged.
     func checkHold(_ node: Int, until: Instant) {
         checks.promises.heldUntil[node] = until
         if settings.hasLink { link?.wasForced[node] = nodes[node].member?.isForced == true }
         if settings.leadership.votesOnly(MemberID(node)) { checks.fail("n\(node) takes the VIP, and is to vote only") }
-        // Who is alone has a majority in itself, and nothing passes that could be looked at. Who is forced needs none.
+        // A sole voter is its own majority, with no messages to check. A forced leader needs no majority.
         let rosters = [rosterBefore, nodes[node].roster].compactMap { $0 }
         if rosters.contains(where: { $0.voters == [member(node, of: node)] }) || nodes[node].member?.isForced == true {
             return
@@ -187,7 +186,7 @@ extension ClusterWorld {
         }
     }
 
-    /// A kernel begins or ends to answer: not before there was a lease, and not longer after it than the others wait.
+    /// Ownership must not begin without a lease, or outlast it by more than the other nodes wait.
     func checkOwnership(_ node: Int) {
         guard let until = checks.promises.heldUntil[node] else {
             return checks.fail("n\(node) answers for the VIP without ever having had a lease")
@@ -203,11 +202,11 @@ extension ClusterWorld {
         if late > tail, !isEnding(node) { checks.fail("n\(node) answers for the VIP \(late) after its lease") }
     }
 
-    /// A node that was without power or stood still as a whole answered nobody meanwhile.
+    /// Whether the main process or the fence has exited.
     private func isEnding(_ node: Int) -> Bool { nodes[node].member == nil || nodes[node].fence.isDead }
 
-    /// Packets are passed on along `route`: never to the node itself, and in a circle (each hop costs a packet a
-    /// life) only until summaries tell.
+    /// A node must never forward to itself. Forwarding loops, which the TTL bounds, may last only until summaries
+    /// arrive.
     func checkForwarding(_ node: Int) {
         if let route = nodes[node].fence.route,
             route.next.index == node || route.overrides.contains(where: { $0.to?.index == node })
@@ -219,7 +218,7 @@ extension ClusterWorld {
         watchLoop()
     }
 
-    /// Where nobody owns the VIP no packets come; a circle counts while somebody does.
+    /// A loop matters only while the VIP has an owner and so gets traffic.
     private func watchLoop() {
         let since = now
         checks.promises.loopSince = since
@@ -233,11 +232,11 @@ extension ClusterWorld {
 
     private var hasForwardingLoop: Bool { nodes.indices.contains { packetPath(from: $0).isCircle } }
 
-    /// Where a packet of no connection there passes that a client sends to a node: every node that gets it, in order.
+    /// The nodes, in order, that a packet of an unknown connection visits from `start`.
     package func packetPath(from start: Int) -> (nodes: [Int], isCircle: Bool) {
         var path = [start]
         var hops: Set<[Int]> = []
-        // Without a gate nothing is forwarded; one that stands still can't be told otherwise.
+        // Forwarding needs a gate, and a frozen fence can't update its route.
         while let hop = path.last, let route = nodes[hop].fence.route, nodes[hop].fence.hasGate,
             !nodes[hop].fence.isDead, !nodes[hop].fence.isFrozen
         {

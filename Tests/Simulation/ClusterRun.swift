@@ -1,13 +1,12 @@
-// ClusterRun: a schedule carried out on a world, and what must be true when faults are over.
+// ClusterRun: runs a fault schedule, and checks that the cluster recovers.
 //
-//   episode   trouble ── mended, but for one cut that stays ── all well (── disks stand still ── all well) ── idle to the end
+//   episode   faults ── one lasting partition ── healthy (── disk faults ── healthy) ── idle to the end
 //
-// Liveness: where some node reaches a majority both ways there is a leader within two election timeouts, and an owner
-// of the VIP within the time for which a new leader may have to wait besides. Then it stays. With all well, all nodes are
-// the same soon, a change is done, and nothing about leader and VIP changes any more. An election in which votes are
-// split costs another timeout each time; how often that happens is up to chance, so each campaign after the first
-// adds one. Where disks are slow, each election and each change may take two writes of the slowest one more: what is being
-// written when it is asked, and its own.
+// Liveness: if a node reaches a majority in both directions, a leader must be elected within two election timeouts. The
+// VIP must have an owner after the additional fencing wait, and leadership must then be stable. Without faults, the
+// nodes must converge and commit a change, and neither leader nor VIP may move. Split votes are random, so each
+// campaign after the first adds a timeout. With slow disks, each election and change may take two more writes of the
+// slowest disk: the one in progress and its own.
 
 import Gossip
 
@@ -42,7 +41,7 @@ struct ClusterRun {
         self.schedule = schedule
     }
 
-    /// - Parameter kept: places of the schedule's entries that happen; nil: all.
+    /// - Parameter kept: indices of the schedule entries to run; nil for all.
     func run(keeping kept: [Int]? = nil, logging: EventLogging = .silent) -> End {
         let world = ClusterWorld(seed: seed, settings, logging: logging)
         world.logsMessages = logsMessages
@@ -99,13 +98,13 @@ struct ClusterRun {
 
     private var electionTime: Duration {
         timing.electionTimeoutMax * 2 + .milliseconds(20) + writingTime * 2
-            // A witness may have come to lead, or may be all that is left to; it lets others go first.
+            // A witness may be the leader or the only possible candidate, and it defers to others.
             + (settings.leadership.votesOnly.isEmpty ? .zero : .seconds(2))
     }
 
     private var writingTime: Duration { settings.diskTime * 2 }
 
-    /// How long a new leader may wait for an owner that stopped whole, or that nobody remembers.
+    /// How long a new leader may wait for a frozen or unknown former owner.
     private var fencingTime: Duration {
         switch settings.fencing {
         case .trust: timing.lease
@@ -133,10 +132,10 @@ struct ClusterRun {
         return true
     }
 
-    /// Those that come get the log, who votes changes, and who leads and is to go hands over.
+    /// Time to sync new members, change the voters and replace a departing leader.
     private static var changeTime: Duration { .seconds(6) }
 
-    /// Who leads.
+    /// A leader and its term.
     private struct Lead: Equatable {
         let node: Int?
         let term: UInt64?
@@ -146,20 +145,20 @@ struct ClusterRun {
 
     private enum Endurance {
         case failed(String)
-        /// Who leads to the end, if someone must.
+        /// The leader that must remain, if any.
         case settled(Lead?)
     }
 
-    /// One cut stays. Whoever reaches a majority must be able to lead.
+    /// During a lasting partition, a node that reaches a majority must lead.
     private func endure(_ world: ClusterWorld) -> Endurance {
-        // What files say now is heard first. While members change, who can lead may change, too.
+        // Process the latest files first, because membership decides which nodes can lead.
         if settings.spares > 0 { world.run(.milliseconds(2)) }
         guard world.someoneCanLead, settings.spares == 0 || world.haveRostersConverged else {
             world.run(.seconds(1))
             return .settled(nil)
         }
         world.logEvent("this stays; someone reaches a majority that may vote for it")
-        // Who lags behind hears of the others' terms one after the other, each from one that refuses it.
+        // A lagging candidate learns of higher terms one rejection at a time.
         let terms = Set(world.nodes.compactMap { $0.member?.term }).count
         let electionTime = electionTime + timing.electionTimeoutMax * (terms - 1)
         // A leader on the wrong side of the cut still has a lease at first, but it must be replaced.
@@ -170,7 +169,7 @@ struct ClusterRun {
         if !await(world, within: electionTime + fencingTime, { $0.isServed }) {
             return .failed("no owner \(electionTime + fencingTime) after faults ended: \(world.portrait)")
         }
-        // A hand-over may be under way, and a condition of the time before may still be told.
+        // A handover may be in progress, or a stale condition still be reported.
         world.run(.milliseconds(900) + writingTime * 2)
         // A hand-over that the cut has interrupted costs a failed election. That takes up to three timeouts, which may be long ones.
         let rest = timing.electionTimeoutMax * 3 - .milliseconds(900)
@@ -186,11 +185,11 @@ struct ClusterRun {
         if lead != Lead(world) || term != world.highestTerm, world.violation == nil {
             return .failed("leaders or terms keep changing while a cut persists: \(world.portrait)")
         }
-        // Who began a later term before the others settled takes them there when it is heard again.
+        // A node with a higher term forces an election when it reconnects.
         return .settled(term == lead.term ? lead : nil)
     }
 
-    /// All is well: a leader, an owner, and everyone the same.
+    /// Requires a leader, a VIP owner and converged nodes.
     func recover(_ world: ClusterWorld) -> String? {
         if !await(world, within: electionTime, { $0.hasLeader }) {
             return world.violation ?? "no leader \(electionTime) after all was mended: \(world.portrait)"
@@ -222,11 +221,11 @@ struct ClusterRun {
             && world.nodes[leader].member?.wantedByMajority(now: world.local(leader)) == nil
     }
 
-    /// Nothing is wrong: nothing may change but by an operator.
+    /// Without faults, only an operator may cause changes.
     private func idle(_ world: ClusterWorld, for span: UInt64) -> String? {
         guard world.violation == nil else { return nil }
         world.logEvent("all is well")
-        // One change of a node follows the other, so some still wait behind slow disks or many documents; each is answered within 5 s.
+        // A node's changes are sequential, so slow disks or many documents may still delay some. Each gets a reply within 5 s.
         if settings.diskTime > .zero || settings.isMixed {
             world.run(atMost: .seconds(6)) { $0.nodes.allSatisfy(\.asked.isEmpty) }
         }
@@ -247,7 +246,7 @@ struct ClusterRun {
                 "the leader changes although all is well: n\(leader ?? -1) of term \(term ?? 0), now \(world.portrait)"
         }
         if world.ownership.count != changes { return "the VIP changes hands although all is well: \(world.portrait)" }
-        // Somebody who left may have lost its slot just now.
+        // A removed member may just have lost its slot.
         if !world.run(atMost: .milliseconds(settings.spares > 0 ? 100 : 0), until: \.hasConverged) {
             return world.violation ?? "nodes differ although all is well: \(world.portrait)"
         }
@@ -286,7 +285,7 @@ extension ClusterWorld {
         one == other || !isCut(from: one, to: other) && !isCut(from: other, to: one)
     }
 
-    /// Whoever may be asked has the same members in mind, and no file another one.
+    /// Whether every voter's roster matches the file.
     var haveRostersConverged: Bool {
         let file = nodes[0].file.nodes
         return voters.allSatisfy { voter in
@@ -294,14 +293,14 @@ extension ClusterWorld {
         }
     }
 
-    /// Who came back with an empty disk has no vote before it is up to date.
+    /// A node with a wiped disk can't vote until it has caught up.
     private func hasVote(_ node: Int) -> Bool { nodes[node].member?.isRecovering == false }
 
     var highestTerm: UInt64? { nodes.compactMap { $0.member?.term }.max() }
 
     var leaderTerm: UInt64? { leader.flatMap { nodes[$0].member?.term } }
 
-    /// Somebody campaigns, or waits for one who did a moment ago.
+    /// Whether any node is a candidate or is waiting for one.
     var isElecting: Bool {
         nodes.indices.contains { node in
             guard let member = nodes[node].member else { return false }
@@ -309,7 +308,7 @@ extension ClusterWorld {
         }
     }
 
-    /// A leader whose lease runs.
+    /// Whether a leader has a valid lease.
     var hasLeader: Bool {
         guard let leader, let member = nodes[leader].member else { return false }
         return member.hasQuorum(now: local(leader))

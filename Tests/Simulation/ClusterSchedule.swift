@@ -1,11 +1,11 @@
-// ClusterSchedule: what a seed does to a cluster, drawn up front as a list, so that a run can leave entries out.
+// ClusterSchedule: a seed's faults, generated in advance so that a run can omit some.
 //
-// A life is a row of episodes. In each, faults strike for a while and end; then a cut may persist; then all is well.
-// Entries say when they happen, counted from their episode's beginning, and how long they last.
+// A run is a sequence of episodes. Each has a fault phase, possibly a lasting partition, and a healthy phase. An entry
+// has a duration and a start time relative to its episode.
 
 import Gossip
 
-/// Whom a fault strikes; a role is looked up when it does, since that is where the promises are.
+/// A fault's target. Roles are resolved when the fault is injected.
 enum Aim: Equatable, CustomStringConvertible {
     case node(Int)
     case leader
@@ -21,7 +21,7 @@ enum Aim: Equatable, CustomStringConvertible {
     }
 }
 
-/// Which ways between nodes are cut.
+/// The shape of a network partition.
 enum Cut: Equatable {
     case isolated(Aim)
     case link(Aim, Aim)
@@ -30,7 +30,7 @@ enum Cut: Equatable {
     case mute(Aim)
     /// Each hears only its neighbours.
     case chain([Int])
-    /// All hear one, and it them, but not each other.
+    /// Only the links to and from one node work.
     case star(Aim)
     /// These and the rest don't hear each other.
     case halves([Int])
@@ -47,9 +47,9 @@ struct Noise: Equatable {
 /// Spans are in nanoseconds.
 enum FaultKind: Equatable {
     case killMain(Aim, down: UInt64)
-    /// The main process meets a fault at its next event, and is back with what it promised.
+    /// The main process crashes at its next event, and restarts with its promises.
     case fault(Aim, down: UInt64)
-    /// All do, one soon after the other.
+    /// All main processes crash in quick succession.
     case faultAll(down: UInt64)
     case killAll(Aim, down: UInt64)
     case crash(Aim, down: UInt64)
@@ -91,7 +91,7 @@ struct ClusterSchedule {
     let episodes: Int
     var faults: [Fault]
 
-    /// Draws a life of that length.
+    /// Generates a run of that length.
     init(seed: UInt64, members: Int, servers: [ServerID], seconds: Int, hasFiles: Bool = false) {
         var random = SplitMix64(state: seed &* 0x9e37_79b9 &+ 17)
         let seconds = max(4, seconds)
@@ -99,7 +99,7 @@ struct ClusterSchedule {
         slot = UInt64(seconds) * 1_000_000_000 / UInt64(episodes)
         trouble = slot > 8_000_000_000 ? slot - 4_200_000_000 : slot / 2
         faults = []
-        // Drawn apart, and in every other life: so lives without them stay as they are.
+        // Only odd seeds get these crashes. Separate generators leave other runs unchanged.
         let hasFaults = seed % 2 == 1
         var others = SplitMix64(state: seed &* 6_700_417 &+ 5)
         var files = SplitMix64(state: seed &* 2_750_159 &+ 3)
@@ -146,7 +146,7 @@ struct ClusterSchedule {
         return drawn
     }
 
-    /// The same life with other faults.
+    /// A copy with other faults.
     func with(_ faults: [Fault]) -> ClusterSchedule {
         var schedule = self
         schedule.faults = faults
@@ -188,12 +188,12 @@ struct ClusterSchedule {
         }
     }
 
-    /// Faults that do most harm close upon each other, with the time from the first.
+    /// A harmful sequence of faults, with each one's offset from the first.
     private static func drawTrap(_ random: inout SplitMix64, members: Int) -> [(UInt64, FaultKind)] {
         let other = Int(random.below(UInt64(members)))
         switch random.below(3) {
         case 0:
-            // Someone wants to be elected all the time, and whoever answers the leader forgets that it did.
+            // One follower keeps campaigning, while another restarts and forgets its replies to the leader.
             let cut = FaultKind.cut(.link(.leader, .other(other)), span: 1_500_000_000)
             let restarts = (1...3).map { number in
                 let down = random.within(2_000_000...60_000_000)
@@ -209,7 +209,7 @@ struct ClusterSchedule {
                 (after, .freeze(.leader, whole: true, span: 1_500_000_000)),
             ]
         default:
-            // Moves before the connections of the last one are over.
+            // Handovers before the previous one has drained.
             return (0...4).map {
                 (UInt64($0) * random.within(30_000_000...200_000_000), .handover(asked: .leader, to: nil))
             }
@@ -278,7 +278,7 @@ struct ClusterSchedule {
 }
 
 extension ClusterSettings {
-    /// What a reader of a story has to know.
+    /// The settings, for failure reports.
     var summary: String {
         "\(members) nodes\(spares > 0 ? " and \(spares) spare ones" : ""), fencing \(fencing.rawValue), gates \(gated), "
             + "lease \(timing.lease), election timeout "
@@ -287,8 +287,8 @@ extension ClusterSettings {
                 ? "" : ", slow disks \(slowDisks.map { $0.map { "\($0.upperBound / 1_000_000) ms" } ?? "-" })")
     }
 
-    /// Some disks, or all, take hundreds of milliseconds for a write, from the first to the last. Drawn apart, so that
-    /// lives without it stay as they are.
+    /// Makes some or all disks take hundreds of milliseconds per write for the whole run. A separate generator leaves
+    /// other runs unchanged.
     mutating func slowDisks(_ seed: UInt64) {
         var random = SplitMix64(state: seed &* 15_485_863 &+ 3)
         let worst = random.within(100_000_000...600_000_000)
@@ -297,10 +297,10 @@ extension ClusterSettings {
         slowDisks = isSlow.map { areAll || $0 ? worst / 2...worst : nil }
     }
 
-    /// The longest that a write takes when nothing makes it worse.
+    /// The maximum write latency of the permanently slow disks.
     var diskTime: Duration { .nanoseconds(Int64(slowDisks.compactMap { $0?.upperBound }.max() ?? 0)) }
 
-    /// What a seed makes of a cluster.
+    /// Generates the settings for a seed.
     static func drawn(_ seed: UInt64, members: Int) -> ClusterSettings {
         var random = SplitMix64(state: seed &* 7919)
         var settings = ClusterSettings()

@@ -43,7 +43,7 @@ extension ClusterWorld {
         services?.nodes[node].service = service
     }
 
-    /// Gives random nodes, or all at once, a random fault until everything is mended.
+    /// Gives one node or all nodes a random fault, repeatedly until `repairAll`.
     func disturbServices() {
         guard !isRepaired, var random = services?.random else { return }
         let flapping = ServiceModel.Service.flapping(

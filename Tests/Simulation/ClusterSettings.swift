@@ -1,4 +1,4 @@
-// ClusterSettings: what a simulated world is made of, before anything happens in it.
+// ClusterSettings: the initial parameters of a simulated cluster.
 
 import Gossip
 
@@ -11,7 +11,7 @@ extension Timing {
 
 struct ClusterSettings {
     var members = 3
-    /// Machines beside them, which files may name later. Without any, files stay as they are.
+    /// Extra machines that files may add later. With 0, files never change.
     var spares = 0
     var timing = Timing.standard
     var fencing = Fencing.wait
@@ -25,7 +25,7 @@ struct ClusterSettings {
     var sealed = false
     /// The cluster is being upgraded (ClusterVersions).
     var isMixed = false
-    /// How long writes take on nodes whose disks are slow for all their life; nil: on that node they aren't.
+    /// Each node's permanent write latency; nil for a normal disk.
     var slowDisks: [ClosedRange<UInt64>?] = []
     /// Disks are full, fail and hang, some or all (ClusterDiskStalls).
     var hasBadDisks = false
@@ -41,14 +41,14 @@ struct ClusterSettings {
     var duplication: UInt64 = 0
     /// How many datagrams in a thousand take up to 40 ms.
     var slowDatagrams: UInt64 = 0
-    /// How many in a thousand lose a bit on the way.
+    /// Datagrams per thousand with a flipped bit.
     var corruption: UInt64 = 0
     var diskNs: ClosedRange<UInt64> = 150_000...600_000
-    /// From an order's saying to its arrival at the fence, and a report's way back.
+    /// One-way latency between main process and fence.
     var fenceNs: ClosedRange<UInt64> = 50_000...400_000
     /// From a line's writing to its execution by `nft` or `ip`.
     var lineNs: ClosedRange<UInt64> = 50_000...400_000
-    /// Clocks run off by up to this much, in millionths, and begin anywhere. What the kernel corrects a clock by at most.
+    /// Maximum clock drift, equal to the kernel's maximum slew rate. Clocks also have random offsets.
     var clockDriftPpm: Int64 = 500
     var servers = (1...5).map { ServerID(backend: "api", server: "api_\($0)") }
     #if TRIAD_BREAKAGES

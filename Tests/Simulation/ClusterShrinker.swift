@@ -1,7 +1,7 @@
-// ClusterShrinker: of a schedule that leads to a violation, the entries that are needed for it.
+// ClusterShrinker: reduces a failing schedule to the entries that cause the failure.
 //
-// Delta debugging (Zeller & Hildebrandt 2002): leaves out ever smaller parts for as long as some promise still breaks.
-// Another violation counts as well: what is wanted is a short way to any.
+// Delta debugging (Zeller & Hildebrandt 2002): removes ever smaller parts while the run still fails. Any violation
+// counts, not only the original one.
 
 struct ClusterShrinker {
     private static let runsMax = 600
@@ -9,7 +9,7 @@ struct ClusterShrinker {
 
     init(_ simulation: ClusterRun) { self.simulation = simulation }
 
-    /// Places in the schedule; leaving any one of them out, nothing breaks (unless that took too many runs to show).
+    /// Returns the indices of a failing subset, which is minimal unless `runsMax` was reached.
     func shrink(from kept: [Int]?) -> [Int] {
         var runs = 0
         func breaks(_ positions: [Int]) -> Bool {

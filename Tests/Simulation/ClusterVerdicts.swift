@@ -1,5 +1,5 @@
-// ClusterVerdicts: a leader's verdict on a server follows from what a majority of the members it hears from see, and
-// they really saw that. A witness whose check fails abstains.
+// ClusterVerdicts: a server's agreed health must match real observations by a majority of the reachable members. A
+// witness whose check fails abstains.
 
 import Gossip
 
@@ -10,7 +10,7 @@ struct ClusterVerdicts {
         let health: Health
     }
 
-    /// What nodes saw at any time. Only asked for single ones, never gone through.
+    /// All observations so far. Used only for lookups, never iterated.
     private var sights: Set<Sight> = []
 
     mutating func record(_ node: Int, _ server: ServerID, _ health: Health) {
@@ -29,7 +29,7 @@ extension ClusterChecks {
 }
 
 extension ClusterWorld {
-    /// A leader puts a verdict into the log.
+    /// Checks a health entry that a leader appends.
     func checkVerdict(_ node: Int, _ server: ServerID, _ health: Health) {
         guard let member = nodes[node].member else { return }
         if member.table[server]?.admin == .maint {

@@ -1,15 +1,15 @@
-// ClusterVersions: a cluster that is being upgraded: nodes begin with the former wire version, and may come back from any
-// restart with the present one. Meanwhile everybody asks for what only the present one reads.
+// ClusterVersions: a rolling upgrade. Nodes start with an older wire version and may upgrade at any restart. Meanwhile
+// they propose commands that older versions can't decode.
 //
-// Where files change as well, they get to nodes that are upgraded, and the others hear only those that go by the same members and lease.
-// Such an upgrade is finished when all is mended.
+// Only upgraded nodes get new files. The others accept only peers with the same members and lease. In runs with file
+// changes, `repairAll` upgrades those nodes.
 //
-// It draws from a generator of its own, so that lives without it stay as they are.
+// A separate generator leaves other runs unchanged.
 
 import Gossip
 
 extension ClusterWorld {
-    /// Before anybody starts. What nodes speak is told now and then, as shells do.
+    /// Assigns versions before the nodes start, and reports them periodically.
     func beginMixed() {
         var versions = SplitMix64(state: seed &* 104_729 &+ 5)
         for node in 0..<settings.members where !versions.happens(300) { nodes[node].wireVersion = WireVersion.oldest }
@@ -18,13 +18,13 @@ extension ClusterWorld {
         after(.milliseconds(50)) { $0.goOnMixed() }
     }
 
-    /// The node starts: perhaps as its upgrade.
+    /// Randomly upgrades a starting node.
     func upgradePerhaps(_ node: Int) {
         guard mixed != nil, nodes[node].wireVersion < WireVersion.current, mixed?.happens(400) == true else { return }
         upgrade(node)
     }
 
-    /// It knows of no members but those of its file.
+    /// Whether the node takes membership only from its file.
     func goesByFile(_ node: Int) -> Bool { settings.spares > 0 && nodes[node].wireVersion < WireVersion.members }
 
     func haveSameTag(_ one: Int, _ other: Int) -> Bool {
@@ -57,7 +57,7 @@ extension ClusterWorld {
             }
             let desired = Int(mixed?.below(6) ?? 0)
             let scaling = desired == 0 ? nil : Scaling(desired: desired, reason: "drawn", atMs: 1)
-            // Nobody proposes what it can't read itself.
+            // A node proposes only commands that its version supports.
             if nodes[node].wireVersion > 1, !isRepaired { step(node, .scale(backend: "api", scaling)) }
             let server = settings.servers[Int(mixed?.below(UInt64(settings.servers.count)) ?? 0)]
             let address = desired == 0 ? nil : "10.0.0.\(desired):80"
@@ -87,8 +87,8 @@ extension ClusterWorld {
         for command in commands { propose(command, at: node) }
     }
 
-    /// What arrives at a node of the former version must be something that it reads. Only when files ask for other members before
-    /// the upgrade is over, nobody waits for a node that isn't heard: it drops what it can't read.
+    /// A node must be able to decode every message that it receives. The exception is a membership change during the
+    /// upgrade, which doesn't wait for unreachable nodes. Those drop what they can't decode.
     func reads(_ message: Message, at node: Int) -> Bool {
         guard checksVersions, let what = unreadable(message, by: nodes[node].wireVersion) else { return true }
         if !hasNewFile { checks.fail("n\(node) is sent \(what), which it can't read") }

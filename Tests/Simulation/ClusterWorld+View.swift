@@ -1,4 +1,4 @@
-// ClusterWorld+View: what can be seen of a simulated cluster from outside.
+// ClusterWorld+View: the externally visible state of a simulated cluster.
 
 import Gossip
 

@@ -1,9 +1,9 @@
 // ClusterWorld: a whole cluster in memory, driven by one seed: N members, virtual time, a bad network, disks and fences.
 //
-// Everything that happens is an action in one queue, ordered by time and then by when it was planned; every choice is
-// drawn from one generator. So the same seed gives the same run to the last byte, which `trace` lets a test check.
-// Members run the product's own core; the disk (ClusterDisk), the fence (ClusterFence), the network (ClusterNetwork)
-// and the operators are modelled. After every step ClusterChecks looks for a broken promise.
+// All actions are in one queue, ordered by time and then by insertion, and all randomness comes from the seed. A seed
+// therefore reproduces a run exactly, which tests verify with `trace`. Members run the real core. The disk
+// (ClusterDisk), fence (ClusterFence), network (ClusterNetwork) and operators are modelled. ClusterChecks checks the
+// invariants after every step.
 
 import Gossip
 
@@ -11,7 +11,7 @@ enum ClusterAction {
     case wake(node: Int, incarnation: Int)
     case deliver(Datagram)
     case stored(node: Int, incarnation: Int, ticket: UInt64)
-    /// The disk tries again what it refused.
+    /// The disk retries its failed writes.
     case retry(node: Int, incarnation: Int)
     case fence(node: Int, generation: Int, FenceCommand)
     case kernel(node: Int, generation: Int, KernelCommand)
@@ -30,7 +30,7 @@ enum EventLogging {
 /// One machine: a member or none, and what outlives it.
 final class ClusterNode {
     var member: Member?
-    /// Grows with every start and stop, so that what was planned for an earlier life is recognised.
+    /// Incremented at each start and stop, to invalidate scheduled actions.
     var incarnation = 0
     var boot: UInt64
     var disk = ClusterDisk()
@@ -44,24 +44,24 @@ final class ClusterNode {
     /// The file that its process started with.
     var startFile: ClusterFile
     var timing: Timing { startFile.timing }
-    /// Who belongs to the cluster, for its process; and by their numbers the nodes that it means.
+    /// The process's view of the membership, and its map of slots to nodes.
     var roster: Roster?
     var slots: [Int?] = []
-    /// By node: the life that it was told the wire version of.
+    /// For each peer, the boot whose wire version is known.
     var reportedVersions: [UInt64]
     /// The main process doesn't run; what arrives waits.
     var isFrozen = false
     var backlog: [ClusterAction] = []
-    /// What its process keeps for its next life, and whether that one finds it.
+    /// Promises saved for the next incarnation, and whether it gets them.
     var kept: Promises?
     var returns = false
-    /// The next event ends its process; how long it is away.
+    /// If set, the next event crashes the process for this long.
     var faultDown: UInt64?
     /// Its process was told to end.
     var isStopping = false
-    /// The whole machine stands still, kernel included.
+    /// The whole machine is frozen, kernel included.
     var isStalled = false
-    /// Its kernel's timers run late, before it answers anyone.
+    /// The kernel is running overdue timers after a stall.
     var isWaking = false
     var stalledKernel: [(generation: Int, command: KernelCommand)] = []
     var wakeAt: UInt64 = .max
@@ -70,7 +70,7 @@ final class ClusterNode {
     /// Requests that wait for their answer, with the time of asking.
     var asked: [(request: RequestID, at: UInt64)] = []
     var notes: [LogEvent] = []
-    /// What the binary on it speaks.
+    /// The installed binary's wire version.
     var wireVersion = WireVersion.current
     var probes: [ServerID] = []
 
@@ -96,15 +96,15 @@ final class ClusterWorld {
     /// `cut[from][to]`: nothing gets through that way.
     var cut: [[Bool]]
     var checks: ClusterChecks
-    /// `blocked[from][to]`: how many faults of a schedule keep everything from getting through that way.
+    /// `blocked[from][to]`: the number of active faults that block this direction.
     var blocked: [[Int]]
-    /// Grows when everything is mended at once.
+    /// Incremented when all partitions are healed.
     var era = 0
     /// What the network is like when no fault makes it worse.
     let usualNoise: Noise
     /// Nodes whose next fence has no gate although they had one.
     var losesGate: [Bool]
-    /// Draws for an upgrade under way (ClusterVersions); nil: all nodes are of the present version.
+    /// The generator for ClusterVersions; nil if all nodes have the current version.
     var mixed: SplitMix64?
     /// nil unless `settings.hasSingleServer`.
     var selections: SelectionModel?
@@ -116,24 +116,24 @@ final class ClusterWorld {
     var checksVersions = false
     /// An operator has begun to hand out another file.
     var hasNewFile = false
-    /// Who belonged to the cluster, for the node that is stepped, before the step.
+    /// The current node's roster before its step.
     var rosterBefore: Roster?
-    /// Nothing is wrong now, and nobody asks for anything that a check would find under way.
+    /// Faults and background changes have stopped, so that the cluster can converge.
     var isRepaired = false
     /// The last hand-over that a leader wanted, and when.
     var lastHandover: (node: Int, at: UInt64)?
     /// A node may come back with an empty disk.
     var mayWipe = true
-    /// How often someone began a term.
+    /// The number of terms started.
     private(set) var campaigns = 0
-    /// Everything that happened, as one number.
+    /// A hash of all events.
     private(set) var trace: UInt64 = 0xcbf2_9ce4_8422_2325
     /// How many actions were carried out.
     private(set) var steps = 0
-    /// What happens in words: the latest of it, or all when it is told as it happens. Costs time, so only on demand.
+    /// Recent events as text. Filled only in buffered mode, because formatting is slow.
     private(set) var eventLog: [String] = []
     var logging: EventLogging
-    /// Every message that arrives is told, too.
+    /// Also log every received message.
     var logsMessages = false
     var answers: [(request: RequestID, outcome: Outcome)] = []
     /// When which node got or lost the address.
@@ -161,7 +161,7 @@ final class ClusterWorld {
         checks = ClusterChecks(members: count)
         for _ in 0..<count {
             let ppm = Int64(random.below(UInt64(2 * settings.clockDriftPpm + 1))) - settings.clockDriftPpm
-            // A request is named by slot and boot, and slots are given to others.
+            // Request IDs contain slot and boot, and slots are reused.
             let boot = 1000 + random.below(1000) + (settings.spares > 0 ? UInt64(nodes.count) * 1_000_000 : 0)
             nodes.append(
                 ClusterNode(
@@ -205,7 +205,7 @@ final class ClusterWorld {
         plan(.call(callbacks.count - 1), at: now + UInt64(span.nanoseconds))
     }
 
-    /// Runs for a span of virtual time, or until a promise breaks.
+    /// Runs for a span of virtual time, or until a violation.
     func run(_ span: Duration) {
         let end = now + UInt64(span.nanoseconds)
         run(until: { _ in false }, end: end)
@@ -353,7 +353,7 @@ final class ClusterWorld {
         if outcome == .done { checks.acknowledge(request) }
     }
 
-    /// Adds a happening to the trace.
+    /// Adds an event to the trace.
     func mark(_ values: Int..., more: UInt64 = 0) {
         for value in values { trace = (trace ^ UInt64(bitPattern: Int64(value))) &* 0x100_0000_01b3 }
         trace = (trace ^ more ^ now) &* 0x100_0000_01b3
@@ -376,7 +376,7 @@ final class ClusterWorld {
         return "\(now / 1_000_000_000).\(String(repeating: "0", count: 6 - micros.count))\(micros) s  \(line)"
     }
 
-    // MARK: what operators and fate do
+    // MARK: operations and faults
 
     func configuration(_ node: Int) -> ClusterConfiguration {
         let file = nodes[node].file
@@ -399,7 +399,7 @@ final class ClusterWorld {
         func isBroken(_ breakage: Breakage) -> Bool { settings.breakage == breakage }
     #endif
 
-    /// Starts the processes of a node. Its new fence sweeps what an earlier life left.
+    /// Starts a node's processes. The new fence cleans up after the previous one.
     func start(_ node: Int) {
         guard nodes[node].member == nil else { return }
         upgradePerhaps(node)
@@ -433,7 +433,7 @@ final class ClusterWorld {
 
     /// Ends the main process without warning; unsynced writes are lost, in part or whole.
     func killMain(_ node: Int) {
-        // Nothing gets at the processes of a machine that stands still.
+        // Processes on a stalled machine can't be killed.
         guard nodes[node].member != nil, !nodes[node].isStalled else { return }
         logEvent("n\(node)'s main process is killed")
         endMain(node)
@@ -442,7 +442,7 @@ final class ClusterWorld {
 
     /// Ends main process and fence; the kernel lives and keeps the address for its lifetime.
     func killAll(_ node: Int) {
-        // Nothing gets at the processes of a machine that stands still.
+        // Processes on a stalled machine can't be killed.
         guard nodes[node].member != nil, !nodes[node].isStalled else { return }
         logEvent("n\(node)'s processes are killed")
         endMain(node)
@@ -457,13 +457,13 @@ final class ClusterWorld {
         cutPower(node)
     }
 
-    /// The main process meets a fault at the next event, whatever that is.
+    /// Makes the main process crash at its next event.
     func meetFault(_ node: Int, down: UInt64) {
         guard nodes[node].member != nil, !nodes[node].isFrozen, !nodes[node].isStopping, !isRepaired else { return }
         nodes[node].faultDown = down
     }
 
-    /// In the middle of a step: what that would have promised is kept or not, and nothing of it is sent.
+    /// Crashes during a step. The step's promises may be saved, but its messages aren't sent.
     private func fault(_ node: Int, down: UInt64) {
         let isKept = random.happens(500)
         logEvent("n\(node) meets a fault" + (isKept ? ", and has kept its last promise" : ""))

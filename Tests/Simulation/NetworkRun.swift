@@ -1,4 +1,4 @@
-// NetworkRun: a life of a cluster whose nodes lose packets, miss backends or lack abilities (`simulator --network`).
+// NetworkRun: a simulated cluster whose nodes lose packets, miss backends or lack abilities (`simulator --network`).
 //
 //   faults change often, among crashes, cuts and handovers ── one set of faults stays for `seconds`
 //

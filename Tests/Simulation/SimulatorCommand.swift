@@ -1,6 +1,6 @@
-// SimulatorCommand: what `simulator` was asked to do, and the report about it. Prints through what it is given.
+// SimulatorCommand: parses the options of `simulator`, runs it, and prints a report through a callback.
 //
-// Options: see `usage`. Every violation is told with its seed, step and the command that shows it again.
+// See `usage` for the options. A violation is reported with its seed, its step and a command to reproduce it.
 
 package struct SimulatorCommand {
     private static let usage = """
@@ -39,7 +39,7 @@ package struct SimulatorCommand {
     private var hasSingleServer = false
     private var hasChecks = false
     private var hasNetworkFaults = false
-    /// The option for a life in which the majority is lost.
+    /// The option for a run that loses the majority.
     private var withoutQuorum: String?
     private var hasSlowDisks = false
     private var hasBadDisks = false
@@ -94,7 +94,7 @@ package struct SimulatorCommand {
         }
     }
 
-    /// The exit status: 0 when all lives kept every promise, 1 when one didn't, 2 when the question makes no sense.
+    /// The exit status: 0 if all runs pass, 1 for a violation, 2 for invalid arguments.
     package func run(_ print: @escaping (String) -> Void) -> Int32 {
         if let problem {
             print("simulator: \(problem)\n\(Self.usage)")
