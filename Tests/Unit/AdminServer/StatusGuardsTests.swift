@@ -1,5 +1,5 @@
-// StatusGuardsTests: who gets a place at the status port, what becomes of guesses, by which names it answers, and what those see
-// who read it without a password.
+// StatusGuardsTests: the status port's connection slots, password guessing limits, accepted host names and
+// unauthenticated views.
 
 import Proxy
 import Testing
@@ -49,10 +49,10 @@ import Testing
             try Self.client("10.0.0.2", input: ""),
         ]
         #expect(clients.slotToEvict(to: try Self.address("10.0.0.3"), in: .any) == 2)
-        // Nobody was there longer, and all have one: the one that says nothing.
+        // With equal age and one slot per source, the idle client is evicted.
         #expect([clients[0], clients[4]].slotToEvict(to: try Self.address("10.0.0.3"), in: .any) == 1)
         #expect(clients.slotToEvict(to: try Self.address("10.0.0.3"), in: .checks) == nil)
-        // Streams end only for a source that has clearly less; what is being done isn't ended.
+        // A stream is evicted only for a source with clearly fewer slots. Work in progress isn't evicted.
         let streams = try (0..<3).map { _ in try Self.client("2001:db8::9", .streaming) }
         #expect(streams.slotToEvict(to: try Self.address("10.0.0.3"), in: .any) != nil)
         #expect(streams.slotToEvict(to: try Self.address("2001:db8::8").source, in: .any) == nil)

@@ -1,4 +1,4 @@
-// CertificatePlanTests: agreed documents, what they come to, and what the leader does next.
+// CertificatePlanTests: replicated certificate documents, the resulting plan, and the leader's next step.
 
 import Gossip
 import Proxy
@@ -55,7 +55,7 @@ import Testing
         (order.refusals, order.silences, order.isWanted) = (3, 2, true)
         (order.problem, order.notBeforeMs) = ("no", 1_700_000_000_000)
         #expect(AgreedOrder(order.bytes) == order)
-        // A later version says more; one that is cut says nothing.
+        // Trailing fields are ignored, and a truncated order is rejected.
         #expect(AgreedOrder(order.bytes + [9, 9]) == order && AgreedOrder(Array(order.bytes.dropLast(3))) == nil)
     }
 
@@ -66,10 +66,10 @@ import Testing
         let both = Vault(gossipKeys: [[7], [9]])
         let state = AgreedState([strange], both, former: AgreedState())
         #expect(state.aged.map(\.bytes) == [bytes] && state.orders.count == 1 && state.unreadable.isEmpty)
-        // Whoever has read it once needs no key for it.
+        // An already decrypted document needs no key.
         let kept = AgreedState([strange], vault, former: state)
         #expect(kept.orders == state.orders && kept.aged.count == 1 && kept.unreadable.isEmpty)
-        // Its name is part of what was sealed.
+        // The name is authenticated too.
         let sealed = try #require(vault.seal(bytes, as: "order.a"))
         #expect(
             SealedBytes.open(

@@ -1,4 +1,4 @@
-// ConfigurationBalancingTests: how servers are chosen: read, applied, agreed upon, and told after a reload.
+// ConfigurationBalancingTests: parsing, applying and comparing balancing settings, and reporting them after a reload.
 
 import Gossip
 import Proxy

@@ -1,4 +1,4 @@
-// ConfigurationCapacityTests: how much servers and frontends take on, as the file says it.
+// ConfigurationCapacityTests: capacity settings of servers and frontends.
 
 import Gossip
 import Testing

@@ -1,4 +1,4 @@
-// ConfigurationClientsTests: what a frontend says about clients and to them: read, applied, agreed upon.
+// ConfigurationClientsTests: parsing, applying and comparing a frontend's client settings.
 
 import Proxy
 import Testing

@@ -1,5 +1,5 @@
-// ConfigurationConnectionsTests: what a backend does with its connections and how long things may take in single
-// frontends and backends: read, applied, agreed upon, and told after a reload.
+// ConfigurationConnectionsTests: parsing, applying and comparing backend connection settings and per-frontend and
+// per-backend timeouts, and reporting them after a reload.
 
 import Proxy
 import Testing

@@ -1,5 +1,5 @@
-// ConfigurationReloadTests: what of a changed file a running node takes over, how it says so, and which servers stand in
-// until new ones have a verdict.
+// ConfigurationReloadTests: which changes a reload applies, how it reports them, and which servers stay in use until
+// the new ones are checked.
 
 import Gossip
 import Proxy

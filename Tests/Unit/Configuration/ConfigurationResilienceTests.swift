@@ -1,4 +1,4 @@
-// ConfigurationResilienceTests: what a backend does about servers that fail, as the file says it; and panic.
+// ConfigurationResilienceTests: settings for failing servers, and panic mode.
 
 import Gossip
 import Testing
@@ -34,7 +34,7 @@ import Testing
         let after = try Self.full.with(old, new).load()
         #expect(before.changes(to: after) == "backend api: changed \(text)")
         #expect(before.sectionsDiffering(from: after.sectionDigests) == [.backends])
-        // Nothing said isn't 0.
+        // An omitted value differs from 0.
         let without = try Self.full.with("max: 3,", "").load()
         let none = try Self.full.with("max: 3", "max: 0").load()
         #expect(without.digest != none.digest)
@@ -74,11 +74,11 @@ import Testing
         let panic = try servers([(.up, .ready), (.down, .ready), (.down, .ready), (.down, .ready)])
         #expect(panic.panics[0]?.text == "1 of 4 ready servers is up, less than 50%")
         #expect(usable(panic, outHere: ["api/api_2"]) == ["api_1", "api_2", "api_3", "api_4"])
-        // Who isn't ready, or asks to be drained, counts for nothing and gets nothing.
+        // Servers that aren't ready or request a drain aren't counted or used.
         let drained = try servers([(.down, .ready), (.down, .ready), (.up, .drain), (.drain, .ready)])
         #expect(drained.panics[0]?.text == "0 of 2 ready servers are up, less than 50%")
         #expect(usable(drained) == ["api_1", "api_2"])
-        // A start is no panic, and who was never checked waits.
+        // Startup doesn't trigger panic mode, and unchecked servers aren't used.
         let start = try servers([(.down, .ready), (.down, .ready)])
         #expect(start.panics == [nil] && usable(start) == [])
         let late = try servers([(.down, .ready), (.down, .ready), (.down, .ready)])

@@ -1,4 +1,4 @@
-// ConfigurationRoutesTests: routes by host and path: read, agreed upon, told.
+// ConfigurationRoutesTests: parsing, comparing and reporting host and path routes.
 
 import Gossip
 import Proxy
@@ -28,7 +28,7 @@ import Testing
             ])
     }
 
-    /// Host and path, "-" for any: whether the second, behind the first, never gets a request.
+    /// Two routes as host and path ("-" for any), and whether the first shadows the second.
     @Test(arguments: [
         ("-", "/v1", "-", "/v1/users", true), ("-", "/v1/users", "-", "/v1", false), ("-", "/v1", "-", "/v10", false),
         ("-", "/v1", "-", "/v1", true), ("-", "/v1/", "-", "/v1/a", true), ("-", "/v1/", "-", "/v1", false),

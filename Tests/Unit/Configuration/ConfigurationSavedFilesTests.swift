@@ -1,5 +1,5 @@
-// ConfigurationSavedFilesTests: files as editors on other systems save them are read as they are meant, and what can't be is
-// named: UTF-8 and UTF-16 with and without their marks, and code pages.
+// ConfigurationSavedFilesTests: file encodings: UTF-8 and UTF-16 with and without a BOM, and code pages. A file is
+// decoded correctly, or the error says why it can't be.
 
 import Testing
 

@@ -1,4 +1,4 @@
-// ConfigurationTests: what a file comes to, and that its mistakes have places. Tests/Unit/Configuration/Fixtures/messages.txt has their words.
+// ConfigurationTests: parsed values and error positions. The error messages are in Tests/Unit/Configuration/Fixtures/messages.txt.
 
 import Proxy
 import Testing
@@ -162,7 +162,7 @@ import Testing
         #expect(try example.load().frontends.map(\.address) == ["10.0.0.1", "10.0.0.2"])
     }
 
-    /// Each value of a realistic file in turn becomes something else: there is an answer, and it names a place.
+    /// Replaces each value of a realistic file in turn. Any error must have a position.
     @Test func anyValueAnywhereIsAnswered() {
         let words = Examples.full.split(separator: " ", omittingEmptySubsequences: false).map(String.init)
         for (index, word) in words.enumerated() {
@@ -208,7 +208,7 @@ import Testing
         #expect(problems.all.map(\.position?.line).first == 6 && problems.all.last?.position?.line == 55)
     }
 
-    /// Added in whatever order, they are told in the file's.
+    /// Errors are reported in file order.
     @Test func theFirstAreThoseOfTheFile() {
         var report = ConfigurationReport(file: "t")
         for number in (0..<1_000).reversed() { report.add(.init(line: number, column: 1), "", "\(number)") }

@@ -1,5 +1,5 @@
-// ConfigurationWordingTests: the one suite that knows the sentences of the configuration's reader. Its cases stand in
-// Tests/Unit/Configuration/Fixtures/messages.txt, whose first lines say how they are written.
+// ConfigurationWordingTests: the only suite that checks the wording of configuration messages. Its cases and their
+// format are in Tests/Unit/Configuration/Fixtures/messages.txt.
 
 import Foundation
 import Testing
@@ -63,7 +63,7 @@ import Testing
         #expect(problems?.description == "\(scratch.file(name)): can't be read: \(reason)")
     }
 
-    /// All that is said about an example with these changes, as the fixture has it.
+    /// The messages for an example with these changes, in the fixture's format.
     private func messages(_ changes: String, in folder: Scratch, at place: SourceLocation) throws -> [String] {
         let steps = changes.replacing("⏎", with: "\n").replacing("␍", with: "\r").components(separatedBy: " && ")
         var example = try #require(["least": Example.least, "full": .full][steps[0]], sourceLocation: place)

@@ -1,4 +1,4 @@
-// KeptCertificatesTests: a file that changed for the worse takes no certificate from clients; and what is said when handshakes fail.
+// KeptCertificatesTests: a bad certificate file doesn't replace a working certificate, and failed handshakes are reported.
 
 import Gossip
 import Proxy
@@ -11,7 +11,7 @@ import Testing
     private let scratch = Scratch()
     private var now: Int { Int(System.wallMilliseconds() / 1_000) }
 
-    /// What `site.pem` is when it is made so.
+    /// Generates `site.pem`.
     private func file(_ names: String, days: Int = 90, key: String = "ec -pkeyopt ec_paramgen_curve:P-256") throws
         -> TLSCertificate
     {
@@ -49,7 +49,7 @@ import Testing
         #expect(choose([brief], [used]) == ([brief], []))
         let late = choose([brief], [used], after: 10)
         #expect(late.chosen == [used] && late.reasons.first?.contains("site.pem: the certificate expired on") == true)
-        // When both have ended the file counts.
+        // If both have expired, the file wins.
         #expect(choose([brief], [used], after: 100) == ([brief], []))
         let weak = try file("DNS:a.example", key: "rsa:1024")
         if weak.objection(now: now) == nil { return }

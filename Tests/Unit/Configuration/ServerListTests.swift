@@ -1,4 +1,4 @@
-// ServerListTests: the list changed in place, one server at a time, is the list made anew.
+// ServerListTests: incremental updates give the same list as a rebuild.
 
 import Proxy
 import Testing
@@ -78,7 +78,7 @@ import Testing
         #expect(list == ServerList(configuration: configuration, table: table))
     }
 
-    /// Its sessions may be ended, so it takes the cluster's word, and not in a panic, when the word isn't believed.
+    /// Marking a server down may close sessions, so it requires agreed health, which panic mode ignores.
     @Test func aServerIsDownByTheAgreedVerdictAlone() throws {
         func down(_ threshold: String, _ commands: [Command], isOutHere: Bool = false) throws -> [Bool] {
             let configuration = try Example.full.with(backend: threshold).load()

@@ -1,4 +1,4 @@
-// EventKindTests: log, status, page, metrics, notify and the operations guide speak of what happens in the same words.
+// EventKindTests: log, status, page, metrics, notify and the operations guide use the same event names.
 
 import Foundation
 import Testing

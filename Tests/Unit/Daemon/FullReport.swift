@@ -1,5 +1,5 @@
-// FullReport: a report in which every figure has a number of its own, so that a mixed-up one is seen: 100 and up for the data
-// plane's, 1000 and up for what the nodes tell each other, 3000 and up for the rest.
+// FullReport: a report with a unique value per metric, to expose mix-ups: from 100 for the data plane, from 1000 for
+// gossiped metrics, and from 3000 for the rest.
 
 import Gossip
 import Proxy
@@ -69,7 +69,7 @@ struct FullReport {
         return metrics
     }
 
-    /// What this node tells of itself.
+    /// This node's own metrics row.
     var ownRow: MetricRow {
         var whole = NodeRow(metrics.totals)
         whole[.uptimeMs] = 3000
@@ -86,7 +86,7 @@ struct FullReport {
         return whole.row
     }
 
-    /// What this node tells of the servers.
+    /// This node's rows for the servers.
     var serverRows: [MetricRow] {
         var ledger = ServerLedger(nodeCount: 3)
         let second = ServerSecond(now: now, node: 0, boot: 1, configuration: configuration, servers: servers)
@@ -96,7 +96,7 @@ struct FullReport {
         }
     }
 
-    /// What the nodes told: nothing a second ago, and just now a number for each place.
+    /// Gossiped metrics: empty a second ago, and now a value in every field.
     private var told: ClusterMetrics {
         var told = ClusterMetrics(nodeCount: 3)
         told.keep(servers.backends.joined().map(\.name))

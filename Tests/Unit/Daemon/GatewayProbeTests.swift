@@ -1,4 +1,4 @@
-// GatewayProbeTests: what losses of echoes come to, and real echoes to this machine itself.
+// GatewayProbeTests: how lost pings affect reachability, and real pings to this machine.
 
 import Glibc
 import Gossip

@@ -1,4 +1,4 @@
-// GossipAddressesTests: while addresses change, gossip goes on where it has worked until the agreed place works.
+// GossipAddressesTests: during an address change, gossip uses the last working address until the agreed one works.
 
 import Gossip
 import Proxy

@@ -1,4 +1,4 @@
-// GossipFaultsTests: what is told of datagrams that don't get through, and what passes by itself.
+// GossipFaultsTests: which datagram failures are reported, and which are transient.
 
 import Glibc
 import Gossip

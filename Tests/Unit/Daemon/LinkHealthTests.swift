@@ -1,4 +1,4 @@
-// LinkHealthTests: what a link's past makes of a node as the VIP's owner.
+// LinkHealthTests: how a link's history affects a node's fitness to own the VIP.
 
 import Gossip
 import Testing

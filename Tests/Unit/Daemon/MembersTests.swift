@@ -1,4 +1,4 @@
-// MembersTests: what a node keeps and says of who belongs to the cluster.
+// MembersTests: how a node stores and reports the cluster's membership.
 
 import Gossip
 import NodeSupport

@@ -1,8 +1,8 @@
-// MetricNamesTests: scripts, dashboards and nodes of other versions find every figure where it was: in `/status`, `/metrics`,
-// `/stats;csv` and bulletins, under its name or at its place, in the order of before.
+// MetricNamesTests: metrics keep their names, positions and order in `/status`, `/metrics`, `/stats;csv` and bulletins,
+// because scripts, dashboards and other versions rely on them.
 //
-// The files in Fixtures/ are a report as it was written once. What is new may stand between; nothing may go or change.
-// `TRIAD_REWRITE=1 swift test --filter MetricNamesTests` writes down what comes out now: `git diff` shows what a change does.
+// Fixtures/ has a recorded report. Entries may be added, but not removed or changed.
+// `TRIAD_REWRITE=1 swift test --filter MetricNamesTests` regenerates the files; review them with `git diff`.
 
 import Foundation
 import Testing
@@ -12,7 +12,7 @@ import Testing
 @Suite struct MetricNamesTests {
     private static let folder = URL(filePath: #filePath).deletingLastPathComponent().appending(path: "Fixtures")
 
-    /// The file's text, and where asked for, the file made anew.
+    /// Reads the fixture, regenerating it if requested.
     private func written(_ name: String, now text: String) throws -> String {
         let url = Self.folder.appending(path: name)
         if ProcessInfo.processInfo.environment["TRIAD_REWRITE"] == "1" { try Data(text.utf8).write(to: url) }

@@ -1,5 +1,5 @@
-// OverviewTests: what the nodes tell each other of their work: bulletins as bytes, metrics added up, rates across
-// restarts, and who led since when.
+// OverviewTests: metrics shared between nodes: bulletin encoding, totals, rates across restarts, and leadership
+// history.
 
 import Gossip
 import Proxy

@@ -1,5 +1,5 @@
-// PlatformTests: the programs that move VIPs on a platform, with real ones: what they are told, what they may answer, and that one
-// that hangs ends when the VIP goes. And what people read of it.
+// PlatformTests: real scripts that move VIPs on a cloud platform: their input, valid output and reporting. A hanging
+// script is stopped when the VIP is released.
 
 import Foundation
 import Gossip

@@ -1,4 +1,4 @@
-// RefusalWatchTests: which refusals are told, how often, and what stays of them.
+// RefusalWatchTests: which rejections are reported, how often, and what is retained.
 
 import Gossip
 import Proxy

@@ -1,4 +1,4 @@
-// StatusLogTests: long texts on their way to people: lines of the log, and what the status keeps of an event.
+// StatusLogTests: long messages in log lines and in the status's events.
 
 import Testing
 
@@ -13,7 +13,7 @@ import Testing
 
     private func event(_ text: String) -> StatusEvent { StatusEvent(atMs: 0, node: "n1", kind: "reload", text: text) }
 
-    /// A pipe takes no longer line without waiting, and what it doesn't take is lost.
+    /// A longer line could block on a pipe, and would be lost.
     @Test(arguments: [Configuration.LogSection.Format.text, .json])
     func aLongMessageIsLoggedWhole(_ format: Configuration.LogSection.Format) {
         let lines = EventLog.lines(event(problems.joined(separator: "\n")), level: .error, format)

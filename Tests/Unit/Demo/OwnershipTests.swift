@@ -1,5 +1,5 @@
-// OwnershipTests: the pure judges: the ownership record, the lines it is read from, and the window that a demo step is
-// judged by. A judge that can't say no is none, so each is shown a broken promise.
+// OwnershipTests: the ownership record, its parser, and the time window that evaluates a demo step. Each check is given
+// a violation to show that it can fail.
 
 import Testing
 

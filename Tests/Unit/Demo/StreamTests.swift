@@ -1,4 +1,4 @@
-// StreamTests: the clients that stay and the server that they stay with: hash, frames, slow bodies, and both together.
+// StreamTests: the lab's long-lived clients and their server: hashing, frames, slow bodies and end-to-end runs.
 
 import Glibc
 import Proxy
@@ -65,7 +65,7 @@ import Testing
 }
 
 extension LabTests {
-    /// Against the server itself: what comes back is complete, and what is torn is noticed.
+    /// Against the real server, streams arrive complete or their failure is detected.
     @Test func streamsAreWholeOrNoticed() throws {
         let lab = try Lab(inMemory: true)
         defer { lab.tearDown() }
@@ -114,7 +114,7 @@ extension LabTests {
         let load = LabLoad(
             process: try lab.start("cold", command, on: LabNetwork.coldName, log: log), log: "\(log).requests")
         try lab.wait("API #1 answers") { load.results().contains { $0.who == "API #1" } }
-        // Not announced: only who asks learns of it.
+        // Without an announcement, only a new ARP request finds the move.
         try network.ip(["addr del \(address)"], in: try network.host("n1"))
         try network.ip(["addr add \(address)"], in: try network.host("n2"))
         try lab.wait("API #2 answers", seconds: 5) { load.results().contains { $0.who == "API #2" } }

@@ -1,4 +1,4 @@
-// FenceMessagesTests: what crosses the pair between main process and fence comes out as it went in, or not at all.
+// FenceMessagesTests: messages between main process and fence decode unchanged or are rejected.
 
 import Gossip
 import Proxy

@@ -1,6 +1,5 @@
-// FenceModelTests: FenceState among a modelled kernel, modelled `ip` and `nft` and a main process that does anything, at
-// random but repeatably. Lines are executed as late as the tools like, announcements arrive late, everything may stand
-// still, somebody else removes addresses and tables.
+// FenceModelTests: seeded random tests of FenceState against models of the kernel, `ip`, `nft` and the main process.
+// Commands and announcements are delayed, anything may freeze, and other programs remove addresses and tables.
 
 import Gossip
 import Testing

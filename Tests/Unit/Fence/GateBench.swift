@@ -1,4 +1,4 @@
-// GateBench: nodes with real fences and real gates on one link, and a client beside them that asks who has the VIP.
+// GateBench: nodes with real fences and gates on one link, and a client that probes for the VIP's owner.
 //
 // Each node is a network namespace with a fence and a TCP server; the client's namespace has the switch. All of it is
 // driven by the test's one thread: sockets stay in the namespace that they were made in. An owner is whoever answers an

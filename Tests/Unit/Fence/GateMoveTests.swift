@@ -1,5 +1,5 @@
-// GateMoveTests: planned moves between real fences: what is connected stays connected, what comes anew goes to the new
-// owner, and at no moment two nodes answer.
+// GateMoveTests: planned moves between real fences. Existing connections survive, new ones reach the new owner, and two
+// nodes never answer at once.
 
 import Glibc
 import Gossip

@@ -1,4 +1,4 @@
-// ClusterHealthTests: views that travel, verdicts by majority of those heard from, suspicion.
+// ClusterHealthTests: gossiped observations, agreed health by a majority of reachable nodes, and suspicion.
 
 import Testing
 
@@ -52,7 +52,7 @@ import Testing
         world.observe(server, .drain, at: 1, reason: "asks to be drained")
         world.run(.milliseconds(50))
         #expect(everywhere(world, .drain))
-        // It answers all the same: who sees that is no less fit than the one that doesn't yet.
+        // A draining server is still reachable, so observing it doesn't reduce a node's fitness.
         #expect(world.nodes.allSatisfy { $0.member?.condition.reach == 2 })
         // Without a majority for anything else it stays.
         world.observe(server, .down, at: 0)
@@ -82,7 +82,7 @@ import Testing
         world.observe(server, .down, at: other)
         world.run(.milliseconds(100))
         #expect(everywhere(world, .down), "two of the two that are heard from")
-        // And who sees that is as fit as before, whatever the silent one saw last.
+        // Fitness is unchanged, whatever the unreachable node last observed.
         world.run(.milliseconds(500))
         #expect([leader, other].allSatisfy { world.nodes[$0].member?.condition.reach == 2 })
     }
@@ -96,7 +96,7 @@ import Testing
         world.crash(back)
         world.start(back)
         world.run(.milliseconds(500))
-        // With what it saw in its earlier life this would be two of three.
+        // Counting the observation from before the restart would give two of three.
         world.observe(server, .down, at: leader)
         world.run(.milliseconds(500))
         #expect(everywhere(world, .up))

@@ -1,5 +1,5 @@
-// ClusterSeedTests: many short lives of a cluster, each from one seed, and proof that the simulator finds what is broken.
-// A failure names the seed and the command that tells that life in full.
+// ClusterSeedTests: many short seeded cluster simulations, and proof that the simulator finds deliberate bugs. A
+// failure prints the seed and the command that traces the run.
 
 import Gossip
 import Testing
@@ -7,9 +7,9 @@ import Testing
 @testable import Simulation
 
 @Suite("Cluster by seeds") struct ClusterSeedTests {
-    /// Each life is about 0.2 s of a core in a debug build.
+    /// Each run takes about 0.2 s of CPU in a debug build.
     static let runs = 192
-    /// Lives per test case: enough cases for all cores.
+    /// Runs per test case: enough cases for all cores.
     static let batch = 12
     static let seconds = 4
 

@@ -1,4 +1,4 @@
-// DisksTests: full and hanging disks, a disk that doesn't know of a life, and members that keep going away.
+// DisksTests: full, hanging and outdated disks, and members that fail repeatedly.
 
 import Testing
 
@@ -10,7 +10,7 @@ extension ClusterWorld {
 
     fileprivate func clear() { for node in nodes { node.disk.refuses = false } }
 
-    /// A change that an operator asks for, and what comes of it.
+    /// Proposes a change and returns its outcome.
     fileprivate func change(_ weight: Int, at node: Int) -> Outcome? {
         let request = propose(.setWeight(settings.servers[0], weight: weight), at: node)
         run(.seconds(6))
@@ -122,7 +122,7 @@ extension ClusterWorld {
         try #require(world.run(atMost: .seconds(1)) { $0.answers.last?.outcome == .done })
         for node in world.nodes.indices where node != lagging { world.crash(node) }
         for node in world.nodes.indices where node != knowing && node != lagging { world.nodes[node].disk.replace() }
-        // For a while the one that knows better only says that it is there.
+        // For a while, only summaries from the up-to-date node get through.
         world.sieve = { message, from, to in
             if case .summary = message { laggardRuns && to == lagging } else { from == knowing }
         }

@@ -1,4 +1,4 @@
-// LocateTests: addresses that the leader looked up: agreed, kept in snapshots, and below an operator's word.
+// LocateTests: addresses that the leader resolved are replicated and kept in snapshots. Operator commands take precedence.
 
 import Testing
 
@@ -17,7 +17,7 @@ import Testing
         apply(.locate(server, address: "10.0.0.1:80"), .setAdmin(server, .drain), to: &table)
         apply(.locate(server, address: "10.0.0.2:80"), to: &table)
         #expect(table[server]?.admin == .drain && table[server]?.address == "10.0.0.2:80")
-        // It waits for the name to lead there again.
+        // The drain is kept until the name resolves to the server again.
         apply(.locate(server, address: nil), to: &table)
         #expect(table.added.isEmpty && table[server]?.admin == .drain && table[server]?.health == .unknown)
         apply(.locate(server, address: "10.0.0.2:80"), to: &table)

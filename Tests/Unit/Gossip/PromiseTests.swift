@@ -1,7 +1,7 @@
-// PromiseTests: who answered a round keeps its promise whatever term it comes to meanwhile (Ownership.swift, fact 2).
+// PromiseTests: a member that acknowledged a round keeps its promise across term changes (Ownership.swift, fact 2).
 //
-// One member of three or five, and what others say to it; terms move faster than in any cluster, but each step is one
-// that a node woken from a freeze has met: then everything that waited for it arrives within a moment.
+// The tests send messages to one member of three or five. Terms change unusually fast, as they do for a node that
+// resumes after a freeze and receives its whole backlog at once.
 
 import Testing
 
@@ -22,7 +22,7 @@ private final class Voter {
             digest: 1, servers: [])
         member = Member(
             configuration, recovered: RecoveredState(term: 1, votesFromTerm: 0), boot: 1, seed: 1, now: now)
-        // What it may have forgotten by starting is over.
+        // Wait out any promise from before the start.
         pass(.milliseconds(200))
     }
 
@@ -33,7 +33,7 @@ private final class Voter {
         member = Member(member.configuration, recovered: recovered, boot: 2, seed: 1, now: now, kept: records.last)
     }
 
-    /// What it says in answer.
+    /// Returns the member's replies.
     @discardableResult
     func receive(_ message: Message, from peer: Int) -> [Message] {
         var sent: [Message] = []
@@ -81,8 +81,8 @@ private final class Voter {
 }
 
 @Suite("Promises of a voter") struct PromiseTests {
-    /// Five nodes, one of which wakes: rounds of the old leader and its wish to hand over have waited for it, and the others
-    /// have gone on to term 3 meanwhile.
+    /// One of five nodes resumes, with the old leader's rounds and handover request in its backlog. The others are
+    /// already in term 3.
     @Test func aTransferInVainDoesntFreeItForOthers() {
         let voter = Voter(of: 5)
         #expect(voter.answers(leader: 4, term: 1))

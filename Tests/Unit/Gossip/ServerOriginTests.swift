@@ -1,4 +1,4 @@
-// ServerOriginTests: what an operator said of a server outlives what the file says of it.
+// ServerOriginTests: an operator's server settings survive changes to the file.
 
 import Testing
 

@@ -1,7 +1,7 @@
-// TranscriptTests: tells each story in Transcripts/ anew and compares it, line by line, with what is written there.
+// TranscriptTests: replays each scenario in Transcripts/ and compares the output with the file, line by line.
 //
-// `TRIAD_REWRITE=1 swift test --filter TranscriptTests` writes down what comes out now; the change is for a person to
-// read, as part of what made it.
+// `TRIAD_REWRITE=1 swift test --filter TranscriptTests` regenerates the output. Review the diff with the change that
+// caused it.
 
 import Foundation
 import Testing

@@ -1,5 +1,5 @@
-// TranscriptWorld: the few nodes of a story, driven by its commands; the product's own members with a clock, a network,
-// disks and fences that do only what they are told.
+// TranscriptWorld: a transcript's nodes: real members whose clock, network, disks and fences are driven only by its
+// commands.
 //
 // Two ways for time to pass. *Step by step*: messages wait until they are delivered, writes until they are synced,
 // fences until they act; every happening is told. *Running*: a message or an order to a fence takes 1 ms, a write

@@ -1,5 +1,5 @@
-// WireVersionTests: what only the present wire version reads goes into the log when all members speak it, and out of it
-// without a trace; a member of the former version goes on following, voting and checking.
+// WireVersionTests: entries of a new wire version enter the log only when all members support it, and can be removed
+// completely. An older member keeps following, voting and checking.
 
 import Testing
 
@@ -7,7 +7,7 @@ import Testing
 @testable import Simulation
 
 extension ClusterWorld {
-    /// What each node's shell does once a second.
+    /// The daemon does this once a second.
     func reportVersions() {
         for node in nodes.indices {
             for peer in nodes.indices where peer != node {
@@ -37,7 +37,7 @@ private func want(_ desired: Int) -> Event {
         let leader = try world.someLeader()
         let former = (leader + 1) % 3
         world.checksVersions = true
-        // Nobody has said anything yet.
+        // No version has been reported yet.
         #expect(world.nodes[leader].member?.wireVersion == 1)
         world.step(leader, want(3))
         world.restart(former, as: 1)
@@ -67,7 +67,7 @@ private func want(_ desired: Int) -> Event {
 
     @Test func whatIsNotDecidedAnyMoreLeavesNothingOnDisk() throws {
         let world = ClusterWorld.settled()
-        // Else the log says who the members are, and goes on saying it.
+        // Otherwise the log would record the membership permanently.
         world.restart(0, as: 3)
         #expect(world.run(atMost: .seconds(3)) { $0.hasConverged })
         world.reportVersions()
@@ -97,7 +97,7 @@ private func want(_ desired: Int) -> Event {
         #expect(world.hasConverged && world.violation == nil)
     }
 
-    /// Somebody put the former version back without the way that the operations guide says: it is there, and stays behind.
+    /// A node downgraded without the documented procedure stays reachable, but falls behind.
     @Test func aNodeThatCanNotReadTheLogStillAnswersTheLeader() throws {
         let world = ClusterWorld.settled()
         world.reportVersions()
@@ -108,7 +108,7 @@ private func want(_ desired: Int) -> Event {
         world.killMain(former)
         world.nodes[former].disk.replace()
         world.nodes[former].wireVersion = 1
-        // Until it has said what it speaks it is sent things that a real one counts as undecodable.
+        // Until it reports its version, the node is sent messages that it can't decode.
         world.sieve = { message, _, to in
             guard to == former else { return false }
             switch message {
@@ -120,7 +120,7 @@ private func want(_ desired: Int) -> Event {
         world.start(former)
         world.run(.seconds(1))
         world.reportVersions()
-        // What is on its way arrives.
+        // Deliver the messages in flight.
         world.run(.milliseconds(50))
         world.sieve = nil
         world.checksVersions = true

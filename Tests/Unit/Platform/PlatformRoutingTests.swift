@@ -1,5 +1,5 @@
-// PlatformRoutingTests: when a platform is asked where it leads a VIP, and when it is told to lead it here, told as
-// stories.
+// PlatformRoutingTests: when a node queries the cloud platform for a VIP's route, and when it reassigns the VIP to
+// itself.
 
 import Gossip
 import Testing
@@ -7,7 +7,7 @@ import Testing
 @testable import NodePlatform
 
 @Suite struct PlatformRoutingTests {
-    /// A platform's answers, and what the course makes of them.
+    /// Drives `PlatformRouting` with scripted responses.
     private struct Scenario {
         var routing = PlatformRouting()
         var now = Instant(nanoseconds: 1_000_000_000)
@@ -16,7 +16,7 @@ import Testing
 
         mutating func become(_ stage: PlatformRouting.Stage) { routing.enter(stage, now: now) }
 
-        /// Waits for the next call, for half an hour at most; what it was.
+        /// Returns the next call, waiting up to half an hour.
         @discardableResult mutating func next() -> PlatformRouting.Call? {
             for tenths in 0..<18_000 {
                 if let (call, _) = routing.begin(now: now) {
@@ -28,7 +28,7 @@ import Testing
             return nil
         }
 
-        /// Answers as `answers` has it for each call, until there is none any more.
+        /// Responds to successive calls with `answers`.
         mutating func play(_ answers: PlatformRouting.Answer...) {
             for answer in answers {
                 guard let call = next() else { return }
@@ -111,7 +111,7 @@ import Testing
         scenario.become(.owns)
         for _ in 0..<9 { scenario.play(Self.here) }
         #expect(scenario.calls.suffix(3) == ["32 where", "60 where", "60 where"])
-        // A look that fails says nothing of where the address leads.
+        // A failed query doesn't change the known route.
         scenario.play(Self.busy, Self.here)
         #expect(scenario.calls.suffix(2) == ["60 where", "60 where"])
         #expect(scenario.routing.destination == .here)

@@ -1,4 +1,4 @@
-// ChallengeTests: authorities that ask over HTTP whether a name leads here get their answer before any rule is asked.
+// ChallengeTests: ACME HTTP-01 challenges are answered before any rule is evaluated.
 
 import Testing
 
@@ -16,7 +16,7 @@ import Testing
             return (message.status, String(decoding: message.body, as: UTF8.self))
         }
         #expect(try get("a_b-1") == (200, "a_b-1.thumb"))
-        // A server's own: it is redirected like everything else.
+        // An unknown token is redirected like any other request.
         #expect(try get("a_b-2").status == 308)
         plane.plane.answer([])
         #expect(try get("a_b-1").status == 308)

@@ -5,7 +5,7 @@ import Testing
 
 @testable import Proxy
 
-/// How what a fixture sends is cut into pieces.
+/// How a fixture's data is split into writes.
 enum FixtureDivision: Sendable, CustomStringConvertible {
     case whole
     case singleBytes
@@ -38,7 +38,7 @@ private final class FixtureEnd {
 
     deinit { close(descriptor) }
 
-    /// A side that closed early is seen by what it said, so a failure to send is none of the test.
+    /// Send errors are ignored, because the test checks what was received.
     func send(_ bytes: [UInt8], _ division: FixtureDivision) {
         switch division {
         case .whole: send(bytes[...])
@@ -62,7 +62,7 @@ private final class FixtureEnd {
         }
     }
 
-    /// Receives once; false at the end, a reset included, or after the limit of a wait.
+    /// Receives once. Returns false on EOF, reset or timeout.
     func receive() -> Bool {
         var buffer = [UInt8](repeating: 0, count: 65_536)
         let count = uninterrupted { recv(descriptor, &buffer, buffer.count, 0) }
@@ -71,8 +71,8 @@ private final class FixtureEnd {
         return count > 0
     }
 
-    /// Takes as many bytes as wanted, or what came before the end.
-    /// - Parameter kept: the places of the bytes that count; nil while that isn't known of the last ones.
+    /// Takes `count` bytes, or fewer on EOF or timeout.
+    /// - Parameter kept: the indices of the bytes to compare; nil if that needs more input.
     func take(_ count: Int, kept: ([UInt8]) -> [Int]?) -> [UInt8] {
         var positions = kept(unread)
         while (positions?.count ?? 0) < count || positions == nil, receive() { positions = kept(unread) }
@@ -188,9 +188,9 @@ final class FixtureRunner {
         self.server = nil
     }
 
-    // MARK: answers of our own
+    // MARK: proxy-generated responses
 
-    /// Reads an answer of our own; returns its head.
+    /// Reads a proxy-generated response and returns its head.
     private func answer(_ status: Int) throws -> String {
         while !String(decoding: client.unread, as: UTF8.self).contains("\r\n\r\n") {
             guard client.receive() else { throw fail("no answer; the client got\n  \(Self.shown(client.unread))") }
@@ -220,7 +220,7 @@ final class FixtureRunner {
         var poll = pollfd(fd: listener, events: Int16(POLLIN), revents: 0)
         guard server == nil, Glibc.poll(&poll, 1, 0) == 1 else { return }
         if case .whole = division { throw fail("the server got a connection") }
-        // Its head was good, so a server was told; then it must not have seen an end.
+        // The valid head was forwarded, but the request must be incomplete.
         let server = try currentServer()
         while server.receive() {}
         let text = String(decoding: server.unread, as: UTF8.self)
@@ -229,7 +229,7 @@ final class FixtureRunner {
         if isComplete { throw fail("the server got what looks like a whole request\n  \(Self.shown(server.unread))") }
     }
 
-    // MARK: what becomes of the client's connection
+    // MARK: client connection state
 
     private func isClosed() throws {
         while client.receive() {}
@@ -241,7 +241,7 @@ final class FixtureRunner {
     /// One more request goes through.
     private func isOpen() throws {
         client.send(Array("GET /next HTTP/1.1\r\nHost: a\r\n\r\n".utf8), .whole)
-        // On the connection that the server has, or on another one.
+        // The proxy may reuse the server connection or open a new one.
         if let server {
             var polls = [
                 pollfd(fd: listener, events: Int16(POLLIN), revents: 0),
@@ -263,8 +263,8 @@ final class FixtureRunner {
 
     // MARK: text
 
-    /// The places of all bytes but those of the Date line that the data plane adds, unless the fixture is about it. Nil
-    /// while such a line is incomplete.
+    /// The indices of all bytes outside the added Date line, unless the fixture expects it. Nil while that line is
+    /// incomplete.
     private func withoutDate(_ bytes: [UInt8]) -> [Int]? {
         if showsDate { return Array(bytes.indices) }
         let start = Array("Date: ".utf8)

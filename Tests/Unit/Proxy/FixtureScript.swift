@@ -16,8 +16,8 @@
 //   answered 502                   the client gets an answer of our own
 //   open, closed                   the connection carries another request; it ends
 //
-// The end of a line isn't sent: what is sent stands there as \r\n. Other escapes: \t \0 \\ \xHH, and {a*300} for
-// repetition. A line that begins with # is a comment.
+// Line endings are sent only where written as \r\n. Other escapes: \t \0 \\ \xHH, and {a*300} for repetition. A line
+// that begins with # is a comment.
 
 import Foundation
 
@@ -43,7 +43,7 @@ struct FixtureCase: Sendable, CustomStringConvertible {
 
     var description: String { "\(file):\(line): \(title)" }
 
-    /// All that the client sends when it is refused without having been answered before; nil for other cases.
+    /// The client's bytes if the case only sends and is rejected; otherwise nil.
     var refusedBytes: [UInt8]? {
         guard case .refused = steps.last else { return nil }
         var bytes: [UInt8] = []

@@ -1,5 +1,5 @@
-// FixtureTests: runs every case of Fixtures/ through a data plane: each in one piece and byte by byte, some divided at
-// every place. A failure names file and line, and shows what came in place of what should have.
+// FixtureTests: runs every case of Fixtures/ through a data plane: whole, byte by byte, and for some split at every
+// offset. A failure shows the file, the line, and the actual and expected bytes.
 
 import Testing
 

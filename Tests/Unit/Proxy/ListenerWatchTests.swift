@@ -1,4 +1,4 @@
-// ListenerWatchTests: listeners that clients wait at, that nobody looks at, and that were shut down.
+// ListenerWatchTests: detection of listeners that have waiting clients, aren't polled, or were shut down.
 
 import Glibc
 import Testing

@@ -1,4 +1,4 @@
-// OutsideTests: whatever is asked of bytes and numbers from outside has an answer.
+// OutsideTests: operations on untrusted bytes and numbers never trap.
 
 import Testing
 

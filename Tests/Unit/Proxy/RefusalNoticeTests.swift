@@ -1,4 +1,4 @@
-// RefusalNoticeTests: what an operator learns of messages that aren't forwarded, and clients of answers that come early.
+// RefusalNoticeTests: how rejected messages are reported, and how early responses reach clients.
 
 import Glibc
 import Testing

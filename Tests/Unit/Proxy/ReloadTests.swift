@@ -1,4 +1,4 @@
-// ReloadTests: settings that change while clients are served: what stays isn't touched, what goes ends in order.
+// ReloadTests: reloads under traffic. Unchanged parts are unaffected, and removed ones shut down gracefully.
 
 import Glibc
 import Synchronization
@@ -42,7 +42,7 @@ import Testing
             })
     }
 
-    /// What one request on a connection of its own is answered.
+    /// Sends one request on a new connection.
     private static func ask(_ port: UInt16) throws -> String {
         let wire = try Wire(port: port)
         try wire.send(get)
@@ -122,7 +122,7 @@ import Testing
         let silent = try Wire(port: port)
         let other = try freePort()
         try plane.apply(Self.settings([("other", other, 0)]))
-        // At once: who is still idle when the frontend ends (`leaveMs`) is let go.
+        // Send at once: clients still idle after `leaveMs` are disconnected.
         try silent.send(Self.get)
         try used.send(Self.get)
         #expect(try used.readMessage()["connection"] == ["close"])
@@ -187,7 +187,7 @@ import Testing
         settings.timeouts.keepAliveMs = 50
         settings.timeouts.requestMs = 50
         try plane.apply(settings)
-        // What it waits for from the next event on has the new times.
+        // The new timeouts apply from the connection's next event.
         try other.send("GET / HTTP/1.1\r\n")
         #expect(try other.readMessage().status == 408)
         let another = try Wire(port: port)

@@ -1,4 +1,4 @@
-// ServerChangesTests: what is told of one server is as good as a whole table, and the queue that checks wait in.
+// ServerChangesTests: single-server updates are equivalent to a full table. Also covers the health check queue.
 
 import Testing
 
@@ -131,7 +131,7 @@ private struct Draws {
         }
         let plane = try TestPlane(routes, workers: workers)
         func found() throws -> Set<String> { Set(try (0..<24).map { _ in try plane.get().text }) }
-        /// Waits until the workers took it in.
+        /// Waits until the workers apply the table.
         func settles(to wanted: Set<String>) throws {
             plane.publish(routes)
             var last: Set<String> = []

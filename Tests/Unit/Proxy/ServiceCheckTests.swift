@@ -1,11 +1,11 @@
-// ServiceCheckTests: talks with databases, caches and mail servers, sentence by sentence, as real ones answered.
+// ServiceCheckTests: health checks of databases, caches and mail servers, with responses from real ones.
 
 import Testing
 
 @testable import Proxy
 
 @Suite("Checks in a service's own protocol") struct ServiceCheckTests {
-    /// What the server says, piece by piece; nil ends the connection.
+    /// Feeds the check these responses; nil closes the connection.
     private func talk(
         _ check: ServiceCheck, isSecure: Bool = false, _ answers: [[UInt8]?]
     ) -> (sent: [[UInt8]], end: Conversation.Step) {
@@ -126,7 +126,7 @@ import Testing
         let (sent, end) = talk(check, [Array(password[..<7]), Array(password[7...])])
         #expect(sent.count == 1 && sent[0][..<8] == [0, 0, 0, 41, 0, 3, 0, 0] && sent[0].count == 41)
         #expect(end == .passed("PostgreSQL answers"))
-        // Let in without one: it says goodbye.
+        // If no password is needed, the check logs out.
         let trusted: [UInt8] = [0x52, 0, 0, 0, 8, 0, 0, 0, 0]
         let ready: [UInt8] = [0x53, 0, 0, 0, 8, 0x61, 0, 0x62, 0, 0x5a, 0, 0, 0, 5, 0x49]
         let (words, isIn) = talk(check, [trusted, ready, nil])

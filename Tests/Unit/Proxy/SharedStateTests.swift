@@ -1,4 +1,4 @@
-// SharedStateTests: what threads leave to each other, in the order in which they may come.
+// SharedStateTests: interleavings of threads that share state.
 
 import Synchronization
 import Testing
@@ -6,7 +6,7 @@ import Testing
 @testable import Proxy
 
 @Suite("Shared state") struct SharedStateTests {
-    /// A frontend's slot as a worker sees it that still has the socket of a frontend that is gone.
+    /// The slot of a removed frontend whose socket a worker still holds.
     private final class LastClient: Sendable {
         private struct State {
             var socket: ListenerSocket?
@@ -17,7 +17,7 @@ import Testing
 
         init(_ socket: ListenerSocket?) { state = Mutex(State(socket: socket)) }
 
-        /// How many there are. Right after the first answer one more is accepted, and the socket is let go of.
+        /// The client count. After the first call, one more client is accepted and the socket is released.
         func count() -> Int {
             state.withLock { state in
                 defer {

@@ -1,4 +1,4 @@
-// StallTests: a worker that stood still, and goes on after deadlines that clients and servers have kept.
+// StallTests: a stalled worker must not time out clients and servers that met their deadlines.
 
 import Glibc
 import Synchronization
@@ -10,8 +10,8 @@ private let stalls = Atomic(0)
 private let releases = Atomic(0)
 
 @Suite("Standing still", .serialized) struct StallTests {
-    /// Does something while a worker stands still within its wait for events, as on a machine that is busy with others. The wait
-    /// ends as interrupted, with nothing.
+    /// Runs `work` while a worker is stalled in its event wait, as on a busy machine. The wait is interrupted and
+    /// returns no events.
     private func stall(_ plane: TestPlane, _ work: () -> Void) throws {
         let worker = try #require(plane.plane.threads.first?.thread)
         signal(SIGUSR2) { _ in
@@ -42,7 +42,7 @@ private let releases = Atomic(0)
         _ plane: TestPlane, _ first: String, late: (Wire) -> Void, until isThere: () -> Bool
     ) throws -> Int {
         var status = 0
-        // Until it was stopped before the deadline: this thread may stand still, too.
+        // Retry until the stall begins before the deadline, since this thread may stall too.
         let isShown = try eventually {
             let begun = System.bootNanoseconds()
             let wire = try plane.connect()

@@ -1,11 +1,11 @@
-// Words: eight bytes at a time finds what byte after byte finds, wherever it stands.
+// Words: scanning eight bytes at a time matches a bytewise scan at every offset.
 
 import Testing
 
 @testable import Proxy
 
 @Suite struct WordsTests {
-    /// Each way to look, and what it finds byte after byte.
+    /// Each scanner, with its bytewise reference.
     private static let ways:
         [(name: String, byWords: @Sendable ([UInt8]) -> Int?, belongs: @Sendable (UInt8) -> Bool)] = [
             ("value", { Bytes.skipValue($0.span, $0.indices) }, Bytes.isValue),
@@ -51,7 +51,7 @@ import Testing
         }
     }
 
-    /// Neighbours can't hide or make up one another.
+    /// Adjacent bytes must not affect each other.
     @Test func everyPairOfBytes() {
         for first in UInt8.min...UInt8.max {
             for second in UInt8.min...UInt8.max {
@@ -110,7 +110,7 @@ import Testing
         }
     }
 
-    /// Of any length, one byte of which is anything at all.
+    /// Literals of many lengths, with one byte varied.
     @Test func comparingWithLiterals() {
         let literals: [StaticString] = [
             "", "a", "te", "via", "host", "proxy", "cookie", "upgrade", "x-[{@`~1", "forwarded", "x-forwarded-for",
@@ -119,7 +119,7 @@ import Testing
         for literal in literals {
             let text = Array(literal.description.utf8)
             func isEqual(_ bytes: [UInt8]) -> (inAnyCase: Bool, exactly: Bool) {
-                // Something stands before and behind it.
+                // Pad both sides.
                 let framed = [0x20] + bytes + [0x20]
                 let range = 1..<bytes.count + 1
                 return (

@@ -1,4 +1,4 @@
-// NamesTests: servers that the file has by name: what it may say, what stays when resolvers fail, and what the cluster is told.
+// NamesTests: servers with host names: their configuration, resolver failures, and the changes proposed to the cluster.
 
 import Gossip
 import Proxy
@@ -191,7 +191,7 @@ import Testing
         func record(_ type: UInt8, _ data: [UInt8]) -> [UInt8] {
             [0, 0, type, 0, 1, 0, 0, 0, 60, 0, UInt8(data.count)] + data
         }
-        // The alias that leads to them stands before them.
+        // A CNAME precedes the address records.
         let answer =
             header + record(5, [1, 0x62, 0]) + record(1, [10, 0, 0, 7])
             + record(28, [0x20, 1] + Array(repeating: 0, count: 13) + [9])

@@ -1,5 +1,5 @@
-// ScoutTests: what main process and scout say to each other comes out as it went in, or not at all; and a real scout, which is killed and
-// stopped while it checks.
+// ScoutTests: messages between main process and scout decode unchanged or are rejected. A real scout is also killed and
+// frozen during checks.
 
 import CLinux
 import Glibc
@@ -18,7 +18,7 @@ import Testing
 
     private static func address(_ text: String) throws -> SocketAddress { try #require(SocketAddress(text)) }
 
-    /// Of each kind of check one in which no property is as it is by default.
+    /// One check of each kind, with every property set to a non-default value.
     private static func settings() throws -> [ProbeSettings] {
         let certificate = try SigningKey().challenge(for: "a.example", digest: [UInt8](repeating: 7, count: 32))
         var tls = TLSClientSettings(name: "a.example")
@@ -120,7 +120,7 @@ import Testing
         return duty
     }
 
-    /// A property that `ScoutCoder` doesn't know is lost on its way to the scout: it has to stand in `settings()`, and then there.
+    /// A property missing from `ScoutCoder` never reaches the scout. Add new ones to `settings()`, then to the coder.
     @Test func everyPropertyIsAmongThem() throws {
         func expectOther(_ value: Any, than plain: Any) {
             for (child, plain) in zip(Mirror(reflecting: value).children, Mirror(reflecting: plain).children) {
@@ -218,7 +218,7 @@ import Testing
         }
     }
 
-    /// The link never listens, so by its clock no scout speaks.
+    /// The link is never read, so every scout appears unresponsive.
     @Test func aSlowMachineGetsMoreTimeToStartAScout() throws {
         let bench = try Bench()
         var (now, lives) = (System.bootNanoseconds(), [UInt64]())

@@ -1,4 +1,4 @@
-// MetricTablesTests: the descriptions of metrics fit together, and nothing is counted that nobody is shown.
+// MetricTablesTests: metric descriptions are consistent, and every counter is exposed.
 
 import Proxy
 import Testing
@@ -14,7 +14,7 @@ import Testing
         "BackendMetric.responses3", "BackendMetric.responses4", "BackendMetric.responses5",
     ]
 
-    /// Counts one of each figure, and looks whether any description sees it.
+    /// Increments each metric, and checks that a description exposes it.
     private func expectShown<Name: RawRepresentable<Int> & CaseIterable & Sendable>(
         _ names: Name.Type, _ isSeen: (Tally<Name>) -> Bool
     ) {
@@ -51,7 +51,7 @@ import Testing
         #expect(Set(node).count == node.count)
         let server = MetricTables.server.compactMap(\.rowIndex)
         #expect(Set(server).count == server.count)
-        // Between the first of the times and what follows them is room for all.
+        // The latency fields have room for all buckets.
         #expect(ServerField.errorsInRow.rawValue == ServerField.latency.rawValue + LatencyMetrics.bucketCount)
         #expect(ServerField.count <= Bulletin.Limit.values && NodeField.count <= Bulletin.Limit.values)
     }

@@ -1,4 +1,4 @@
-// ProblemTests: what people are told when something is wrong, made from facts, without a node: what comes first, why, and what helps.
+// ProblemTests: problems derived from facts, without a node: their order, causes and remedies.
 
 import Gossip
 import NodeConfiguration
@@ -116,7 +116,7 @@ import Testing
             ": n2 and n3 are unreachable, and a quorum needs 2 of 3 nodes, so no node owns the VIP 10.0.0.100; ",
             "start Triad there", "Only if the other machines are off: `triad force-leader --node n1",
         ] { #expect(problem.text.contains(part), "\(part): \(problem.text)") }
-        // What wouldn't work isn't advised.
+        // Don't suggest a command that would fail.
         var voter = lost
         voter.canForce = false
         #expect(voter.problems.allSatisfy { !$0.text.contains("force-leader") })
@@ -197,7 +197,7 @@ import Testing
         }
     }
 
-    /// The last seconds count as soon as they tell enough: errors are seen, and over, long before the minute is.
+    /// With enough traffic, the last seconds decide, so errors appear and clear well within a minute.
     @Test func errorsAreSeenAndOverWithinSeconds() {
         var begins = server("a", 3000, failed: 100)
         (begins.lately.requests, begins.lately.responses5) = (200, 100)
@@ -211,7 +211,7 @@ import Testing
         #expect(backend([over]).map(\.level) == [.outage], "the minute confirms a few requests")
     }
 
-    /// Clients come to one node, and the others say what it knows.
+    /// Peers repeat the problems of the node that serves clients.
     @Test func whatKeepsClientsFromANodeIsSaidOnTheOthers() {
         let peerProblems = PeerProblemsFact(
             node: "n2",
@@ -222,7 +222,7 @@ import Testing
             situation.problems([], CertificateFact()).map(\.text).first
                 == "clients refuse the certificate for a.example: it expired; reported by node n2")
         #expect(situation.problems([], CertificateFact()).map(\.level) == [.outage, .warning, .notice])
-        // What this node sees as well isn't said twice.
+        // A problem that both nodes see is reported once.
         let expired = CertificateFact.Served(
             names: ["a.example"], objection: "a.pem: it expired", concern: "a.pem: it expired")
         #expect(situation.problems([], CertificateFact(served: [expired])).count { $0.level == .outage } == 1)
@@ -367,14 +367,14 @@ import Testing
         func look(_ texts: [String], _ seconds: Double) -> [ProblemWatch.LogLine] {
             watch.logLines(texts.map { Problem(.outage, formerText: $0) }, now: at(seconds))
         }
-        // What passes by itself isn't told.
+        // Transient problems aren't reported.
         #expect(look(["a is lost: 1 of 3"], 0) == [] && look([], 1) == [])
         #expect(look(["a is lost: 1 of 3"], 2) == [] && look(["a is lost: 2 of 3"], 3) == [])
         #expect(
             look(["a is lost: 3 of 3"], 4) == [
                 .init(level: .outage, text: "a is lost: 3 of 3", subject: "other a is lost")
             ])
-        // Another reason is the same problem, and a short pause no end.
+        // A problem persists across a new reason or a short gap.
         #expect(look(["a is lost: no"], 5) == [] && look([], 6) == [] && look(["a is lost: 2 of 3"], 8) == [])
         #expect(look([], 9) == [] && look([], 12) == [])
         #expect(look([], 13) == [.init(level: nil, text: "resolved after 6s: a is lost", subject: "other a is lost")])

@@ -1,4 +1,4 @@
-// StorageLifeTests: a directory that has forgotten a life of its node, and disks that are slow.
+// StorageLifeTests: a data directory that has no record of one of its node's runs, and slow disks.
 
 import Gossip
 import ProxySystem
@@ -34,7 +34,7 @@ import Testing
         #expect(again.recovered.term == 3)
     }
 
-    /// With a vote beside it, a disk that isn't up to date is one that has taken part in a founding.
+    /// With a vote, an outdated disk would look like that of a founding member.
     @Test func aForgottenLifeLeavesNoVote() throws {
         let storage = try Storage(directory: scratch.file("data"))
         storage.submit([.vote(term: 3, votedFor: "n1"), .joined(votesFromTerm: 0)], ticket: 1)

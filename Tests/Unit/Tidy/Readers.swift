@@ -1,4 +1,4 @@
-// Readers: the files that read bytes from outside, and what these are. In them `Trapping` finds nothing. A new reader stands here, too.
+// Readers: the files that parse untrusted input, and what each parses. They must pass `Trapping`. Add new parsers here.
 
 enum Readers {
     static let reads: [String: String] = [
@@ -184,7 +184,7 @@ enum Readers {
         "Proxy/Text/Words": "heads",
     ]
 
-    /// The reader that a file is; nil for others.
+    /// The file's name in `reads`, if listed.
     static func name(of path: String) -> String? {
         let name = path.dropFirst("Sources/".count).dropLast(".swift".count)
         return path.hasPrefix("Sources/") ? reads.keys.first { $0 == name } : nil

@@ -1,5 +1,5 @@
-// Trapping: the expressions that end the process when a number or a length is not what was expected. In files that read bytes from
-// outside there are none of them. What is nil, and `try!`, is for `Checks.traps`, which holds everywhere.
+// Trapping: finds expressions that trap on an unexpected number or length. Parsers of untrusted input must have none.
+// `Checks.traps` covers force unwraps and `try!` in all sources.
 
 enum Trapping {
     static func uses(in file: SourceFile) -> [Finding] {
@@ -8,7 +8,7 @@ enum Trapping {
         }
     }
 
-    /// What is wrong with the expression that has its operator, bracket or name here, and what would be right.
+    /// The finding and remedy for the expression at this token, if any.
     private static func text(at index: Int, of file: SourceFile) -> String? {
         let token = file.tokens[index].text
         if ["precondition", "preconditionFailure", "fatalError"].contains(token), file.reads(["("], at: index + 1) {
@@ -55,7 +55,7 @@ enum Trapping {
             case "(", "[", "{": depth += 1
             case ")", "]", "}": depth -= 1
             case "." where depth == 1:
-                // All of it, `[...]`, is always there.
+                // The full slice `[...]` can't trap.
                 if file.reads(["[", ".", ".", ".", "]"], at: place - 1) { return false }
                 if file.reads([".", ".", "."], at: place) || file.reads([".", ".", "<"], at: place) { return true }
             default: break

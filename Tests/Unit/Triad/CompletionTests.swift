@@ -1,5 +1,5 @@
-// CompletionTests: shells complete, and the manual page tells, every command and option that the parser takes. Real
-// shells run the scripts that the program prints, and the programs that set manual pages read ours.
+// CompletionTests: shell completion and the man page cover every command and option. Real shells run the generated
+// scripts, and real formatters read the page.
 
 import Foundation
 import Glibc
@@ -22,7 +22,7 @@ import Testing
         process.arguments = [shell, "-c", command]
         let directory = Project.program.split(separator: "/").dropLast().joined(separator: "/")
         let path = ProcessInfo.processInfo.environment["PATH"] ?? "/usr/sbin:/usr/bin:/sbin:/bin"
-        // What a user's own files say is not for here.
+        // Ignore the user's own shell configuration.
         let home = Scratch()
         defer { withExtendedLifetime(home) {} }
         process.environment = ["PATH": "/\(directory):\(path)", "HOME": home.path, "LC_ALL": "C.UTF-8"]

@@ -1,5 +1,5 @@
-// ShownTextTests: whoever wrote a text that people see, it steers no terminal, breaks no line and tells no password, wherever it comes
-// out: status, page, streams, tables, log lines, messages.
+// ShownTextTests: displayed text has no terminal escape sequences, line breaks or passwords, whatever its source.
+// Covers status, page, streams, tables, logs and messages.
 
 import Proxy
 import Testing
@@ -14,7 +14,7 @@ import Testing
 @testable import StatusTestSupport
 
 @Suite struct ShownTextTests {
-    /// ESC, CSI as one character of C1, what ends a line, what turns the direction, and a password.
+    /// ESC, the C1 control CSI, line separators, a bidi override and a password.
     private static let evil = "a\u{1b}[31m\u{9b}31m\r\u{85}\u{2028}\u{202e}\u{7f}b https://ops:geheim@a.example/x"
     private static let shown = "a?[31m?31m?????b https://ops:…@a.example/x"
 

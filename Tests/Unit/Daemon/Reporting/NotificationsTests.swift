@@ -1,5 +1,5 @@
-// NotificationsTests: the operator's command, with real scripts: what it is told, and that one that fails, hangs or isn't there
-// holds nobody up.
+// NotificationsTests: the notify command's input, tested with real scripts. A failing, hanging or missing command
+// blocks nothing.
 
 import Foundation
 import Glibc
@@ -100,7 +100,7 @@ import Testing
         #expect(eventually { !isAlive(child) })
     }
 
-    /// Its words go neither into our log, which they could fill, nor into a pipe that nobody empties.
+    /// The command's output must not flood the log or block on a full pipe.
     @Test func oneThatFloodsIsHeldUpByNothingAndHoldsNobodyUp() throws {
         submit([script("floods", "head -c 5000000 /dev/zero | tr '\\0' x >&2\nyes | head -c 5000000\n")])
         submit([script("endless", "yes >&2\n")], timeoutMs: 300)
@@ -110,7 +110,7 @@ import Testing
         #expect(nextWarning()?.hasSuffix("tells exited with 4: no such ?machine") == true)
     }
 
-    /// Not gone, and no zombie that nobody has taken yet.
+    /// Whether the process exists and isn't a zombie.
     private func isAlive(_ process: Int32) -> Bool {
         guard let stat = FileManager.default.contents(atPath: "/proc/\(process)/stat") else { return false }
         return !String(decoding: stat, as: UTF8.self).contains(") Z ")

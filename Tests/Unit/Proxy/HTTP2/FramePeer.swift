@@ -1,4 +1,4 @@
-// FramePeer: a client (or server) of HTTP/2 for tests: says frames byte by byte, and reads what it gets as frames.
+// FramePeer: an HTTP/2 test client or server that sends raw frames and parses those it receives.
 
 @testable import Proxy
 
@@ -22,7 +22,7 @@ struct TestFrame: Equatable, CustomStringConvertible {
         TestFrame(kind: 0, flags: ends ? 1 : 0, stream: stream, payload: Array(text.utf8))
     }
 
-    /// - Parameter fields: written out, none of them kept.
+    /// - Parameter fields: encoded as literals without indexing.
     static func headers(_ stream: UInt32, _ fields: [(String, String)], ends: Bool = true, flags: UInt8 = 4)
         -> TestFrame
     {
@@ -64,7 +64,7 @@ struct TestFrame: Equatable, CustomStringConvertible {
     static let post = [(":method", "POST"), (":scheme", "https"), (":path", "/"), (":authority", "a.example")]
 }
 
-/// One session of ours, and the peer that a test speaks for.
+/// A real session and its scripted peer.
 final class FramePeer {
     let shared = HTTP2Shared(headBytesMax: 16 << 10)
     let session: HTTP2Session

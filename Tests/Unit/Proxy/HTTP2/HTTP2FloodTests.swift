@@ -1,11 +1,11 @@
-// HTTP2FloodTests: what a peer can make us keep or do has limits: each ends the connection, or makes it wait.
+// HTTP2FloodTests: a peer's use of memory and CPU is bounded. Each limit closes the connection or applies backpressure.
 
 import Testing
 
 @testable import Proxy
 
 @Suite("HTTP/2: floods") struct HTTP2FloodTests {
-    /// Sends one frame after the other until the connection ends; how many that took.
+    /// Returns how many rounds of frames it takes to end the connection.
     private func flood(_ most: Int, _ peer: FramePeer, _ frames: (UInt32) -> [TestFrame]) -> Int {
         for count in 0..<most {
             peer.send(bytes: frames(UInt32(count)).flatMap(\.bytes))
@@ -44,7 +44,7 @@ import Testing
         #expect(peer.session.fault == .resets)
     }
 
-    /// Whoever leaves a page cancels all that it had under way; time makes good for it.
+    /// A browser that leaves a page cancels its requests. The budget refills over time.
     @Test func honestResets() {
         let peer = FramePeer()
         let count = flood(2_000, peer) {
@@ -109,7 +109,7 @@ import Testing
         #expect(peer.streams.count == HTTP2Limits.streamsMax)
     }
 
-    /// What isn't read here is no more than the window, and holds up no other stream.
+    /// Unread data is bounded by the window, and blocks no other stream.
     @Test func unreadData() {
         let peer = FramePeer()
         peer.send(.headers(1, TestFrame.post, ends: false), .headers(3, TestFrame.post, ends: false))
@@ -123,7 +123,7 @@ import Testing
         #expect(peer.faults == [.streamWindow])
     }
 
-    /// A server's, while its client takes nothing: that ends the request alone.
+    /// A flood of 1xx responses to a stalled client fails only that request.
     @Test func interimResponses() {
         let peer = FramePeer(isServer: false)
         _ = peer.session.open()?.send(Array("GET / HTTP/1.1\r\nHost: a\r\n\r\n".utf8))

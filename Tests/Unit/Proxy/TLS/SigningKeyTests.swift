@@ -1,4 +1,4 @@
-// SigningKeyTests: what is made here for authorities, as OpenSSL's own program reads it; and how authorities are answered.
+// SigningKeyTests: keys and other data generated for ACME, verified with `openssl`, and challenge responses.
 
 import Testing
 
@@ -57,7 +57,7 @@ import Testing
         let client = try seen("shop.example", ["h2", "http/1.1"])
         #expect(client.shown == (try TestCertificates.shared().shop.fingerprint) && !client.isChallenge)
         #expect(try seen("blog.example", ["acme-tls/1"]).shown == nil, "nobody ordered one for that name")
-        // The proof is in an extension that nobody may overlook.
+        // The proof is in a critical extension.
         let files = try ScratchFiles()
         _ = try files.write("c.pem", proof.pem)
         let text = try files.run("openssl x509 -in c.pem -noout -text").output

@@ -1,4 +1,4 @@
-// TLSTicketTests: sessions that go on at another node, and those that must not.
+// TLSTicketTests: which TLS sessions may resume on another node.
 
 import Testing
 
@@ -50,7 +50,7 @@ import Testing
         for _ in 0..<3 { #expect(try !visit(client, server, version)) }
     }
 
-    /// Whoever got a ticket without a certificate doesn't get past a frontend that requires one.
+    /// A ticket issued without a client certificate can't bypass a frontend that requires one.
     @Test(arguments: [TLSVersion.v12, .v13]) func whereCertificatesAreRequired(version: TLSVersion) throws {
         let certificates = try TestCertificates.shared()
         let ring = TLSTicketRing()

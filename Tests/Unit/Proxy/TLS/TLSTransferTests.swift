@@ -1,4 +1,4 @@
-// TLSTransferTests: bytes through a TLS connection whose socket takes and gives as it likes, and how connections end.
+// TLSTransferTests: TLS transfers with partial reads and writes, and connection shutdown.
 
 import COpenSSL
 import Glibc
@@ -84,7 +84,7 @@ import Testing
         #expect(bytes.withUnsafeBytes { pair.client.send($0) } == .wouldBlock)
     }
 
-    /// What a worker may rely on: when less than all was taken, and only then, it waits for the reactor.
+    /// A worker must wait for the reactor exactly when a write is partial.
     @Test func theLastByteIsReportedWhenAllHasLeft() throws {
         let pair = try TLSPair().shaken()
         try Self.setSendBuffer(pair.sockets[0], 4_608)

@@ -1,5 +1,5 @@
-// Waiting: one limit for all that tests wait for. On a busy machine any thread or process may stand still for seconds, and what comes
-// at once when all is well is not made later by a generous limit.
+// Waiting: one timeout for all waits in tests. It is generous because a busy machine can stall for seconds, and it
+// doesn't slow passing tests.
 
 import Glibc
 import ProxySystem
