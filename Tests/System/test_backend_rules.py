@@ -62,6 +62,17 @@ def test_a_backends_rules_see_the_request_as_it_is_sent(stage):
     assert tcp.code != 0 and "would bypass the rules of backend" in tcp.text, tcp
 
 
+def test_a_backend_whose_rules_all_have_paths_guards_every_spelling(stage):
+    front = [{"path": "/app", "stripPath": "/app"}]
+    rules = [{"path": "/admin", "answer": 403}, {"pathIs": "/env", "answer": 403}, {"pathEnds": ".php", "answer": 403}]
+    stage.start(front)
+    stage.node.reload(frontends=stage.frontends(front), backends=ruled(rules)).expect()
+    denied = ["/admin?a", "/ADMIN/a", "/%61dmin", "/a/../admin", "/admin;a", "/app/admin", "/env/", "/db.php/a"]
+    expected = dict.fromkeys(denied, 403) | dict.fromkeys(["/", "/admins", "/a?/admin", "/env/a", "/app/a"], 200)
+    for version in VERSIONS:
+        assert {target: stage.get(target, version=version).status for target in expected} == expected
+
+
 def test_connection_hides_no_header_from_a_backends_rules(stage):
     front = [
         {"path": "/login", "forwardAuth": AUTH},

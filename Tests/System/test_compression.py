@@ -228,7 +228,8 @@ def test_only_suitable_responses_are_compressed_and_vary_is_right(stage):
 
     exempt = {"header": {"X-Secret": "yes"}, "addResponseHeaders": {"Cache-Control": "no-transform"}}
     uncached = {"header": {"X-Store": "no"}, "setResponseHeaders": {"Cache-Control": "no-store"}}
-    stage.start(rules=[exempt, uncached, {"header": {"X-Cors": "yes"}, "setResponseHeaders": {"Vary": "Origin"}}])
+    paged = {"header": {"X-Page": "1"}, "setResponseHeaders": {"Content-Range": "items 0-1/9"}}
+    stage.start(rules=[exempt, uncached, paged, {"header": {"X-Cors": "yes"}, "setResponseHeaders": {"Vary": "Origin"}}])
     compressed, varied, untouched = ("gzip", "Accept-Encoding"), (None, "Accept-Encoding"), (None, None)
     assert seen(whole()) == seen(whole(status=404)) == seen(whole(body=PAGE[:1024])) == compressed
     assert seen(whole(media="Application/LD+JSON; charset=utf-8")) == compressed
@@ -242,6 +243,7 @@ def test_only_suitable_responses_are_compressed_and_vary_is_right(stage):
     assert seen(whole(), "gzip", "Range: bytes=0-") == seen(whole(), "gzip", "Cache-Control: no-transform") == varied
     assert seen(whole("Content-Range: bytes 0-1/9999", status=206, body=b"ab")) == varied
     assert seen(whole("Content-Range: bytes 0-1/9999")) == seen(whole(), "gzip", "X-Secret: yes", "X-Store: no") == varied
+    assert seen(whole("Content-Range: items 0-1/9", body=b"ab")) == seen(whole(body=b"ab"), "gzip", "X-Page: 1") == varied
     assert seen(whole("Cache-Control: no-transform"), "gzip", "X-Store: no") == varied
     assert seen(head("Content-Length: 9999"), method="HEAD") == varied
     assert seen(head(CHUNKED) + chunk(b"short") + chunk(b"")) == varied
