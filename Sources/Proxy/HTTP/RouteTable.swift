@@ -54,8 +54,8 @@ struct RouteTable {
     /// a host. Collisions are resolved by linear probing.
     private var buckets: ContiguousArray<Int32> = []
     private var text: ContiguousArray<UInt8> = []
-    /// The length of the longest wildcard's suffix. It bounds the work for a request.
-    private var suffixBytesMax = 0
+    /// The length of the longest suffix, if any entry has one. It bounds the work for a request.
+    private var suffixBytesMax: Int?
 
     var count: Int { entries.count }
 
@@ -77,7 +77,7 @@ struct RouteTable {
             text.append(contentsOf: host)
             text.append(contentsOf: path)
             text.append(contentsOf: normalPath)
-            if isSuffix { suffixBytesMax = max(suffixBytesMax, host.count) }
+            if isSuffix { suffixBytesMax = max(suffixBytesMax ?? 0, host.count) }
             hosts.append(host)
         }
         buckets.append(contentsOf: repeatElement(Self.noEntry, count: 2 &* hosts.count))
@@ -183,7 +183,7 @@ struct RouteTable {
             let isSuffix = start > host.lowerBound || host.isEmpty
             let first = buckets[bucket(bytes, start..<host.upperBound, isSuffix: isSuffix, of: rules)]
             best = firstMatch(from: first, before: best, fits)
-            if start == host.upperBound { return best }
+            guard start < host.upperBound, let suffixBytesMax else { return best }
             let rest = max(start + 1, host.upperBound -| suffixBytesMax)..<host.upperBound
             start = Bytes.find(UInt8(ascii: "."), bytes, rest) ?? host.upperBound
         }

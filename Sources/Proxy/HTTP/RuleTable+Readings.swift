@@ -65,7 +65,7 @@ extension RuleTable {
 
     /// Returns false if the path has only one reading, and that alone keeps every rule of the list from matching.
     /// - Parameter target: a request head from its target on.
-    func mayApply(
+    @inline(__always) func mayApply(
         _ list: RuleList, toTarget target: BufferRange, of client: SocketAddress, _ fields: FieldTable,
         _ pool: borrowing BufferPool
     ) -> Bool {

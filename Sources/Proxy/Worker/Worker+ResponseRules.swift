@@ -20,11 +20,13 @@ extension Worker {
         buffers.release(&exchanges[slot].rules.responseEdits)
         if edits.at > 0 { exchanges[slot].rules.responseEdits = edits.written() } else { buffers.release(edits.buffer) }
         if let exhausted { return .patternLimit(rule: exhausted - Int(list.rules.first)) }
-        return list.readsResponses && asked.head.hasBuffer ? recordRepairs(slot, of: list, asked) : nil
+        return list.readsResponses && asked.head.hasBuffer ? recordRepairs(slot, of: list, &asked) : nil
     }
 
     /// Notes what the matching rules do with the values of the server's headers.
-    private mutating func recordRepairs(_ slot: ExchangeSlot, of list: RuleList, _ asked: RuleRequest) -> RuleStop? {
+    private mutating func recordRepairs(_ slot: ExchangeSlot, of list: RuleList, _ asked: inout RuleRequest)
+        -> RuleStop?
+    {
         var noted = HeadWriter(buffers, buffers.acquire())
         for index in list.rules.range {
             let rule = tables.rules.rules[index]
@@ -68,8 +70,10 @@ extension Worker {
     /// `head` overflows. Returns false if the response has been replaced with an error.
     @inline(__always) mutating func changeResponse(_ slot: ExchangeSlot, _ head: inout HeadWriter) -> Bool {
         guard exchanges[slot].rules.isActive else { return true }
-        repairRedirect(slot, &head, in: .location)
-        repairRedirect(slot, &head, in: .refresh)
+        if exchanges[slot].rules.changesRedirects {
+            repairRedirect(slot, &head, in: .location)
+            repairRedirect(slot, &head, in: .refresh)
+        }
         guard exchanges[slot].rules.replacements.isEmpty || head.overflowed || replaceValues(slot, &head) else {
             return false
         }

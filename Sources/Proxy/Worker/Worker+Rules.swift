@@ -36,6 +36,8 @@ struct RuleProgress: BitwiseCopyable {
         set { checkpoints[Int(stage.rawValue)] = newValue }
     }
 
+    @inline(__always) var changesRedirects: Bool { !hosts.isEmpty || !locations[0].isEmpty || !locations[1].isEmpty }
+
     /// An upper bound on the bytes that rules add to the response's head. For replacements it is an estimate.
     var growth: Int {
         let prefixes = (locations[0].isEmpty ? 0 : 1) + (locations[1].isEmpty ? 0 : 1)
