@@ -31,8 +31,6 @@ struct Survivor: Sendable {
     var vacantAt: Instant?
     /// No interface with a router has lost its link.
     var hasRoutedLinks = true
-    /// As lone owner: this node lacks a link, and a peer is fit.
-    var hasFitterPeer = false
     /// When this node has met another owner since it last followed a leader.
     var meetings: [Instant] = []
     /// The forced mode began by these rules, not by an operator's command.
@@ -180,7 +178,7 @@ extension Member {
         }
         // A node that has just started has yet to hear its peers.
         guard startedAt.duration(to: now) >= timing.summary.times(3) else { return nil }
-        return loneObstacle == nil && takeoverProblem(now: now) == nil ? .search : nil
+        return loneObstacle == nil && takeoverProblem(now: now) == nil && !hasFitterPeer(now: now) ? .search : nil
     }
 
     private mutating func schedule(_ purpose: LinkRound.Purpose?, after pause: Duration, now: Instant) {
@@ -248,25 +246,18 @@ extension Member {
             giveWay(to: "\(configuration.name(peer)) reports that it has the VIP", now: now)
         } else if fence.heldUntil.map({ now >= $0 }) ?? true {
             holdLapsed()
-        } else {
-            checkLostLink(now: now)
+        } else if !fitness.hasLink, loneObstacle == .unfit || hasFitterPeer(now: now) {
+            stopServingAlone("a VIP's interface has no link")
         }
     }
 
-    /// A fit peer may be unable to serve alone, so it gets only one chance.
-    private mutating func checkLostLink(now: Instant) {
-        let hadFitterPeer = survivor.hasFitterPeer
-        let hasFitterPeer =
-            !fitness.hasLink
+    /// This member lacks a link, and a peer could serve all VIPs.
+    private func hasFitterPeer(now: Instant) -> Bool {
+        !fitness.hasLink
             && configuration.peers.contains {
-                hasRecentContact($0, now: now) && !configuration.isAside($0)
+                hasRecentContact($0, now: now) && !configuration.isAside($0) && !isRecovering($0)
                     && reportedCondition(of: $0)?.serves == true
             }
-        survivor.hasFitterPeer = hasFitterPeer
-        guard hasFitterPeer && !hadFitterPeer || !fitness.hasLink && loneObstacle == .unfit else { return }
-        // The wait of a node that was left behind outlasts that peer's search.
-        survivor.record.isLeftBehind = hasFitterPeer
-        stopServingAlone("a VIP's interface has no link")
     }
 
     mutating func holdLapsed() {
