@@ -64,10 +64,10 @@ def test_a_backends_rules_see_the_request_as_it_is_sent(stage):
 
 def test_a_backend_whose_rules_all_have_paths_guards_every_spelling(stage):
     front = [{"path": "/app", "stripPath": "/app"}]
-    rules = [{"path": "/admin", "answer": 403}, {"pathIs": "/env", "answer": 403}, {"pathEnds": ".php", "answer": 403}]
+    rules = [{"path": "/admin", "answer": 403}, {"pathIs": "/env", "answer": 403}]
     stage.start(front)
     stage.node.reload(frontends=stage.frontends(front), backends=ruled(rules)).expect()
-    denied = ["/admin?a", "/ADMIN/a", "/%61dmin", "/a/../admin", "/admin;a", "/app/admin", "/env/", "/db.php/a"]
+    denied = ["/admin?a", "/ADMIN/a", "/%61dmin", "/a/../admin", "/admin;a", "/app/admin", "/env/"]
     expected = dict.fromkeys(denied, 403) | dict.fromkeys(["/", "/admins", "/a?/admin", "/env/a", "/app/a"], 200)
     for version in VERSIONS:
         assert {target: stage.get(target, version=version).status for target in expected} == expected

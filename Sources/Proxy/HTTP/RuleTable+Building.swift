@@ -44,7 +44,6 @@ extension RuleTable {
             }
             rules.append(entry)
 
-            if entry.pathCondition == nil { list.isForSomePaths = false }
             list.attention = max(list.attention, entry.attention)
             if rule.effect.isGuard || rule.answer != nil || entry.replacesHeaders { list.protectsServers = true }
             if rule.effect.isGuard { list.lastGuard = Int32(clamping: rules.count - 1) }
@@ -58,7 +57,15 @@ extension RuleTable {
             list.readsCertificate = list.readsCertificate || headers.contains(where: RequestRule.isCertificateHeader)
         }
         list.rules = TablePart(firstRule..<rules.count)
+        list.isForFewPaths = isForFewPaths(list)
         return list
+    }
+
+    /// A request that matches has its path compared twice, so that must cost less than parsing a head.
+    private func isForFewPaths(_ list: RuleList) -> Bool {
+        let paths = list.rules.range.compactMap { rules[$0].pathCondition }.flatMap { conditions[$0].choices }
+        return list.rules.range.allSatisfy { rules[$0].pathCondition != nil } && paths.count <= RuleList.fewPathsMax
+            && !paths.contains { patterns[$0].fit == .end || patterns[$0].fit == .within }
     }
 
     /// Adds names to `identityNames`, and returns their range.

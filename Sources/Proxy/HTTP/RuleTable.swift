@@ -3,6 +3,8 @@
 
 /// The rules of one frontend or backend.
 struct RuleList: BitwiseCopyable {
+    static let fewPathsMax = 8
+
     /// A range in `RuleTable.rules`.
     var rules = TablePart()
     /// Changes with the rules, and differs between any two lists of a worker.
@@ -22,8 +24,8 @@ struct RuleList: BitwiseCopyable {
     var dropsTrailers = false
     /// The list has a guard, a redirect or a rule that replaces request headers, so requests must not evade it.
     var protectsServers = false
-    /// Every rule has a `Rule.pathCondition`.
-    var isForSomePaths = true
+    /// Every rule has a `Rule.pathCondition`, and together they have only a few prefixes and exact paths.
+    var isForFewPaths = false
 
     var isEmpty: Bool { rules.count == 0 }
 }

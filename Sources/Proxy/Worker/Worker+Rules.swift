@@ -191,7 +191,7 @@ extension Worker {
         -> Bool
     {
         let list = backends[Int(exchanges[slot].backend)].ruleList
-        guard list.isForSomePaths, request.pathStart.isEmpty, !mayChangeHeaders(slot) else { return true }
+        guard list.isForFewPaths, request.pathStart.isEmpty, !mayChangeHeaders(slot) else { return true }
         let target = head.written(from: Int(exchanges[slot].lineStart) + request.head.methodEnd + 1)
         return tables.rules.mayApply(list, toTarget: target, of: request.peer, fields, buffers)
     }
