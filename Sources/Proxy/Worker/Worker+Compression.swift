@@ -46,6 +46,7 @@ extension Worker {
         if exchanges[slot].mayCompress { changeHead(slot, &response, &head) }
     }
 
+    @inline(never)
     private mutating func changeHead(_ slot: ExchangeSlot, _ response: inout IncomingResponse, _ head: inout HeadWriter)
     {
         let needed = head.at + CompressibleHead.growthMax + Int(BodyFramer.roomBytes)

@@ -165,6 +165,12 @@ extension Worker {
         _ slot: ExchangeSlot, _ request: inout IncomingRequest, _ head: inout HeadWriter
     ) -> Bool {
         if backends[Int(exchanges[slot].backend)].ruleList.isEmpty || head.overflowed { return true }
+        return runBackendRules(slot, &request, &head)
+    }
+
+    @inline(never) private mutating func runBackendRules(
+        _ slot: ExchangeSlot, _ request: inout IncomingRequest, _ head: inout HeadWriter
+    ) -> Bool {
         guard backendRulesMayApply(slot, &request, head) else {
             if backends[Int(exchanges[slot].backend)].ruleList.dropsTrailers {
                 exchanges[slot].rules.dropsTrailers = true
