@@ -1,7 +1,7 @@
 // SavedAlerts: the file `open-alerts` in the data directory, without which a restart would lose the message that a problem
 // is over. Pure.
 //
-// Versions up to 0.2.1690 know problems by their headlines, and stop reading before the identities at the end.
+// Versions up to 0.2.1660 know problems by their headlines, and stop reading before the identities at the end.
 
 import Gossip
 import NodeStatus

@@ -1,4 +1,4 @@
-// Problem+FormerVersions: the identity of a problem that a version up to 0.2.1690 has sent or saved as a bare text. This is
+// Problem+FormerVersions: the identity of a problem that a version up to 0.2.1660 has sent or saved as a bare text. This is
 // the only file that reads the wording of problems. Its phrases are those of the released versions, and never change. Pure.
 //
 // A phrase is listed if some code decides on its kind, or if its headline changes while the problem lasts. Any other text
