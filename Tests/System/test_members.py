@@ -76,6 +76,9 @@ def test_five_nodes_become_three_without_the_owner(cluster, nodes):
     with cluster.no_request_fails():
         shrink(cluster)
         wait("the report of n5", lambda: nodes[0].reports("n5 was removed from the cluster but still runs"))
+    removed = nodes[4]
+    wait("the members to fall silent", lambda: not removed.status()["quorum"])
+    assert removed.reports("n5 doesn't belong", "it was removed") and not removed.reports("unreachable")
 
 
 def test_old_files_partitions_and_empty_disks_disturb_nobody(cluster, nodes):

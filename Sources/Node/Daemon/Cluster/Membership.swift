@@ -87,7 +87,7 @@ final class Membership: Component {
         }
         fact.wanted = view.core.wantedByMajority(now: view.now)?.map(\.name)
         fact.awaited = view.core.awaitedNodes(now: view.now)
-        fact.isMember = view.roster.votes(view.me)
+        (fact.isMember, fact.wasRemoved) = (view.roster.votes(view.me), view.wasRemoved)
         fact.founders = view.core.awaitedFounders(now: view.now).map(view.name)
         fact.canBegin = view.core.hasMajority(now: view.now)
         if !fact.proposals.isEmpty || !fact.isMember || !fact.founders.isEmpty { situation.facts.append(fact) }
@@ -96,6 +96,9 @@ final class Membership: Component {
 }
 
 extension NodeView {
+    /// Neither the cluster nor this node's file lists it.
+    var wasRemoved: Bool { !roster.votes(me) && !file.nodes.contains { $0.id == node.id } }
+
     /// nil: all ports are bound, and all peers reach this node at its agreed address.
     var addressFact: AddressFact? {
         guard let gossip = addresses.gossip else { return nil }

@@ -60,6 +60,9 @@ final class PeerDiagnosis: Component {
     }
 
     override func addFacts(to situation: inout Situation, _ view: NodeView) {
+        situation.isCutOff = !view.hasQuorum && !view.servesClients
+        // The members no longer send to a removed node, so their silence is no fault.
+        if view.wasRemoved { return }
         let peers = view.peers
         let others = peers.map { fact(of: $0, view) }
         let missing = zip(peers, others).filter { !$0.0.isAlive }.map(\.1)
@@ -68,7 +71,6 @@ final class PeerDiagnosis: Component {
             $1.hearing != .silent || !view.isInMaintenance(view.host(of: $0.member))
         }
         situation.facts += unexpected.map(\.1) as [any Fact] + duplicates(view)
-        situation.isCutOff = !view.hasQuorum && !view.servesClients
         // Rejected gossip that no other problem reports is the likeliest mistake at a first start.
         if let (reason, at) = gossip.refusal, Instant(nanoseconds: at).duration(to: view.now) < .seconds(5),
             !missing.isEmpty, !others.contains(where: { $0.hearing == .refused(reason) })

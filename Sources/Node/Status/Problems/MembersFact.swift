@@ -13,6 +13,8 @@ package struct MembersFact: Fact {
     package var awaited: [String] = []
     /// This node votes.
     package var isMember = true
+    /// Its own file doesn't list it either, so it isn't about to join.
+    package var wasRemoved = false
     /// In a new cluster without agreed state: the nodes that haven't been reachable yet.
     package var founders: [String] = []
     /// The reachable nodes are enough to start the cluster without `founders`.
@@ -60,8 +62,9 @@ package struct MembersFact: Fact {
         return [
             Problem(
                 .warning, .notAMember, node: node,
-                "node \(node) doesn't belong to the cluster: the members are \(members.listed); to add it, list it in their "
-                    + "configuration files and reload them; otherwise stop it")
+                "node \(node) doesn't belong to the cluster: \(wasRemoved ? "it was removed, and " : "")the members are "
+                    + "\(members.listed); to add it, list it in their configuration files and reload them; otherwise stop it"
+            )
         ]
     }
 }
