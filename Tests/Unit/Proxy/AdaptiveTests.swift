@@ -10,9 +10,9 @@ import Testing
         try TestServer.answering { _ in "HTTP/1.1 503 Sick\r\n\(fields)Content-Length: 4\r\n\r\nsick" }
     }
 
-    private static func holding(_ gate: Gate) throws -> TestServer {
+    private static func holding(_ valve: Valve) throws -> TestServer {
         try TestServer.answering { _ in
-            gate.pass()
+            valve.pass()
             return "HTTP/1.1 200 OK\r\nContent-Length: 4\r\n\r\nheld"
         }
     }
@@ -78,10 +78,10 @@ import Testing
     }
 
     @Test func anErrorAfterLongWorkIsNotRetried() throws {
-        let gate = Gate()
+        let valve = Valve()
         let servers = try (0..<2).map { _ in
             try TestServer.answering { _ in
-                gate.pass()
+                valve.pass()
                 return "HTTP/1.1 500 Timeout\r\nContent-Length: 0\r\n\r\n"
             }
         }
@@ -90,17 +90,17 @@ import Testing
         #expect(eventually { servers.flatMap(\.requests).count == 1 })
         let arrivedMs = System.bootNanoseconds() / 1_000_000
         #expect(eventually { System.bootNanoseconds() / 1_000_000 > arrivedMs + Adaptive.quickMs })
-        gate.open(2)
+        valve.open(2)
         #expect(try client.readMessage().status == 500 && servers.flatMap(\.requests).count == 1)
     }
 
     @Test func aServerLosesItsTurnsOnlyWhileItsBodiesLag() throws {
-        let gate = Gate()
+        let valve = Valve()
         let slow = try TestServer { wire, _, log in
             while true {
                 try log.record(wire.readMessage())
                 try wire.send("HTTP/1.1 200 OK\r\nContent-Length: 4\r\n\r\nsl")
-                gate.pass()
+                valve.pass()
                 try wire.send("ow")
             }
         }
@@ -117,7 +117,7 @@ import Testing
         #expect(isPassedOver && plane.plane.metrics.servers[slow.route.id]?.avoidance == nil)
         // Requests cease to lag whether their clients leave or wait.
         clients.removeLast(clients.count / 2)
-        gate.open(1_000_000)
+        valve.open(1_000_000)
         for client in clients { _ = try client.readMessage() }
         #expect(try eventually { try turn("POST", plane).contains("slow") })
     }
@@ -136,9 +136,9 @@ import Testing
     }
 
     @Test func aRequestLeavesADownServerOnceAndAPOSTStays() throws {
-        let gate = Gate()
-        let first = try Self.holding(gate)
-        let second = try Self.holding(gate)
+        let valve = Valve()
+        let first = try Self.holding(valve)
+        let second = try Self.holding(valve)
         let third = try TestServer.saying("third")
         let plane = try TestPlane([first.route])
         let clients = try ["GET", "POST"].map { try send($0, to: plane) }
@@ -147,16 +147,16 @@ import Testing
         #expect(eventually { second.requests.count == 1 })
         plane.publish([down(first.route), down(second.route), third.route])
         #expect(try plane.get().text == "third")
-        gate.open(3)
+        valve.open(3)
         #expect(try clients.map { try $0.readMessage().text } == ["held", "held"])
         #expect(second.requests.map(\.startLine) == ["GET / HTTP/1.1"] && third.requests.count == 1)
     }
 
     @Test(arguments: [true, false], ["close", "keep-alive"])
     func aSlowPageDoesNotBlockTheLastServerToo(mayBeBusy: Bool, connection: String) throws {
-        let gate = Gate()
+        let valve = Valve()
         let first = try TestServer.answering { request in
-            if request.startLine != "GET / HTTP/1.1" { gate.pass() }
+            if request.startLine != "GET / HTTP/1.1" { valve.pass() }
             return "HTTP/1.1 200 OK\r\nConnection: \(connection)\r\nContent-Length: 5\r\n\r\nfirst"
         }
         let last = try TestServer.saying("last")
@@ -170,7 +170,7 @@ import Testing
         blocked.mayBeBusy = mayBeBusy
         plane.publish([blocked, last.route])
         #expect(try visitor.readMessage().text == "last")
-        gate.open(2)
+        valve.open(2)
         let stays = mayBeBusy && connection == "close"
         #expect(try report.readMessage().text == (stays ? "first" : "last"))
         #expect(last.requests.count == (stays ? 1 : 2))
@@ -191,14 +191,14 @@ import Testing
     }
 
     @Test func aRequestStaysOnTheLastServer() throws {
-        let gate = Gate()
-        let server = try Self.holding(gate)
+        let valve = Valve()
+        let server = try Self.holding(valve)
         let plane = try TestPlane([server.route])
         let client = try send("GET", to: plane)
         #expect(eventually { server.requests.count == 1 })
         plane.publish([down(server.route)])
         #expect(try plane.get().status == 503)
-        gate.open()
+        valve.open()
         #expect(try client.readMessage().text == "held" && server.requests.count == 1)
     }
 
@@ -228,8 +228,8 @@ import Testing
     }
 
     @Test func aLastResortKeepsItsWorkWhenAnotherServerRecovers() throws {
-        let gate = Gate()
-        let working = try Self.holding(gate)
+        let valve = Valve()
+        let working = try Self.holding(valve)
         let other = try TestServer.saying("other")
         let lastResort = down(working.route, lastResortSinceMs: 1)
         let plane = try adaptive([lastResort, down(other.route)])
@@ -237,7 +237,7 @@ import Testing
         #expect(eventually { working.requests.count == 1 })
         plane.publish([lastResort, other.route])
         #expect(try plane.get().text == "other")
-        gate.open()
+        valve.open()
         #expect(try client.readMessage().text == "held" && other.requests.count == 1)
     }
 
@@ -299,8 +299,8 @@ import Testing
     }
 
     @Test func aQueueStaysInOrderWhileNoClientGivesUp() throws {
-        let gate = Gate()
-        let server = try Self.holding(gate)
+        let valve = Valve()
+        let server = try Self.holding(valve)
         var route = server.route
         route.connectionsMax = 1
         let plane = try adaptive([route])
@@ -311,15 +311,15 @@ import Testing
                 eventually { server.requests.count == 1 && plane.plane.metrics.backends["api"]?[.queued] == number })
         }
         #expect(eventually { plane.plane.metrics.backends["api"]?.longestWaitMs ?? 0 > 200 })
-        gate.open(4)
+        valve.open(4)
         for client in clients { _ = try client.readMessage() }
         #expect(server.requests.map(\.startLine) == (0..<4).map { "GET /\($0) HTTP/1.1" })
     }
 
     @Test(arguments: [(false, false), (true, true), (true, false), (false, true)])
     func allQueuesServeTheNewestFirstOnceTheServerWorksInVain(isOldSticky: Bool, isNewSticky: Bool) throws {
-        let gate = Gate()
-        let server = try Self.holding(gate)
+        let valve = Valve()
+        let server = try Self.holding(valve)
         var route = server.route
         route.connectionsMax = 1
         let plane = try TestPlane([route]) {
@@ -340,7 +340,7 @@ import Testing
         for number in 2...24 {
             let next = try enqueue("/", position: 1, isSticky: false)
             served.shutdownWrite()
-            gate.open()
+            valve.open()
             #expect(eventually { server.requests.count == number })
             served = next
         }
@@ -350,7 +350,7 @@ import Testing
         ]
         served.shutdownWrite()
         #expect(eventually { plane.plane.metrics.backends["api"]?.longestWaitMs ?? 0 > 200 })
-        gate.open(3)
+        valve.open(3)
         for client in clients { _ = try client.readMessage() }
         #expect(server.requests.suffix(2).map(\.startLine) == ["GET /new HTTP/1.1", "GET /old HTTP/1.1"])
     }

@@ -83,11 +83,11 @@ import Testing
     func resetUntilClose()
         throws
     {
-        let gate = Mutex(false)
+        let latch = Mutex(false)
         let server = try TestServer { wire, _, _ in
             _ = try wire.readMessage()
             try wire.send("HTTP/1.1 200 OK\r\n\r\npart")
-            while !gate.withLock({ $0 }) { usleep(1_000) }
+            while !latch.withLock({ $0 }) { usleep(1_000) }
             wire.resetOnClose()
         }
         let plane = try TestPlane([server.route])
@@ -95,7 +95,7 @@ import Testing
         try wire.send("GET / HTTP/1.1\r\nHost: a\r\n\r\n")
         _ = try wire.readHead()
         #expect(try wire.read(4) == Array("part".utf8))
-        gate.withLock { $0 = true }
+        latch.withLock { $0 = true }
         #expect(throws: WireFailure.reset) { try wire.readToEnd() }
     }
 
@@ -239,11 +239,11 @@ import Testing
     @Test("a server that becomes unusable loses its idle connections, not its requests in flight") func unusable()
         throws
     {
-        let gate = Mutex(false)
+        let latch = Mutex(false)
         let server = try TestServer { wire, number, log in
             while true {
                 let request = try wire.readMessage()
-                while request.startLine.contains("slow"), !gate.withLock({ $0 }) { usleep(1_000) }
+                while request.startLine.contains("slow"), !latch.withLock({ $0 }) { usleep(1_000) }
                 try wire.send(Self.ok)
             }
         }
@@ -258,7 +258,7 @@ import Testing
         #expect(before?[.connections] == 2 && before?[.sessions] == 1)
         plane.publish([TestServer.route(port: server.port, usable: false)])
         #expect(plane.metrics { $0.servers[id]?[.connections] == 1 }.servers[id]?[.connections] == 1)
-        gate.withLock { $0 = true }
+        latch.withLock { $0 = true }
         #expect(try slow.readMessage().text == "ok")
         #expect(plane.metrics { $0.servers[id]?[.connections] == 0 }.servers[id]?[.connections] == 0)
     }

@@ -82,11 +82,11 @@ import Testing
 
     @Test("draining: responses say close, idle connections end when told, requests in flight are answered")
     func draining() throws {
-        let gate = Mutex(false)
+        let latch = Mutex(false)
         let server = try TestServer { wire, _, log in
             while true {
                 let request = log.record(try wire.readMessage())
-                while request.startLine.contains("slow"), !gate.withLock({ $0 }) { usleep(1_000) }
+                while request.startLine.contains("slow"), !latch.withLock({ $0 }) { usleep(1_000) }
                 try wire.send("HTTP/1.1 200 OK\r\nContent-Length: 2\r\n\r\nok")
             }
         }
@@ -108,7 +108,7 @@ import Testing
         plane.plane.closeIdle()
         #expect(idle.isClosed())
         #expect(!busy.isClosed(within: 20))
-        gate.withLock { $0 = true }
+        latch.withLock { $0 = true }
         let last = try busy.readMessage()
         #expect(last.text == "ok" && last["connection"] == ["close"])
         #expect(plane.metrics { $0[.connections] == 0 }[.connections] == 0)

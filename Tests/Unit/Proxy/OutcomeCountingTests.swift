@@ -47,10 +47,10 @@ import Testing
     }
 
     @Test func aResponseAfterTheClientHasLeftServesNobody() throws {
-        let gate = Gate()
+        let valve = Valve()
         let server = try TestServer { wire, _, _ in
             _ = try wire.readMessage()
-            gate.pass()
+            valve.pass()
             try wire.send(Self.ok)
         }
         let plane = try TestPlane([server.route])
@@ -60,7 +60,7 @@ import Testing
         #expect(!wire.hasArrivals(within: 2 * Int(WaitLimits.cancelMs)))
         wire.shutdownWrite()
         #expect(hasOnly(.abandoned, plane, inFlight: 1))
-        gate.open()
+        valve.open()
         #expect(hasOnly(.abandoned, plane))
         server.stop()
     }

@@ -7,8 +7,8 @@ import Testing
 
 @testable import Proxy
 
-/// Lets a test server's answers go one by one.
-final class Gate: Sendable {
+/// Releases a test server's responses one by one.
+final class Valve: Sendable {
     private let state = Mutex((open: 0, inside: 0, mostInside: 0))
 
     func open(_ count: Int = 1) { state.withLock { $0.open += count } }
@@ -44,11 +44,11 @@ final class Gate: Sendable {
         return route
     }
 
-    private static func holding(_ gate: Gate) throws -> TestServer {
+    private static func holding(_ valve: Valve) throws -> TestServer {
         try TestServer { wire, _, log in
             while true {
                 log.record(try wire.readMessage())
-                gate.pass()
+                valve.pass()
                 try wire.send(ok)
             }
         }
@@ -63,8 +63,8 @@ final class Gate: Sendable {
     }
 
     @Test("requests beyond a server's limit wait, and are served in the order in which they came") func order() throws {
-        let gate = Gate()
-        let server = try Self.holding(gate)
+        let valve = Valve()
+        let server = try Self.holding(valve)
         let plane = try TestPlane([Self.limited(server, to: 1)])
         var wires: [Wire] = []
         for number in 0..<4 {
@@ -76,10 +76,10 @@ final class Gate: Sendable {
         #expect(plane.plane.metrics[.inFlight] == 4 && server.requests.count == 1)
         #expect(eventually { plane.plane.metrics.backends["api"]?.longestWaitMs ?? 0 > 0 })
         for number in 0..<4 {
-            gate.open()
+            valve.open()
             #expect(try wires[number].readMessage().text == "ok")
         }
-        #expect(server.requests.map(Self.path) == ["/0", "/1", "/2", "/3"] && gate.mostInside == 1)
+        #expect(server.requests.map(Self.path) == ["/0", "/1", "/2", "/3"] && valve.mostInside == 1)
         let metrics = plane.metrics { $0[.inFlight] == 0 }
         #expect(metrics.backends["api"]?[.everQueued] == 3 && metrics.backends["api"]?[.queued] == 0)
         #expect(metrics.backends["api"]?.longestWaitMs == 0)
@@ -88,8 +88,8 @@ final class Gate: Sendable {
     @Test("the limit is that of all workers together, and a place freed in one is taken in another") func workers()
         throws
     {
-        let gate = Gate()
-        let (one, two) = (try Self.holding(gate), try Self.holding(gate))
+        let valve = Valve()
+        let (one, two) = (try Self.holding(valve), try Self.holding(valve))
         let plane = try TestPlane([Self.limited(one, to: 2), Self.limited(two, to: 1)], workers: 3) {
             // Nobody looks by itself: a place gets there by a wake.
             $0.limits.queueTickMs = 60_000
@@ -102,17 +102,17 @@ final class Gate: Sendable {
         }
         #expect(Self.queued(plane, 21))
         #expect(eventually { one.requests.count == 2 && two.requests.count == 1 })
-        gate.open(24)
+        valve.open(24)
         for wire in wires { #expect(try wire.readMessage().text == "ok") }
-        #expect(gate.mostInside <= 3 && one.requests.count + two.requests.count == 24)
+        #expect(valve.mostInside <= 3 && one.requests.count + two.requests.count == 24)
         #expect(plane.metrics { $0[.inFlight] == 0 }.backends["api"]?[.queueTimeouts] == 0)
     }
 
     @Test("who waits for too long gets 503 that says when to come back, on a connection that stays") func timeout()
         throws
     {
-        let gate = Gate()
-        let server = try Self.holding(gate)
+        let valve = Valve()
+        let server = try Self.holding(valve)
         let plane = try TestPlane([Self.limited(server, to: 1)]) { $0.timeouts.queueMs = 100 }
         let (first, second) = (try plane.connect(), try plane.connect())
         try first.send(Self.get("/1"))
@@ -124,7 +124,7 @@ final class Gate: Sendable {
         try second.send("GET /3 HTTP/1.1\r\nHost: a\r\nAccept: text/html\r\n\r\n")
         let page = try second.readMessage()
         #expect(page.status == 503 && page["Content-Type"] == ["text/html; charset=utf-8"])
-        gate.open(2)
+        valve.open(2)
         #expect(try first.readMessage().text == "ok")
         try second.send(Self.get("/4"))
         #expect(try second.readMessage().text == "ok")
@@ -134,8 +134,8 @@ final class Gate: Sendable {
 
     @Test("a full queue answers 503 at once, and so does a queue of none") func full() throws {
         for queueMax in [0, 1] {
-            let gate = Gate()
-            let server = try Self.holding(gate)
+            let valve = Valve()
+            let server = try Self.holding(valve)
             let plane = try TestPlane([Self.limited(server, to: 1)]) {
                 $0.backends[0].queueMax = queueMax
                 $0.frontends[0].errorPages = [
@@ -150,15 +150,15 @@ final class Gate: Sendable {
             let refused = try plane.get()
             #expect(refused.status == 503 && refused["Retry-After"] == ["1"] && refused.text == "busy")
             #expect(plane.plane.metrics.backends["api"]?[.queueFull] == 1)
-            gate.open(wires.count)
+            valve.open(wires.count)
             for wire in wires { #expect(try wire.readMessage().text == "ok") }
         }
     }
 
     @Test("a client that breaks or ends its connection leaves the queue to those who stay")
     func leaving() throws {
-        let gate = Gate()
-        let server = try Self.holding(gate)
+        let valve = Valve()
+        let server = try Self.holding(valve)
         let plane = try TestPlane([Self.limited(server, to: 1)])
         let first = try plane.connect()
         try first.send(Self.get("/first"))
@@ -179,7 +179,7 @@ final class Gate: Sendable {
         broken = nil
         #expect(Self.queued(plane, 1))
         #expect(plane.metrics { $0[.aborted] == 2 }[.aborted] == 2)
-        gate.open(3)
+        valve.open(3)
         #expect(try first.readMessage().text == "ok")
         for _ in 0..<2 { #expect(try patient.readMessage().text == "ok") }
         #expect(server.requests.map(Self.path) == ["/first", "/patient", "/more"])
@@ -225,20 +225,20 @@ final class Gate: Sendable {
     }
 
     @Test("a request whose server can't be connected to waits for the other one, which is full") func retry() throws {
-        let gate = Gate()
-        let server = try Self.holding(gate)
+        let valve = Valve()
+        let server = try Self.holding(valve)
         let plane = try TestPlane([Self.limited(server, to: 1), TestServer.route(port: closedPort())])
         let wires = try (0..<3).map { _ in try plane.connect() }
         for wire in wires { try wire.send(Self.get("/")) }
         #expect(Self.queued(plane, 2))
-        gate.open(3)
+        valve.open(3)
         for wire in wires { #expect(try wire.readMessage().text == "ok") }
-        #expect(gate.mostInside == 1)
+        #expect(valve.mostInside == 1)
     }
 
     @Test("a limit that comes counts what is under way; one that goes lets everybody pass") func reload() throws {
-        let gate = Gate()
-        let server = try Self.holding(gate)
+        let valve = Valve()
+        let server = try Self.holding(valve)
         let plane = try TestPlane([server.route], workers: 2)
         let wires = try (0..<4).map { _ in try plane.connect() }
         for wire in wires[0..<2] { try wire.send(Self.get("/")) }
@@ -250,18 +250,18 @@ final class Gate: Sendable {
         #expect((through.backends["api"]?[.queued] ?? 0) + server.requests.count == 4)
         plane.publish([server.route])
         #expect(eventually { server.requests.count == 4 })
-        gate.open(4)
+        valve.open(4)
         for wire in wires { #expect(try wire.readMessage().text == "ok") }
         #expect(plane.metrics { $0[.inFlight] == 0 }.backends["api"]?[.queued] == 0)
         // Nothing stayed counted: there is a place again.
         plane.publish([Self.limited(server, to: 1)])
-        gate.open()
+        valve.open()
         #expect(try plane.get().text == "ok")
     }
 
     @Test("when the servers are gone, who waits is told so") func gone() throws {
-        let gate = Gate()
-        let server = try Self.holding(gate)
+        let valve = Valve()
+        let server = try Self.holding(valve)
         let plane = try TestPlane([Self.limited(server, to: 1)])
         let (first, second) = (try plane.connect(), try plane.connect())
         try first.send(Self.get("/1"))
@@ -270,7 +270,7 @@ final class Gate: Sendable {
         #expect(Self.queued(plane, 1))
         plane.publish([])
         #expect(try second.readMessage().status == 503)
-        gate.open()
+        valve.open()
         #expect(try first.readMessage().text == "ok")
     }
 

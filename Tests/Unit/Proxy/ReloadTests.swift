@@ -101,11 +101,11 @@ import Testing
     @Test("a removed frontend: what is in flight ends well, idle clients are let go, the port is free") func removing()
         throws
     {
-        let gate = Mutex(false)
+        let latch = Mutex(false)
         let server = try TestServer { wire, _, log in
             while true {
                 let request = log.record(try wire.readMessage())
-                while request.startLine.contains("slow"), !gate.withLock({ $0 }) { usleep(1_000) }
+                while request.startLine.contains("slow"), !latch.withLock({ $0 }) { usleep(1_000) }
                 try wire.send("HTTP/1.1 200 OK\r\nContent-Length: 2\r\n\r\nok")
             }
         }
@@ -129,7 +129,7 @@ import Testing
         #expect(used.isClosed())
         #expect(try silent.readMessage().text == "ok")
         #expect(idle.isClosed())
-        gate.withLock { $0 = true }
+        latch.withLock { $0 = true }
         let last = try busy.readMessage()
         #expect(last.text == "ok" && last["connection"] == ["close"])
         #expect(try Self.ask(other) == "ok")

@@ -76,17 +76,17 @@ private let releases = Atomic(0)
     }
 
     @Test("and so did a server's answer") func answer() throws {
-        let gate = Atomic(0)
+        let latch = Atomic(0)
         let server = try TestServer { wire, number, log in
             log.record(try wire.readMessage())
-            while gate.load(ordering: .relaxed) < number { usleep(1_000) }
+            while latch.load(ordering: .relaxed) < number { usleep(1_000) }
             try wire.send("HTTP/1.1 200 OK\r\nContent-Length: 2\r\nConnection: close\r\n\r\nok")
         }
         let plane = try plane(server) { $0.serverMs = Self.timeoutMs }
         let status = try status(plane, "GET / HTTP/1.1\r\nHost: a\r\n\r\n") { _ in
-            gate.store(server.connections, ordering: .relaxed)
+            latch.store(server.connections, ordering: .relaxed)
         } until: {
-            server.requests.count > gate.load(ordering: .relaxed)
+            server.requests.count > latch.load(ordering: .relaxed)
         }
         #expect(status == 200)
     }

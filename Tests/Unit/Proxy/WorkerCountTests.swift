@@ -17,18 +17,18 @@ private final class HeldSite {
         var connections: [Int] = []
     }
 
-    private let gates: [Gate]
+    private let valves: [Valve]
     private let servers: [TestServer]
     private let plane: TestPlane
     private var clients: [Int: Wire] = [:]
     private var record = Record()
 
     init(weights: [Int], limit: Int, _ balance: Balance, workers: Int, requests: Int) throws {
-        let gates = (0..<requests).map { _ in Gate() }
-        self.gates = gates
+        let valves = (0..<requests).map { _ in Valve() }
+        self.valves = valves
         servers = try weights.indices.map { number in
             try TestServer.answering { request in
-                gates[Self.number(of: request)].pass()
+                valves[Self.number(of: request)].pass()
                 return "HTTP/1.1 200 OK\r\nContent-Length: 1\r\n\r\n\(number)"
             }
         }
@@ -59,7 +59,7 @@ private final class HeldSite {
     }
 
     func finish(_ number: Int) throws {
-        gates[number].open()
+        valves[number].open()
         record.servers[number] = Int(try #require(clients[number]).readMessage().text)
         clients[number] = nil
     }
@@ -170,16 +170,16 @@ extension Wire {
     }
 
     @Test func theConnectionsOfAPeakExpireWhileAllWorkersGetFewRequests() throws {
-        let gate = Gate()
+        let valve = Valve()
         let server = try TestServer.answering { request in
-            if request.startLine.hasPrefix("GET /peak") { gate.pass() }
+            if request.startLine.hasPrefix("GET /peak") { valve.pass() }
             return "HTTP/1.1 200 OK\r\nContent-Length: 0\r\n\r\n"
         }
         let plane = try TestPlane([server.route], workers: 8) { $0.timeouts.idleServerMs = 2_000 }
         let clients = try (0..<24).map { _ in try plane.connect() }
         for client in clients { try client.send("GET /peak HTTP/1.1\r\nHost: a\r\n\r\n") }
         try #require(eventually { server.requests.count == clients.count })
-        gate.open(clients.count)
+        valve.open(clients.count)
         let haveExpired = try eventually {
             // Sets the rate of requests.
             usleep(40_000)
@@ -200,9 +200,9 @@ extension Wire {
     }
 
     @Test func onlyTheOldestRequestOfAllWorkersStaysOnABlockedServer() throws {
-        let gate = Gate()
+        let valve = Valve()
         let blocked = try TestServer.answering { _ in
-            gate.pass()
+            valve.pass()
             return "HTTP/1.1 200 OK\r\nConnection: close\r\nContent-Length: 7\r\n\r\nblocked"
         }
         let last = try TestServer.answering { _ in
@@ -222,7 +222,7 @@ extension Wire {
         plane.publish([down, last.route])
         // Usually all seven move. A worker that stalls reports too late, and then another keeps a request too.
         #expect(eventually { last.requests.count >= 5 })
-        gate.open(8)
+        valve.open(8)
         #expect(try clients[0].readMessage().text == "blocked")
     }
 }
