@@ -27,11 +27,12 @@ enum WaitingNode {
         var service = ServiceNotifier(now: Instant.now)
         service.ready()
         service.sendStatus("waiting to be added to the cluster")
-        var (ticket, logged): (UInt64, String?) = (0, nil)
+        var ticket: UInt64?
+        var logged: String?
         var port = WaitingPort(configuration, host: newcomer.address)
         defer { port?.close() }
         while true {
-            let outcome = ask(configuration, Presence(newcomer, ticket: ticket), &service)
+            let outcome = ask(configuration, Presence(newcomer, ticket: ticket ?? 0), &service)
             if case .belongs(let file) = outcome.answer {
                 do {
                     try folder.keep(file.others)
@@ -39,7 +40,10 @@ enum WaitingNode {
                     return
                 } catch { logChange("the cluster's file can't be written: \(error)", &logged) }
             } else if case .waits(let next, let problem) = outcome.answer {
+                let isFirstTicket = ticket == nil
                 ticket = next
+                // The cluster's status lists this machine only after a poll with a ticket.
+                if isFirstTicket { continue }
                 logChange(
                     problem.isEmpty
                         ? "it waits for another machine to join (`triad invite` on a node prints the command)"
