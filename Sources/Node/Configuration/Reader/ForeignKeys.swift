@@ -53,7 +53,7 @@ enum ForeignKeys {
         ),
         ("websocket websockets", "remove it: WebSockets work without a setting"),
         ("http3 h3 quic", "remove it: Triad has no HTTP/3, and browsers use HTTP/2 instead"),
-        ("withoutquorum", #"write leadership: { withoutQuorum: "serve" } at the top level"#),
+        ("withoutQuorum", #"write leadership: { withoutQuorum: "serve" } at the top level"#),
     ]
 
     /// What to write in an object with these keys; nil if the word means nothing there.
