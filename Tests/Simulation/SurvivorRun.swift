@@ -96,6 +96,7 @@ final class SurvivorRun {
 
     private var all: Range<Int> { world.nodes.indices }
     private var hasInnerLink: Bool { world.link?.hasInnerCarrier != nil }
+    private func hasAllLinks(_ node: Int) -> Bool { world.link?.hasInnerCarrier?[node] != false }
     private var silence: Duration { world.settings.timing.silence }
     private var running: [Int] { all.filter { world.nodes[$0].member != nil } }
     private var loneOwners: [Int] { all.filter { accounts[$0].servesAlone } }
@@ -201,8 +202,9 @@ final class SurvivorRun {
 
         let hearsGossip = running.contains { $0 != node && !world.isCut(from: $0, to: node) }
         let meetsOwner = others.contains { world.link?.hearEachOther(node, $0) == true }
-        account.aloneSince = isAwake && !hearsGossip && meetsOwner ? account.aloneSince ?? world.now : nil
-        let threeRounds = silence + .seconds(hasInnerLink ? 10 : 7)
+        let searches = isAwake && !hearsGossip && hasAllLinks(node)
+        account.aloneSince = searches && meetsOwner ? account.aloneSince ?? world.now : nil
+        let threeRounds = silence + .seconds(7)
         if let since = account.aloneSince, world.now - since > threeRounds.nanoseconds { account.isLeftBehind = true }
         if hearsGossip { account.isLeftBehind = false }
 
@@ -245,8 +247,9 @@ final class SurvivorRun {
     // MARK: In a steady state
 
     private func timeTakeover() {
-        inject(.loseMajority)
-        let limit = silence + .milliseconds(850 + 100 * all.count)
+        inject(hasInnerLink ? .loseInnerSwitch : .loseMajority)
+        let places = all.count + (hasInnerLink ? 2 : 0)
+        let limit = silence + .milliseconds(850 + 100 * places)
         if !run(atMost: limit, until: { !loneOwners.isEmpty }) { fail("no node serves alone after \(limit)") }
     }
 
@@ -275,7 +278,7 @@ final class SurvivorRun {
 
     private func isFitSurvivor(_ node: Int) -> Bool {
         let heard = running.count { $0 == node || !world.isCut(from: $0, to: node) }
-        return heard * 2 < all.count && world.link?.isUnplugged[node] == false
+        return heard * 2 < all.count && world.link?.isUnplugged[node] == false && hasAllLinks(node)
     }
 
     /// A node that was hidden from the leader may leave its address in the cache until the leader's regular announcement.

@@ -113,6 +113,8 @@ extension Member {
     mutating func endForcedOwnership() {
         guard isForced else { return }
         let end = servesAlone ? "no longer serves alone" : "is no longer forced to own the VIP"
+        // Since its last announcement, a lone owner may have rejoined a link on which another node had the VIP.
+        if servesAlone { survivor.owesAnnouncement = true }
         forcedHoldAt = nil
         logEvent(.forced, "\(configuration.name(me)) \(end): the cluster has a quorum again", about: .thisNode)
     }

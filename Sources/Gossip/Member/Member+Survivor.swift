@@ -51,14 +51,31 @@ extension Member {
     public var survivorRecord: SurvivorRecord { survivor.record }
 
     /// Why this member wouldn't serve alone if it lost the quorum now; nil if it would try.
-    public var loneObstacle: LoneObstacle? {
+    public func loneObstacle(now: Instant) -> LoneObstacle? {
         guard survivor.isEnabled else { return .keyIsMissing }
         if !survivor.record.isRecent(wallMs: wallClockMs) { return .outdated }
         if let doubt = linkDoubt { return doubt }
-        var condition = condition
-        condition.answersClients = survivor.hasRoutedLinks && fitness.answersClients(with: fence)
-        return couldOwn && condition.serves && !condition.lacksRevision ? nil : .unfit
+        return isFitAlone(now: now) ? nil : .unfit
     }
+
+    private func isFitAlone(now: Instant) -> Bool {
+        let hasLinks = survivor.hasRoutedLinks && (fitness.hasLink || mayLackLink(now: now))
+        var condition = condition
+        condition.answersClients = hasLinks && fitness.answersClients(with: fence)
+        return couldOwn && condition.serves && !condition.lacksRevision
+    }
+
+    /// A member that lacks a link can't serve every VIP, so it leaves them to a fit peer. Gossip may have used that
+    /// link, so only the last owner may assume that there is no such peer.
+    private func mayLackLink(now: Instant) -> Bool {
+        guard servesAlone || wasLastOwner else { return false }
+        return !configuration.peers.contains {
+            hasRecentContact($0, now: now) && !configuration.isAside($0) && !isRecovering($0)
+                && reportedCondition(of: $0)?.serves == true
+        }
+    }
+
+    private var wasLastOwner: Bool { lastLedTerm == term && survivor.meetings.isEmpty }
 
     /// This member has no quorum, and another machine answers its probes for the VIP.
     public func hearsOwner(now: Instant) -> Bool {
@@ -178,7 +195,7 @@ extension Member {
         }
         // A node that has just started has yet to hear its peers.
         guard startedAt.duration(to: now) >= timing.summary.times(3) else { return nil }
-        return loneObstacle == nil && takeoverProblem(now: now) == nil && !hasFitterPeer(now: now) ? .search : nil
+        return loneObstacle(now: now) == nil && takeoverProblem(now: now) == nil ? .search : nil
     }
 
     private mutating func schedule(_ purpose: LinkRound.Purpose?, after pause: Duration, now: Instant) {
@@ -192,9 +209,8 @@ extension Member {
         survivor.round = purpose.map { LinkRound($0, at: start, after: survivor.lastProbe) }
     }
 
-    /// The last owner goes first. A node that lacks a link can't serve every VIP, so it goes well after all others.
+    /// The last owner goes first. If it lacks a link, it goes well after all others.
     private var searchPlace: Int {
-        let wasLastOwner = lastLedTerm == term && survivor.meetings.isEmpty
         let place = wasLastOwner ? 0 : 1 + possibleOwners.count { $0 < configuration.name(me) }
         return fitness.hasLink ? place : place + possibleOwners.count + 2
     }
@@ -246,18 +262,9 @@ extension Member {
             giveWay(to: "\(configuration.name(peer)) reports that it has the VIP", now: now)
         } else if fence.heldUntil.map({ now >= $0 }) ?? true {
             holdLapsed()
-        } else if !fitness.hasLink, loneObstacle == .unfit || hasFitterPeer(now: now) {
+        } else if !fitness.hasLink, !isFitAlone(now: now) {
             stopServingAlone("a VIP's interface has no link")
         }
-    }
-
-    /// This member lacks a link, and a peer could serve all VIPs.
-    private func hasFitterPeer(now: Instant) -> Bool {
-        !fitness.hasLink
-            && configuration.peers.contains {
-                hasRecentContact($0, now: now) && !configuration.isAside($0) && !isRecovering($0)
-                    && reportedCondition(of: $0)?.serves == true
-            }
     }
 
     mutating func holdLapsed() {

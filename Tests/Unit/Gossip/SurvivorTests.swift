@@ -145,6 +145,21 @@ import Testing
         #expect(world.owners == [standbys[1]])
     }
 
+    @Test func aStandbyWithoutALinkLeavesTheVIPsToAnOwnerThatRestarts() throws {
+        let world = try testedWorld()
+        let owner = try #require(world.leader)
+        let standbys = world.followers
+        world.link?.hasInnerCarrier = [true, true, true]
+        world.isolate(standbys[0])
+        world.setInnerCarrier(of: standbys[0], false)
+        world.crash(standbys[1])
+        world.run(.seconds(8))
+        world.crash(owner)
+        world.run(.seconds(7))
+        world.start(owner)
+        #expect(world.run(atMost: .seconds(8)) { $0.owners == [owner] })
+    }
+
     @Test(arguments: [true, false]) func aLoneOwnerThatLosesALinkYieldsToAFitNode(hasGossip: Bool) throws {
         let world = try testedWorld {
             $0.members = 5
@@ -182,16 +197,29 @@ import Testing
 
     @Test func aLoneOwnerGivesWayAtOnceToAnOwnerOnALinkThatReturns() throws {
         let world = try testedWorld()
-        let lone = try #require(world.followers.first)
+        let lone = try #require(world.leader)
         world.link?.hasInnerCarrier = [true, true, true]
         world.link?.isBlocked[lone] = [true, true, true]
         for node in world.nodes.indices { world.link?.isBlocked[node][lone] = true }
         world.isolate(lone)
         world.setInnerCarrier(of: lone, false)
-        try #require(world.run(atMost: .seconds(4)) { $0.isOwner(lone) })
+        try #require(world.run(atMost: .seconds(4)) { $0.nodes[lone].member?.servesAlone == true })
         world.run(.milliseconds(1_300))
+        try #require(world.isOwner(lone))
         world.setInnerCarrier(of: lone, true)
         #expect(world.run(atMost: .milliseconds(50)) { !$0.isOwner(lone) })
+    }
+
+    @Test func aLoneOwnerAnnouncesAgainWhenItIsElected() throws {
+        let world = try testedWorld()
+        let lone = try #require(world.leader)
+        for node in world.nodes.indices { world.isolate(node) }
+        world.run(.seconds(6))
+        try #require(world.nodes[lone].member?.servesAlone == true)
+        world.heal()
+        try #require(world.run(atMost: .seconds(2)) { $0.nodes[lone].member?.isForced == false })
+        world.link?.routerEntry = nil
+        #expect(world.run(atMost: .milliseconds(1_100)) { $0.link?.routerEntry == lone })
     }
 
     @Test func aNodeEndsItsCampaignWhenItMeetsTheOwner() throws {
@@ -208,6 +236,6 @@ import Testing
         world.run(.seconds(3_601))
         world.start(0)
         world.run(.seconds(5))
-        #expect(world.owners.isEmpty && world.nodes[0].member?.loneObstacle == .outdated)
+        #expect(world.owners.isEmpty && world.nodes[0].member?.loneObstacle(now: world.local(0)) == .outdated)
     }
 }

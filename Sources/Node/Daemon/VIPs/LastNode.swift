@@ -155,6 +155,6 @@ extension NodeView {
         if core.servesAlone { return .serving }
         if !configuration.canAskLinks || linkRouters.isEmpty { return .impossible }
         if core.hearsOwner(now: now) { return .hearsOwner }
-        return core.loneObstacle.map { .prevented($0) } ?? .searching
+        return core.loneObstacle(now: now).map { .prevented($0) } ?? .searching
     }
 }
