@@ -167,8 +167,10 @@ def test_a_single_backend_waits_for_the_operator(cluster):
     wait("a response", cluster.serves)
     for node in standbys:
         node.kill()
-    wait("the reason", lambda: leader.reports("backend api", "without a quorum", "machines are off: `triad force-leader"))
+    advice = "Only if api/a is still the primary, and the other machines are off: `triad force-leader"
+    wait("the reason", lambda: leader.reports("backend api", "without a quorum", advice))
     wait("the end of the session lease", lambda: fetch(cluster.client, VIP).outcome == 503)
+    assert leader.reports(ALONE) and not leader.reports("clients are served")
     leader.triad("force-leader", "--node", leader.name, "--i-accept-two-owners").expect()
     wait("a response", cluster.serves)
 

@@ -77,8 +77,8 @@ package enum SelectionFailure: Sendable {
     /// These nodes haven't announced a version that knows selections.
     case oldNodes([String])
     case cannotCommit
-    /// A node serves alone. It is named if `triad force-leader` would let it use the selected server.
-    case needsQuorum(forcible: String?)
+    /// The node serves alone. After `triad force-leader` it would use this server, although it may have missed a switch.
+    case needsQuorum(node: String, server: String?)
 
     package func text(backend: String) -> String {
         let why =
@@ -86,11 +86,12 @@ package enum SelectionFailure: Sendable {
             case .oldNodes(let nodes):
                 "balance: \"single\" needs a version that supports it on every node; upgrade or start \(nodes.listed)"
             case .cannotCommit: "a switch must be stored by a majority of the nodes; restore the quorum and their disks"
-            case .needsQuorum(let node):
+            case .needsQuorum(let node, let server):
                 "balance: \"single\" serves no clients without a quorum, because other nodes may have switched; "
                     + "restore the quorum"
-                    + (node.map {
-                        ". Only if the other machines are off: `triad force-leader --node \($0) --i-accept-two-owners`"
+                    + (server.map {
+                        ". Only if \(backend)/\($0) is still the primary, and the other machines are off: "
+                            + "`triad force-leader --node \(node) --i-accept-two-owners`"
                     } ?? "")
             }
         return "backend \(backend) can't select a server: \(why)"

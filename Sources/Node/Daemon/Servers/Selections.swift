@@ -61,7 +61,8 @@ final class Selections: Component {
         let health = selected.flatMap { view.servedTable[ServerID(backend: backend, server: $0.name)]?.health }
         let isUsable = selected?.isOpen == true && health == .up
         if view.core.servesAlone {
-            return .needsQuorum(forcible: isUsable && !view.core.hasUnappliedSelection ? view.node.id : nil)
+            let server = isUsable && !view.core.hasUnappliedSelection ? selected?.name : nil
+            return .needsQuorum(node: view.node.id, server: server)
         }
         if selected == nil {
             let old = view.hasQuorum ? view.support(for: WireVersion.selections).lacking.map(view.name) : []

@@ -48,6 +48,8 @@ package struct VIPFact: Fact {
     /// This node is the owner, but its machine has none of the VIPs.
     package var lacksAddresses = false
     package var alone = Alone.impossible
+    /// A backend serves no clients, which is a problem of its own.
+    package var lacksBackend = false
     /// The time since this node last had all of a leader's state; nil if that was before its start, at an unknown time.
     package var stateAgeMs: Int64?
     /// This node would accept `triad force-leader` now.
@@ -114,9 +116,10 @@ package struct VIPFact: Fact {
         let state =
             "its state (servers, containers, drains, bans) is \(age), and can't change until a leader is elected"
         if alone == .serving {
+            let clients = lacksBackend ? "" : "clients are served, but "
             return Problem(
                 .warning, .servesAlone, node: node,
-                "node \(node) serves alone: clients are served, but it owns the VIP without a quorum; \(state)")
+                "node \(node) serves alone: \(clients)it owns the VIP without a quorum; \(state)")
         }
         return Problem(
             .warning, .forced, node: node,
