@@ -266,6 +266,20 @@ private struct Bench {
         #expect(plan.net.paths == ["users"])
     }
 
+    @Test(arguments: ["2", "3"]) func aMissedRevisionThatHasExpiredCountsOnlyIfAPeerUsesItsFile(peersFile: String)
+        throws
+    {
+        var bench = try Bench(["users": "1"])
+        Disk.setModified(bench.scratch.file("users"), ms: 0)
+        try bench.add(["users": "2"])
+        for _ in 0..<RevisionLog.countMax { try bench.add() }
+        var plan = bench.plan()
+        let last = try #require(bench.log.last).number
+        plan.askPeers = { _ in [UsedFiles(revision: last, versions: ["users": History.hash(Array(peersFile.utf8))])] }
+        try plan.catchUp(after: 0, lastMissed: last)
+        #expect(plan.net.paths == (peersFile == "2" ? ["users"] : []))
+    }
+
     @Test func lostFilesOfAnExpiredRevisionDontBlockTheLaterOnes() throws {
         var bench = try Bench()
         try bench.add()

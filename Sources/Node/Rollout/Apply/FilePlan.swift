@@ -100,6 +100,9 @@ struct FilePlan {
             // If the peers disagree, the one with this node's file may be outdated too.
             if used.contains(version), isModifiedLater || !isPlanInUse {
                 keep(own, because: "another node uses it")
+            } else if log[revision.number] == nil, !isPlanInUse {
+                // The other nodes' files may have been edited long ago, as by deleting a user.
+                keep(own, because: "no other node is known to use the file of revision \(revision.number)")
             } else {
                 // Only a peer can show that operators haven't returned to replaced content, as by deleting a user.
                 guard isModifiedLater, !isPlanInUse || sent.replaced[path]?.contains(version) != true else { continue }

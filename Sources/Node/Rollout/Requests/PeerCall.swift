@@ -49,6 +49,8 @@ package struct PeerCall: Sendable, Equatable {
         switch request {
         case .examine, .binary: 20_000
         case .sample, .canary, .search: 3_000
+        // A returning node serves with its old files meanwhile.
+        case .files: 1_000
         default: 10_000
         }
     }

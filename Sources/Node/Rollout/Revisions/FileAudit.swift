@@ -31,10 +31,6 @@ package struct FileAudit: Sendable {
 
     /// - Returns: the outdated files, and the peers that have newer ones. Both are sorted.
     package func compareWithPeers(_ node: NodeSnapshot) -> (paths: [String], peers: [String]) {
-        // Operators have no reason to edit a witness's files.
-        let witnesses = node.configuration.nodes.filter(\.votesOnly).map(\.id)
-        var node = node
-        node.peers.removeAll { witnesses.contains($0.id) }
         let peers = hasSuspects ? node.filesOfPeers(suspects.keys.sorted()) : [:]
         let newer = peers.filter { $0.value.revision == node.log?.last?.number }.mapValues { used in
             used.versions.filter { suspects[$0.key]?.contains($0.value) == false }.map(\.key)

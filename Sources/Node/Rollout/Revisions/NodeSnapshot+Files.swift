@@ -35,10 +35,14 @@ extension NodeSnapshot {
         return versions
     }
 
-    /// By node, the responses of the living peers. Versions up to 0.2.1761 give none.
+    /// By node, the responses of the living peers that serve clients. Versions up to 0.2.1761 give none.
     func filesOfPeers(_ paths: [String]) -> [String: UsedFiles] {
+        // Operators have no reason to edit a witness's files.
+        let witnesses = configuration.nodes.filter(\.votesOnly).map(\.id)
         var responses: [String: UsedFiles] = [:]
-        for peer in living { responses[peer.id] = try? inspectors.histories.files(paths, of: peer, configuration) }
+        for peer in living where !witnesses.contains(peer.id) {
+            responses[peer.id] = try? inspectors.histories.files(paths, of: peer, configuration)
+        }
         return responses
     }
 }
