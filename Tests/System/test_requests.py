@@ -73,7 +73,7 @@ def check_the_three_questions(node, former):
     table = node.triad("requests", "--failed", "--since", "10m")
     table.expect(former.name, CLIENT, "POST shop.example/checkout", "502", "api_1 closed the connection", "server-closed: ")
     assert "/report" not in table.out and f" {former} started " in table.err
-    assert table.err.count("Older requests are listed only if they failed") == 1
+    assert table.err.count("older requests are listed only if they failed") == 1
     node.triad("requests", "--slow", "250ms").expect("GET shop.example/report", "api_1 responded in")
     assert [(one["value"], one["requests"], one["failures"]) for one in listed(node, "--top", "client")] == [(CLIENT, 7, 2)]
     assert listed(node, "--top", "path")[0]["value"] == "shop.example/cart"

@@ -105,7 +105,8 @@ package struct ClusterSearch: Sendable {
                 return "\(node) started \(StatusText.age(ms)) ago"
             }
             if hasFoundID || starts.isEmpty { return }
-            writer.element("\(starts.listed). Older requests are listed only if they failed.")
+            let whose = starts.count == 1 ? "Its" : "Their"
+            writer.element("\(starts.listed). \(whose) older requests are listed only if they failed.")
         }
         // A missing node keeps its cursor.
         var next = search
