@@ -27,6 +27,7 @@ struct AlertChannel: Sendable {
     struct Present {
         let problems: RecentProblems
         let hasQuorum: Bool
+        let isComplete: Bool
         let isCrashingAlone: Bool
         let settings: Configuration.AlertsSection
         let now: Instant
@@ -177,17 +178,17 @@ struct AlertChannel: Sendable {
         return switch told[key]?.state {
         case .present: isSteady && isSuperseded && leader == .thisNode && !isFailing
         case .gone: isSteady
-        case .resolved, nil: hasLasted(key.id, episode, isSteady: isSteady, present)
+        case .resolved, nil: hasLasted(key, episode, isSteady: isSteady, present)
         }
     }
 
-    private func hasLasted(_ id: Problem.ID, _ episode: RecentProblems.Episode, isSteady: Bool, _ present: Present)
+    private func hasLasted(_ key: Key, _ episode: RecentProblems.Episode, isSteady: Bool, _ present: Present)
         -> Bool
     {
-        // The run may end before any problem has lasted.
-        if present.isCrashingAlone { return true }
+        // The run may end before an outage, or the loop itself, has lasted.
+        if present.isCrashingAlone, key.isOutage || key.id.kind == .crashLoop { return true }
         // The brief absences of a node in a crash loop are no further news.
-        if !isSteady, told[Key(id: Problem.ID(.crashLoop, node: id.node))]?.state == .present { return false }
+        if !isSteady, told[Key(id: Problem.ID(.crashLoop, node: key.id.node))]?.state == .present { return false }
         return (present.hasQuorum ? episode.totalWithQuorum : episode.total) >= present.settings.after
     }
 
@@ -226,7 +227,9 @@ struct AlertChannel: Sendable {
         for entries in Dictionary(grouping: told, by: \.key.id).values {
             let states = entries.map(\.value.state)
             let isHidden = entries.contains { episodes[$0.key]?.isHidden == true }
-            guard !states.contains(.present), !isHidden, let headline = entries.map(\.value.headline).max() else {
+            guard !states.contains(.present), let headline = entries.map(\.value.headline).max() else { continue }
+            if isHidden {
+                if !present.isComplete { content.unchecked.append(headline) }
                 continue
             }
             if states.contains(.gone) { content.gone.append(headline) } else { content.resolved.append(headline) }

@@ -120,7 +120,7 @@ package struct AlertMachine: Sendable {
             channels[index].finish(isDelivered: isDelivered, settings, now: now)
         case .observed(let observation):
             observe(observation, now: now)
-            if observation.leader == node { requestHeartbeat(now: now) }
+            if observation.leader == node, observation.isComplete { requestHeartbeat(now: now) }
         }
     }
 
@@ -149,7 +149,8 @@ package struct AlertMachine: Sendable {
         // The loop stands for each return from a crash.
         if observation.isCrashingAlone { _ = failovers.take() }
         let present = AlertChannel.Present(
-            problems: problems, hasQuorum: hasQuorum, isCrashingAlone: observation.isCrashingAlone, settings: settings,
+            problems: problems, hasQuorum: hasQuorum, isComplete: observation.isComplete,
+            isCrashingAlone: observation.isCrashingAlone, settings: settings,
             now: now)
         for (index, destination) in channels.map(\.destination).enumerated() {
             if hasPeerSent(to: destination, observation) { channels[index].isSuperseded = true }

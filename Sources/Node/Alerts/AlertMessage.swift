@@ -41,6 +41,7 @@ package struct AlertMessage: Sendable, Equatable {
         /// The headlines of problems that earlier messages have listed.
         var gone: [String] = []
         var resolved: [String] = []
+        var unchecked: [String] = []
         var isReminder = false
         var followsFailure = false
     }
@@ -75,7 +76,9 @@ package struct AlertMessage: Sendable, Equatable {
         }
         let parts: [[Line]] = [
             outages.map(line), lines("failover", content.failovers.suffix(Self.failoversMax)),
-            entries.dropFirst(outages.count).map(line), lines("gone for now", content.gone.sorted()),
+            entries.dropFirst(outages.count).map(line),
+            lines("not checked since the restart", content.unchecked.sorted()),
+            lines("gone for now", content.gone.sorted()),
             lines("resolved", content.resolved.sorted()),
             lines("failover", content.failovers.dropLast(Self.failoversMax)),
         ]

@@ -411,4 +411,25 @@ private struct Bench {
         }
         #expect(bench.sentAt == [0, 15, 30, 30])
     }
+
+    @Test func aShortRunRepeatsWhatWasOpenAndSendsNoHeartbeat() {
+        var bench = Bench()
+        bench.run(40, outage)
+        bench.restart()
+        bench.heartbeats = 0
+        bench.observation.isCrashingAlone = true
+        bench.observation.isComplete = false
+        bench.run(2, Problem(.warning, .crashLoop, node: "n1", "node n1 keeps crashing"))
+        #expect(bench.bodies.last?.contains("keeps crashing\nnot checked since the restart: errors") == true)
+        #expect(bench.heartbeats == 0)
+    }
+
+    @Test func aBriefWarningInACrashLoopCausesNoMessage() {
+        let loop = Problem(.warning, .crashLoop, node: "n1", "node n1 keeps crashing")
+        var bench = Bench()
+        bench.observation.isCrashingAlone = true
+        bench.run(5, loop)
+        bench.run(3, loop, Problem(.warning, .backendFails, of: "api", "degraded"))
+        #expect(bench.sentAt == [0])
+    }
 }

@@ -137,7 +137,7 @@ final class Alerting: Component {
         if let saved = file.takeLoaded() { inbox.append(.restored(saved, wallMs: view.wallMs)) }
         while let (destination, error) = deliveries.take() { finish(destination, error: error) }
         // The run may end before its next observation, and would then repeat the message.
-        if case .finished? = inbox.last, !stepping.isPending, ownCrashLoop(view) != nil { startStep(inbox, view) }
+        if case .finished? = inbox.last, !stepping.isPending { startStep(inbox, view) }
         if let error = heartbeats.take(), assign(error, to: &heartbeatError), let error {
             log(.warning, "alerts: the request for alerts.heartbeat failed: \(error)")
         }
