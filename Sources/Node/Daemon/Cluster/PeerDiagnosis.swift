@@ -97,9 +97,6 @@ final class PeerDiagnosis: Component {
         fact.candidateAwaited = view.core.candidateAwaited(now: now).map(view.name)
         (fact.isForced, fact.canForce) = (view.core.isForced, view.core.forceProblem(now: now) == nil)
         if !view.hasQuorum || view.core.isForced { fact.alone = view.standingAlone }
-        if view.core.servesAlone {
-            fact.lacksBackend = view.unserved != nil || !view.servers.list.singleBackends.isEmpty
-        }
         fact.lacksAddresses = lacksAddresses(view)
         let agreedAtMs = view.core.survivorRecord.agreedAtMs
         fact.stateAgeMs = agreedAtMs > 0 ? max(0, view.wallMs - agreedAtMs) : nil

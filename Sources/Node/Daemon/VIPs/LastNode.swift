@@ -152,7 +152,9 @@ extension NodeView {
     }
 
     var standingAlone: VIPFact.Alone {
-        if core.servesAlone { return .serving }
+        if core.servesAlone {
+            return unserved == nil && servers.list.singleBackends.isEmpty ? .serving : .servingInPart
+        }
         if !configuration.canAskLinks || linkRouters.isEmpty { return .impossible }
         if core.hearsOwner(now: now) { return .hearsOwner }
         return core.loneObstacle(now: now).map { .prevented($0) } ?? .searching

@@ -14,6 +14,10 @@ package struct VIPFact: Fact {
         /// Another machine answers for the VIP on its link. That may be a switch that remembers a dead owner.
         case hearsOwner
         case serving
+        /// The node has the VIP, but a backend serves no clients, which is a problem of its own.
+        case servingInPart
+
+        fileprivate var hasVIP: Bool { self == .serving || self == .servingInPart }
     }
 
     /// The longest time that a normal move of the VIP takes.
@@ -48,8 +52,6 @@ package struct VIPFact: Fact {
     /// This node is the owner, but its machine has none of the VIPs.
     package var lacksAddresses = false
     package var alone = Alone.impossible
-    /// A backend serves no clients, which is a problem of its own.
-    package var lacksBackend = false
     /// The time since this node last had all of a leader's state; nil if that was before its start, at an unknown time.
     package var stateAgeMs: Int64?
     /// This node would accept `triad force-leader` now.
@@ -115,8 +117,8 @@ package struct VIPFact: Fact {
         let age = stateAgeMs.map { "\(StatusText.age($0)) old" } ?? "from before its start"
         let state =
             "its state (servers, containers, drains, bans) is \(age), and can't change until a leader is elected"
-        if alone == .serving {
-            let clients = lacksBackend ? "" : "clients are served, but "
+        if alone.hasVIP {
+            let clients = alone == .serving ? "clients are served, but " : ""
             return Problem(
                 .warning, .servesAlone, node: node,
                 "node \(node) serves alone: \(clients)it owns the VIP without a quorum; \(state)")
@@ -136,7 +138,7 @@ package struct VIPFact: Fact {
             "\(force). With `leadership: { withoutQuorum: \"serve\" }`, the last node takes the VIP by itself"
         case .prevented(let obstacle): ". This node doesn't serve alone, because \(obstacle.text)\(force)"
         case .searching: ". This node serves alone as soon as its router answers and no other machine has the VIP"
-        case .hearsOwner, .serving: ""
+        case .hearsOwner, .serving, .servingInPart: ""
         }
     }
 
@@ -185,7 +187,7 @@ package struct VIPFact: Fact {
         let own =
             "; this node hears no other node, so check its own network first (link, routes, firewall for UDP port \(port))"
         // A node that serves alone has reached its router.
-        let isAlone = missing.count >= voters.count - 1 && alone != .serving
+        let isAlone = missing.count >= voters.count - 1 && !alone.hasVIP
         if findsOwner { return isAlone ? own : remedies }
         return (isAlone ? "\(own); if that works,\(remedies.dropFirst())" : remedies) + (canForce ? lastResort : "")
     }
