@@ -208,6 +208,7 @@ extension DaemonSimulation {
 
     private func bringBack(_ node: SimulatedNode, newer: [String: String]) throws {
         let id = node.id
+        let ownOffice = node.read("office")
         returning = ReturnWatch(node, newer: newer)
         try cluster.start(id)
         try cluster.run("the return of \(id)") {
@@ -217,8 +218,11 @@ extension DaemonSimulation {
         try cluster.run(for: .seconds(1))
         if let violation = returning?.violation(in: world) { throw cluster.failure("no past: \(violation)") }
         returning = nil
+        let hasExpiredFiles = cluster[id].view.revisions.log?.expired.isEmpty == false
         for (name, text) in newer where ![text, name == "office" ? model.office : model.text].contains(node.read(name))
         {
+            // An expired revision doesn't count once the other nodes' file has been edited.
+            if name == "office", hasExpiredFiles, text != model.office, node.read(name) == ownOffice { continue }
             throw cluster.failure("convergence: \(id) didn't get the \(name) of the revision that it missed")
         }
         // Only the operator can bring the edits that no revision has.
