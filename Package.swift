@@ -2,12 +2,15 @@
 import Foundation
 import PackageDescription
 
+// TRIAD_BUILD=quick makes the release build of compose.yaml, which optimizes only the request path and the core.
+let isQuickBuild = Context.environment["TRIAD_BUILD"] == "quick"
+
 let strict: [SwiftSetting] = [
     .treatAllWarnings(as: .error),
     .enableUpcomingFeature("ExistentialAny"),
     .enableUpcomingFeature("InternalImportsByDefault"),
     // Backtraces need only line numbers. It is a flag of the frontend, because SwiftPM passes its own -g last.
-    .unsafeFlags(["-Xfrontend", "-gline-tables-only"], .when(configuration: .release)),
+    .unsafeFlags(["-Xfrontend", isQuickBuild ? "-gnone" : "-gline-tables-only"], .when(configuration: .release)),
     // The verifier checks the compiler's own output and changes no code. It takes up to 4% of the build time.
     .unsafeFlags(["-Xfrontend", "-disable-llvm-verify"], .when(configuration: .debug)),
     // Deliberate faults, by which the simulator shows that it would find them. Never in a release build.
@@ -19,13 +22,15 @@ let fast = SwiftSetting.unsafeFlags(["-enforce-exclusivity=unchecked"], .when(co
 
 // Simulated lives and the hash of every datagram are most of what `swift test` computes: optimized, a tenth of the time. What
 // traps in a debug build (overflow, exclusive access, preconditions) traps here, too.
-let quick = SwiftSetting.unsafeFlags(["-O"], .when(configuration: .debug))
+let optimized = SwiftSetting.unsafeFlags(["-O"], .when(configuration: .debug))
 
 // The control plane is optimized for size: smaller code compiles faster, and a node keeps fewer pages of it in memory.
 let compact = SwiftSetting.unsafeFlags(["-Osize"], .when(configuration: .release))
 
 // `triad import` and `triad demo` never run in a node. Without optimization they compile in a fifth of the time.
 let tool = SwiftSetting.unsafeFlags(["-Onone", "-assert-config", "Release"], .when(configuration: .release))
+
+let controlPlane = isQuickBuild ? [tool, .define("TRIAD_QUICK_BUILD")] : [compact]
 
 /// The Markdown files in a folder, and the status page's script and style. SwiftPM warns of files that it doesn't know,
 /// and takes no patterns.
@@ -36,12 +41,13 @@ func pages(in folder: String) -> [String] {
 
 /// The module in a folder of Sources/Node. It may import the modules that it names, and those that they import.
 func node(
-    _ folder: String, on modules: [Target.Dependency], level: SwiftSetting = compact, plugins: [Target.PluginUsage] = []
+    _ folder: String, on modules: [Target.Dependency], level: [SwiftSetting] = controlPlane,
+    plugins: [Target.PluginUsage] = []
 ) -> Target {
     let path = "Sources/Node/\(folder)"
     return .target(
         name: "Node\(folder)", dependencies: modules, path: path, exclude: pages(in: path),
-        swiftSettings: strict + [level], plugins: plugins)
+        swiftSettings: strict + level, plugins: plugins)
 }
 
 // A release build starts a module when all that it imports is compiled, so every new dependency can lengthen the build.
@@ -68,8 +74,8 @@ let nodeModules = [
         on: ["NodeAdminServer", "NodeAlerts", "NodeContainers", "NodeFirewall", "NodePlatform", "NodeRollout"]),
     node("Commands", on: ["NodeAlerts", "NodeFirewall", "NodePlatform", "NodeRollout"]),
     node("DockerAgent", on: ["NodeCommands", "NodeContainers"]),
-    node("Import", on: ["NodeConfiguration"], level: tool),
-    node("Demo", on: ["NodeStatus"], level: tool),
+    node("Import", on: ["NodeConfiguration"], level: [tool]),
+    node("Demo", on: ["NodeStatus"], level: [tool]),
 ]
 
 /// The unit tests of one module, which is the first that they name.
@@ -131,7 +137,7 @@ let package = Package(
     targets: [
         .target(name: "CLinux", cSettings: [.unsafeFlags(["-Wall", "-Wextra", "-Werror"])]),
         .target(name: "COpenSSL", cSettings: [.unsafeFlags(["-Wall", "-Wextra", "-Werror"])]),
-        .target(name: "Gossip", exclude: pages(in: "Sources/Gossip"), swiftSettings: strict + [quick]),
+        .target(name: "Gossip", exclude: pages(in: "Sources/Gossip"), swiftSettings: strict + [optimized]),
         .target(name: "ProxySystem", dependencies: ["CLinux"], path: "Sources/Proxy/System", swiftSettings: strict),
         .target(
             name: "Proxy", dependencies: ["COpenSSL", "ProxySystem"], exclude: ["System"] + pages(in: "Sources/Proxy"),
@@ -140,10 +146,10 @@ let package = Package(
         .plugin(name: "PageFiles", capability: .buildTool(), path: "Sources/PageFiles", exclude: ["embed"]),
         .executableTarget(
             name: "Triad", dependencies: ["NodeCommands", "NodeDaemon", "NodeDemo", "NodeDockerAgent", "NodeImport"],
-            swiftSettings: strict + [compact], plugins: ["Commits"]),
+            swiftSettings: strict + controlPlane, plugins: ["Commits"]),
         .target(
             name: "Simulation", dependencies: ["Gossip"], path: "Tests/Simulation", exclude: ["DESIGN.md"],
-            swiftSettings: strict + [fast, quick]),
+            swiftSettings: strict + [fast, optimized]),
         .executableTarget(
             name: "Simulator", dependencies: ["Simulation"], path: "Tests/Simulator", swiftSettings: strict),
         .testTarget(
@@ -153,6 +159,12 @@ let package = Package(
     ] + nodeModules + unitTests,
     swiftLanguageModes: [.v6]
 )
+
+// The image is built without the tests, so that a change to them doesn't make Docker compile again.
+if !FileManager.default.fileExists(atPath: "\(Context.packageDirectory)/Tests") {
+    package.targets.removeAll { $0.path?.hasPrefix("Tests/") == true }
+    package.products.removeAll { $0.name == "simulator" }
+}
 
 // SwiftPM recompiles a module only when the interface of a direct dependency changes. A module that uses a type of an
 // indirect one would keep that type's old layout, and corrupt its memory. So every dependency is made direct.

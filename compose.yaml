@@ -1,6 +1,7 @@
 # Three nodes, one VIP, nine demo APIs (1–5 run, 6–9 are started on demand) and a client, on one machine.
 #
 #   docker compose up --build          (or docker-compose 1.29 or later)
+#   TRIAD_BUILD=full docker compose up --build                                optimizes all modules, as for production
 #   TRIAD_COMMITS=$(git rev-list --count HEAD) docker compose up --build      sets the version to 0.2.N
 #   cluster/kill-leader                the VIP moves to another node; run it twice, and the last node serves alone
 #   cluster/instance start 8           API #8 joins; stop 3: API #3 leaves
@@ -9,7 +10,7 @@
 # The status pages are at http://localhost:8084, 8085 and 8086. TRIAD_PUBLISH=0.0.0.0 publishes them to other machines.
 
 x-api: &api
-  image: triad:local
+  image: triad:demo
   pull_policy: never
   restart: unless-stopped
   user: triad
@@ -25,7 +26,7 @@ x-spare-api: &spare-api
   scale: 0
 
 x-node: &node
-  image: triad:local
+  image: triad:demo
   pull_policy: never
   restart: unless-stopped
   entrypoint: [triad-node]
@@ -54,9 +55,12 @@ services:
   # Creates the gossip key and the admin token at the first start, in a volume that only these containers mount, and
   # exits. The repository contains no secrets, and `down -v` deletes them.
   keys:
-    image: triad:local
+    image: triad:demo
     pull_policy: never
-    build: { context: ., dockerfile: cluster/Dockerfile, args: { TRIAD_COMMITS: "${TRIAD_COMMITS:-}" } }
+    build:
+      context: .
+      dockerfile: cluster/Dockerfile
+      args: { TRIAD_BUILD: "${TRIAD_BUILD:-quick}", TRIAD_COMMITS: "${TRIAD_COMMITS:-}" }
     network_mode: none
     cap_drop: [ALL]
     # Needed to make the user triad the owner of the volumes.
@@ -95,7 +99,7 @@ services:
 
   # Sends 20 requests a second to the VIP, and prints once a second which servers responded.
   client:
-    image: triad:local
+    image: triad:demo
     pull_policy: never
     restart: unless-stopped
     user: triad

@@ -6,8 +6,8 @@ FROM swift:6.3-bookworm AS build
 WORKDIR /src
 COPY Package.swift ./
 COPY Sources Sources
-# SwiftPM reads the whole manifest, so the folders of the test targets have to exist.
-COPY Tests Tests
+# `quick` optimizes only the request path and the core.
+ARG TRIAD_BUILD=full
 # The version's last number, which the sources alone don't tell; without it the version ends with 0.
 ARG TRIAD_COMMITS=
 RUN swift build -c release --static-swift-stdlib --disable-local-rpath -Xswiftc -no-toolchain-stdlib-rpath --product triad \

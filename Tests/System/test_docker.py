@@ -39,7 +39,7 @@ def image(static_binary, tmp_path_factory):
     shutil.copytree(ROOT / "cluster", folder / "cluster")
     shutil.copy(static_binary, folder / "triad")
     (folder / "Dockerfile").write_text(recipe[recipe.index("FROM debian") :].replace("--from=build /out/triad", "triad"))
-    return run("docker", "build", "--tag", "triad:local", folder).expect()
+    return run("docker", "build", "--tag", "triad:demo", folder).expect()
 
 
 @pytest.fixture(params=["compose.yaml", "triad as the first process"])
@@ -149,7 +149,8 @@ def test_one_compose_file_serves_labelled_containers(cluster, image):
         return all(fetch(cluster.client, f"{name}.apps.test", at=at).outcome == name for name in ("shop", "home"))
 
     with closing(RealEngine(cluster, cluster.servers)) as engine:
-        run("sh", "-c", f"docker save triad:local | docker --host {engine.url} load", timeout=600).expect()
+        run("sh", "-c", f"docker save triad:demo | docker --host {engine.url} load", timeout=600).expect()
+        engine.docker("tag", "triad:demo", "triad:local")
         engine.start("shop", labels("shop"))
         engine.start("home", labels("home"), network="host")
         settings = {"DOCKER_HOST": engine.url, "DOCKER_SOCKET": f"{engine.folder}/socket", "NAMES": "*.apps.test"}
