@@ -229,7 +229,7 @@ struct AlertChannel: Sendable {
             let isHidden = entries.contains { episodes[$0.key]?.isHidden == true }
             guard !states.contains(.present), let headline = entries.map(\.value.headline).max() else { continue }
             if isHidden {
-                if !present.isComplete { content.unchecked.append(headline) }
+                if !present.isComplete { content.unverified.append(headline) }
                 continue
             }
             if states.contains(.gone) { content.gone.append(headline) } else { content.resolved.append(headline) }

@@ -41,7 +41,7 @@ package struct AlertMessage: Sendable, Equatable {
         /// The headlines of problems that earlier messages have listed.
         var gone: [String] = []
         var resolved: [String] = []
-        var unchecked: [String] = []
+        var unverified: [String] = []
         var isReminder = false
         var followsFailure = false
     }
@@ -77,7 +77,7 @@ package struct AlertMessage: Sendable, Equatable {
         let parts: [[Line]] = [
             outages.map(line), lines("failover", content.failovers.suffix(Self.failoversMax)),
             entries.dropFirst(outages.count).map(line),
-            lines("not checked since the restart", content.unchecked.sorted()),
+            lines("not checked since the restart", content.unverified.sorted()),
             lines("gone for now", content.gone.sorted()),
             lines("resolved", content.resolved.sorted()),
             lines("failover", content.failovers.dropLast(Self.failoversMax)),
