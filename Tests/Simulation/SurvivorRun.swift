@@ -202,8 +202,9 @@ final class SurvivorRun {
 
         let hearsGossip = running.contains { $0 != node && !world.isCut(from: $0, to: node) }
         let meetsOwner = others.contains { world.link?.hearEachOther(node, $0) == true }
-        account.aloneSince = isAwake && !hearsGossip && meetsOwner ? account.aloneSince ?? world.now : nil
-        let threeRounds = silence + .seconds(hasInnerLink ? 10 : 7)
+        let searches = isAwake && !hearsGossip && hasAllLinks(node)
+        account.aloneSince = searches && meetsOwner ? account.aloneSince ?? world.now : nil
+        let threeRounds = silence + .seconds(7)
         if let since = account.aloneSince, world.now - since > threeRounds.nanoseconds { account.isLeftBehind = true }
         if hearsGossip { account.isLeftBehind = false }
 

@@ -195,10 +195,7 @@ extension Member {
         }
         // A node that has just started has yet to hear its peers.
         guard startedAt.duration(to: now) >= timing.summary.times(3) else { return nil }
-        // A node that lacks a second link must find a lone owner too, or it would campaign when that link returns.
-        let obstacle = loneObstacle(now: now)
-        let searches = obstacle == nil || obstacle == .unfit && !fitness.hasLink && survivor.hasRoutedLinks
-        return searches && takeoverProblem(now: now) == nil ? .search : nil
+        return loneObstacle(now: now) == nil && takeoverProblem(now: now) == nil ? .search : nil
     }
 
     private mutating func schedule(_ purpose: LinkRound.Purpose?, after pause: Duration, now: Instant) {
@@ -212,7 +209,7 @@ extension Member {
         survivor.round = purpose.map { LinkRound($0, at: start, after: survivor.lastProbe) }
     }
 
-    /// The last owner goes first. A node that lacks a link goes well after all others.
+    /// The last owner goes first. If it lacks a link, it goes well after all others.
     private var searchPlace: Int {
         let place = wasLastOwner ? 0 : 1 + possibleOwners.count { $0 < configuration.name(me) }
         return fitness.hasLink ? place : place + possibleOwners.count + 2
@@ -237,7 +234,7 @@ extension Member {
         let isDecisive = survivor.isNextRoundDecisive || breaks(.leftBehindHurries)
         survivor.vacantAt = nil
         if result == .claimed { return meetOwner(now: now) }
-        guard result == .vacant, forcedPeer(now: now) == nil, isFitAlone(now: now) else { return }
+        guard result == .vacant, forcedPeer(now: now) == nil else { return }
         guard isDecisive else {
             if !breaks(.leftBehindGivesUp) { survivor.vacantAt = now }
             return

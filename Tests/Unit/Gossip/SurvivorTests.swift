@@ -154,7 +154,6 @@ import Testing
         world.setInnerCarrier(of: standbys[0], false)
         world.crash(standbys[1])
         world.run(.seconds(8))
-        #expect(world.nodes[standbys[0]].member?.hasMetOwner == true)
         world.crash(owner)
         world.run(.seconds(7))
         world.start(owner)
