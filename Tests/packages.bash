@@ -16,7 +16,8 @@ forSlowTests=(lintian rpmbuild=rpm rpmlint logrotate setfacl=acl prometheus prom
     postfix dovecot=dovecot-imapd ansible-playbook=ansible-core
     pg_ctlcluster=postgresql etcd=etcd-server mariadbd=mariadb-server rsync lsof socat sshd=openssh-server ssh=openssh-client
     /usr/lib/nginx/modules/ngx_stream_module.so=libnginx-mod-stream /usr/bin/django-admin=python3-django
-    /usr/bin/gunicorn=gunicorn /usr/share/doc/libapache2-mod-php=libapache2-mod-php rsyslogd=rsyslog)
+    /usr/bin/gunicorn=gunicorn /usr/share/doc/libapache2-mod-php=libapache2-mod-php rsyslogd=rsyslog
+    qemu-aarch64=qemu-user)
 # PROGRAM=VERSION. Each is installed into .build/PROGRAM.
 pageLinter=biome=2.4.10
 fromConda=("$pageLinter" oauth2-proxy=7.15.1 traefik=3.7.1 docker-compose=5.5.1)
