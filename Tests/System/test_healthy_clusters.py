@@ -212,6 +212,7 @@ class Life:
         if host in self.hosts:
             self.excuse_backend(seconds)
             if seconds > BRIEF_LOSS_SECONDS:
+                self.excuse(f"server web/web_{self.hosts.index(host) + 1} is avoided", seconds + OUTAGE_SECONDS)
                 self.young_loss = (time.monotonic() + BRIEF_LOSS_SECONDS, time.monotonic() + 10 * self.interval)
         host.run("nft", "add rule ip life blip numgen random mod 10 < 4 drop").expect()
         self.watch(seconds)
@@ -281,7 +282,7 @@ class Life:
             self.judged_messages += 1
             assert not [line for line in message.splitlines() if not self.is_justified(line)], f"{message}{story}"
             # A node's absence is too brief to cause a message, but may be listed in one.
-            assert re.search("failover: |resolved: |backend web|won't serve alone", message), f"{message}{story}"
+            assert re.search("failover: |resolved: |backend web|is avoided|won't serve alone", message), f"{message}{story}"
 
     def inspect(self, status):
         story = "\n".join(self.story)
