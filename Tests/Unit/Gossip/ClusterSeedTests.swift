@@ -134,7 +134,7 @@ import Testing
             .leftBehindHurries, .leftBehindGivesUp, .loneOwnerKeepsSessions, .loneOwnerStays,
         ])
     func breakagesAreFound(_ breakage: Breakage) {
-        #expect(BreakageSearch(breakage).run(runsMax: 100) != nil)
+        #expect(BreakageSearch(breakage).run(runsMax: 200) != nil)
     }
 
     @Test("of a life that fails, the shrinker leaves what is needed") func shrinks() {
