@@ -25,7 +25,7 @@ def test_an_arm64_node_leads_and_serves(cluster):
         "backend": "api",
         "tls": {"defaultCertificate": "site"},
         "http2": True,
-        "compress": {"minSize": 1},
+        "compress": {"minSize": "1B"},
     }
     # A VIP needs the fence, a second process, which the emulator can't start without binfmt_misc.
     cluster.start(vip=None, frontends=[*cluster.config["frontends"], secure], certificates=[cluster.certify("site", "DNS:site")])
