@@ -75,8 +75,10 @@ struct NameMemory {
         }
         let rotates = swapsMs.count == 2 && nowMs - swapsMs[0] < Self.historyMs
         for address in now { namedMs[address] = nowMs }
-        let late = recent(within: rotates || found.isPartial ? Self.subsetGoneAfterMs : Self.goneAfterMs, nowMs: nowMs)
-            .filter { !now.contains($0) }
+        let spanMs = rotates || found.isPartial ? Self.subsetGoneAfterMs : Self.goneAfterMs
+        // After failed lookups, this is only the first response that can lack the latest addresses.
+        let kept = Set(recent(within: spanMs, nowMs: nowMs)).union(answer.problem == nil ? [] : before)
+        let late = answer.recent.filter { kept.contains($0) && !now.contains($0) }
         let shares = answer.shares.filter { late.contains($0.key) }.merging(found.shares) { $1 }
         answer = NameAnswer(
             latest: found.addresses, recent: found.addresses + late, shares: shares, warning: found.warning)
