@@ -197,7 +197,7 @@ extension ConfigurationReader {
             "\(path): line \(line)\(file.unusableLines.count > 1 ? " (and \(file.unusableLines.count - 1) more)" : "") has no "
                 + "NAME:HASH with a hash that this machine can check within a second or two (bcrypt up to cost 15, SHA-512, yescrypt)"
         }
-        if file.users.isEmpty, text.contains(Character("\r")) {
+        if file.users.isEmpty, text.contains(Character("\r")), !text.utf8.contains(UInt8(ascii: "\n")) {
             report.add(setting, "\(path) ends its lines with CR alone; save it with LF line ends, on every node")
         } else if file.users.isEmpty {
             report.add(setting, "\(unusable ?? "\(path) lists no users"); \(remedy)")
