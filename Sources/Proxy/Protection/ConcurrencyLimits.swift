@@ -110,11 +110,11 @@ struct ConcurrencyLimits {
         return most > 0 && words[offset].load(ordering: .sequentiallyConsistent) >= most
     }
 
-    /// Whether the server has a free slot, and no request in the server's own line goes first.
+    /// Whether the server has a free slot, and the next request in the server's own line isn't older.
     @inline(__always) func hasRoom(server slot: Int) -> Bool {
         if isFull(.server(slot)) { return false }
         guard isAwaited(.server(slot)), let next = next(.server(slot), order) else { return true }
-        return !order.prefers(next.sinceUs, to: requestSinceUs)
+        return next.sinceUs >= requestSinceUs
     }
 
     /// A handle whose `hasRoom` is that for a queued request. With other handles, every waiter goes first.

@@ -14,9 +14,4 @@ struct ServingOrder: BitwiseCopyable {
 
     /// Whether a queue with this oldest request serves its newest one next.
     func isReversed(oldestUs: UInt64) -> Bool { oldestUs <= backlogSinceUs }
-
-    /// Whether a request goes before one of another queue.
-    func prefers(_ sinceUs: UInt64, to otherUs: UInt64) -> Bool {
-        backlogSinceUs == 0 ? sinceUs < otherUs : sinceUs > otherUs
-    }
 }

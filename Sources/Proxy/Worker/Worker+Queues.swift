@@ -112,11 +112,12 @@ extension Worker {
         guard exchanges[slot].state == .queued else { return concurrency }
         let backend = Int(exchanges[slot].backend)
         let order = servingOrder(backend)
+        let server = Int(exchanges[slot].awaitedServer)
+        let nextUs = concurrency.next(server >= 0 ? .server(server) : .backend(backend), order)?.sinceUs ?? 0
         // A request of the backend's queue may stand in for one that can't proceed.
-        let sinceUs =
-            exchanges[slot].awaitedServer >= 0
-            ? waiting.forOne.sinceUs(slot) : concurrency.next(.backend(backend), order)?.sinceUs ?? 0
-        return concurrency.forRequest(waitingSinceUs: sinceUs, order)
+        let sinceUs = server >= 0 ? waiting.forOne.sinceUs(slot) : nextUs
+        // Age gives no right while its own queue serves a newer request first.
+        return sinceUs < nextUs ? concurrency : concurrency.forRequest(waitingSinceUs: sinceUs, order)
     }
 
     /// Removes an unserved exchange from its queue. A permit that was freed for it goes to the next request.

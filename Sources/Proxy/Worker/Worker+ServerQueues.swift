@@ -1,8 +1,9 @@
 // Worker+ServerQueues: the queue of one full server, for the clients of its sticky cookie and for retries that can't use
 // every server. In the backend's queue (Worker+Queues), they would hold up requests that another server could take.
 //
-// A free permit goes to the server's queue or to the backend's, by the backend's `ServingOrder`. A request keeps its age
-// and its deadline in every queue. It leaves a server that stays full, because a lost session is better than an error:
+// A free permit goes to the older of the two queues' next requests, also while they serve their newest first. Otherwise a
+// crowd in one queue would starve the other. A request keeps its age and its deadline in every queue. It leaves a
+// server that stays full, because a lost session is better than an error:
 //
 //   after this share of `timeouts.queue`   the request also takes
 //   a half; see also `StickyWaits`         another server's room that nobody waits for
@@ -51,9 +52,7 @@ extension Worker {
         let backend = Int(servers[server].backend)
         let order = servingOrder(backend)
         while !concurrency.isFull(.server(server)), let next = concurrency.next(.server(server), order) {
-            if let other = concurrency.next(.backend(backend), order), order.prefers(other.sinceUs, to: next.sinceUs) {
-                return
-            }
+            if let other = concurrency.next(.backend(backend), order), other.sinceUs < next.sinceUs { return }
             if next.worker != index { return System.signal(wakes[next.worker]) }
             guard serve(waiting.forOne.end(of: server, newest: next.isNewest), awaiting: server) else { return }
         }

@@ -317,7 +317,7 @@ import Testing
     }
 
     @Test(arguments: [(false, false), (true, true), (true, false), (false, true)])
-    func allQueuesServeTheNewestFirstOnceTheServerWorksInVain(isOldSticky: Bool, isNewSticky: Bool) throws {
+    func eachQueueServesItsNewestFirstOnceTheServerWorksInVain(isOldSticky: Bool, isNewSticky: Bool) throws {
         let valve = Valve()
         let server = try Self.holding(valve)
         var route = server.route
@@ -352,6 +352,8 @@ import Testing
         #expect(eventually { plane.plane.metrics.backends["api"]?.longestWaitMs ?? 0 > 200 })
         valve.open(3)
         for client in clients { _ = try client.readMessage() }
-        #expect(server.requests.suffix(2).map(\.startLine) == ["GET /new HTTP/1.1", "GET /old HTTP/1.1"])
+        // Between two queues, age decides, so that a crowd in one doesn't starve the other.
+        let paths = isOldSticky == isNewSticky ? ["/new", "/old"] : ["/old", "/new"]
+        #expect(server.requests.suffix(2).map(\.startLine) == paths.map { "GET \($0) HTTP/1.1" })
     }
 }
