@@ -95,7 +95,9 @@ extension Rewrite {
         if order.isSecure { writer.append(pool, "; Secure") }
         writer.append(pool, "\r\n")
         // A 101 response is never cached.
-        if !head.isInterim, !hasCacheControl(table, pool, from) { writer.append(pool, "Cache-Control: private\r\n") }
+        if !head.isInterim, !hasField("cache-control", table, pool, from) {
+            writer.append(pool, "Cache-Control: private\r\n")
+        }
     }
 
     /// Adds a login service's Set-Cookie lines to a written response head, and keeps the response out of shared caches,
@@ -201,12 +203,12 @@ extension Rewrite {
         Bytes.trimmed(bytes, pair.whole.dropLast(bytes[pair.whole.upperBound - 1] == Cookies.separator ? 1 : 0))
     }
 
-    private static func hasCacheControl(_ table: FieldTable, _ pool: borrowing BufferPool, _ from: BufferRange) -> Bool
-    {
+    /// - Parameter name: in lower case.
+    static func hasField(
+        _ name: StaticString, _ table: FieldTable, _ pool: borrowing BufferPool, _ from: BufferRange
+    ) -> Bool {
         pool.bytes(from) { bytes in
-            for index in 0..<table.count where Bytes.equal(bytes, table[index].nameRange, "cache-control") {
-                return true
-            }
+            for index in 0..<table.count where Bytes.equal(bytes, table[index].nameRange, name) { return true }
             return false
         }
     }

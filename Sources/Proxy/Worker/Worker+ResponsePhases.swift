@@ -162,7 +162,7 @@ extension Worker {
         response.hides = frontends[frontend].rules.hides
         response.hstsSeconds = frontends[frontend].rules.hstsSeconds
         response.date = date
-        response.cookie = cookieOrder(slot, response.head)
+        response.cookie = cookieOrder(slot, response.head, in: response.from)
         var writer = HeadWriter(buffers, scratch)
         Rewrite.response(response, fields, buffers, into: &writer)
         return writer

@@ -105,11 +105,14 @@ extension Worker {
     @discardableResult
     mutating func noteStickyWait(_ slot: ExchangeSlot, for server: Int32, untilMs: UInt64, isInVain: Bool) -> Bool {
         guard server >= 0, server == exchanges[slot].stick.server else { return true }
-        let queueMs = UInt64(backends[Int(exchanges[slot].backend)].timeouts.queueMs)
-        let waitMs = (untilMs + queueMs) -| exchanges[slot].attempts.queueEndMs
-        if isInVain, waitMs < StickyWaits.patienceMinMs { return false }
+        if isInVain, untilMs -| waitBeganMs(slot) < StickyWaits.patienceMinMs { return false }
         adaptive.ratings.noteStickyWait(for: Int(server), isInVain: isInVain, nowMs: nowMs)
         return true
+    }
+
+    /// 0 if the request hasn't waited.
+    mutating func waitBeganMs(_ slot: ExchangeSlot) -> UInt64 {
+        exchanges[slot].attempts.queueEndMs -| UInt64(backends[Int(exchanges[slot].backend)].timeouts.queueMs)
     }
 
     /// Long connections may keep one server full while the others are always busy. In a rush, all queues are long.

@@ -52,7 +52,9 @@ extension Worker {
             guard triesAgain, triesLastResort(slot) else { return .full }
         }
         if let limits, let own = limitedStickyServer(slot) {
-            if limits.hasRoom(server: own), acquirePermit(slot, own) { return .server(own) }
+            let isAdmitted = limits.hasRoom(server: own) && acquirePermit(slot, own)
+            exchanges[slot].stick.wasFull = !isAdmitted
+            if isAdmitted { return .server(own) }
             if mayAwaitOneServer(slot) {
                 guard mayTakeSpareRoom(slot, insteadOf: own),
                     let other = askBalancer(slot, backend, limits: concurrency),

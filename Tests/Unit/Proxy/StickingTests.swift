@@ -246,7 +246,7 @@ private final class Visitor {
     }
 
     /// Two servers that take one request each. They hold a request for `/hold` until its client leaves, and `s1` closes
-    /// the connection of one for `/close`.
+    /// the connection of one for `/close`. The response to `/login` sets a cookie.
     private final class FullSite {
         let servers: [TestServer]
         let plane: TestPlane
@@ -258,7 +258,9 @@ private final class Visitor {
                         let line = try log.record(wire.readMessage()).startLine
                         if line.contains("/hold") { _ = wire.isClosed(within: 4 * waitMsMax) }
                         if line.contains("/close"), number == 1 { return }
-                        try wire.send("HTTP/1.1 200 OK\r\nX-Server: s\(number)\r\nContent-Length: 2\r\n\r\nok")
+                        let fields =
+                            "X-Server: s\(number)\r\n" + (line.contains("/login") ? "Set-Cookie: id=1\r\n" : "")
+                        try wire.send("HTTP/1.1 200 OK\r\n\(fields)Content-Length: 2\r\n\r\nok")
                     }
                 }
             }
@@ -324,12 +326,29 @@ private final class Visitor {
         withExtendedLifetime(held) {}
     }
 
-    @Test(arguments: [(0, 4_000), (10, 4_000), (10, 1)])
-    func aClientLeavesAServerThatStaysFullOnlyOnce(queueMax: Int, queueMs: Int) throws {
-        let site = try FullSite {
-            $0.backends[0].rules.queueMax = queueMax
-            $0.timeouts.queueMs = queueMs
-        }
+    @Test(arguments: ["/image", "/login"]) func onlyANewSessionMovesAClientOfABusyServer(path: String) throws {
+        let site = try FullSite { $0.timeouts.queueMs = 20_000 }
+        var held = [try site.hold(0)]
+        let ahead = [try site.queue("/", stuckTo: 0, asNumber: 1), try site.queue("/hold", stuckTo: 0, asNumber: 2)]
+        let last = try site.queue(path, stuckTo: 0, asNumber: 3)
+        held.removeAll()
+        let response = try last.readMessage()
+        #expect(response["X-Server"] == ["s1"])
+        #expect(response["Set-Cookie"].contains { $0.hasPrefix("srv=") } == (path == "/login"))
+        withExtendedLifetime(ahead) {}
+    }
+
+    @Test(arguments: ["/image", "/login"]) func onlyANewSessionMovesAClientThatCannotWait(path: String) throws {
+        let site = try FullSite { $0.backends[0].rules.queueMax = 0 }
+        let held = try site.hold(0)
+        let response = try site.send(path, stuckTo: 0).readMessage()
+        #expect(response["X-Server"] == ["s1"])
+        #expect(response["Set-Cookie"].contains { $0.hasPrefix("srv=") } == (path == "/login"))
+        withExtendedLifetime(held) {}
+    }
+
+    @Test(arguments: [4_000, 1]) func aClientLeavesAServerThatStaysFullOnlyOnce(queueMs: Int) throws {
+        let site = try FullSite { $0.timeouts.queueMs = queueMs }
         let held = try site.hold(0)
         let user = Visitor(site.plane, jar: Self.jar("api/s0"))
         #expect(try user.ask() == "s1" && user.given == 1)
