@@ -19,7 +19,8 @@ package struct OutdatedFilesFact: Fact {
         if paths.isEmpty { return [] }
         let text =
             "this node uses an outdated file: unlike \(peers.listed), it has a version of \(paths.listed(atMost: 3).printable) that "
-            + "a revision has replaced; copy the right version to every node, and run `triad reload` there"
+            + "a revision has replaced; if you undid that change by hand, as by deleting a user, its version is the right one; "
+            + "copy the right version to every node, and run `triad reload` there"
         return [Problem(.warning, .fileOutdated, node: Problem.thisNode, text)]
     }
 }

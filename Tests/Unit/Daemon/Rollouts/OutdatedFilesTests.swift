@@ -32,6 +32,7 @@ import Testing
         #expect(try warnings(in: cluster) == [])
         cluster["n2"].write("office", Self.old)
         #expect(try warnings(in: cluster).mention("node n2 uses an outdated file: unlike n1"))
+        #expect(try warnings(in: cluster).mention("if you undid that change by hand"))
         for id in hasWitness ? ["n1"] : ["n1", "n3"] { cluster[id].write("office", Self.old) }
         #expect(try warnings(in: cluster) == [])
     }
