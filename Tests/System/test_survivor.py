@@ -280,6 +280,21 @@ def test_a_second_interface_on_the_link_is_no_other_owner(cluster):
     assert "another machine has the VIP" not in leader.process.output
 
 
+def test_an_owner_without_its_inner_link_serves_and_says_how_to_replace_it(cluster):
+    prepare(cluster)
+    cluster.switch.ip("link add br1 type bridge", "link set br1 up")
+    for node in cluster.nodes:
+        cluster.plug(node, "eth1", f"{node.address.replace('.0.', '.2.')}/24", bridge="br1")
+    cluster.config["vip"] = [{"address": VIP, "interface": "eth0"}, {"address": "10.80.2.100", "interface": "eth1"}]
+    leader, *standbys = start(cluster)
+    for node in standbys:
+        node.kill()
+    wait_until_alone(cluster, leader)
+    cluster.cable(leader, "down", "eth1")
+    wait("the advice", lambda: leader.reports("eth1 has no carrier", "if one runs, stop Triad here"))
+    assert cluster.serves(VIP) and "no longer serves alone" not in leader.process.output
+
+
 def test_without_the_key_the_survivor_names_it(cluster, ownership):
     prepare(cluster)
     cluster.start(leadership=None)

@@ -158,8 +158,12 @@ extension NodeView {
             if let text, !found.contains(text) { found.append(text) }
         }
         if found.isEmpty { return nil }
-        return "clients can't reach node \(name(member)): \(found.joined(separator: ", "))"
-            + (owner == member ? "; it keeps the VIP until another node can serve them" : "")
+        let text = "clients can't reach node \(name(member)): \(found.joined(separator: ", "))"
+        // Gossip may have used that link.
+        if member == me, core.servesAlone {
+            return text + "; it keeps the VIP while it hears no node that can serve them; if one runs, stop Triad here"
+        }
+        return text + (owner == member ? "; it keeps the VIP until another node can serve them" : "")
     }
 }
 
