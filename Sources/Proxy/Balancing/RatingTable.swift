@@ -19,7 +19,7 @@ private struct ServerCell: ~Copyable {
     let lastSentMs: Atomic<UInt64>
     /// As in `StickyWaits`.
     let futileUntilMs: Atomic<UInt64>
-    let lastStickyAnswerMs: Atomic<UInt64>
+    let lastRoomMs: Atomic<UInt64>
     let cause: Atomic<UInt8>
     let ignoresLaterRequests: Atomic<Bool>
     let isReported: Atomic<Bool>
@@ -257,18 +257,19 @@ struct Ratings {
     }
 
     func noteStickyWait(for server: Int, isInVain: Bool, nowMs: UInt64) {
-        let own = cell(server: server)
-        if !isInVain { own.pointee.lastStickyAnswerMs.store(nowMs, ordering: .relaxed) }
         guard lock.tryLock() else { return }
+        let own = cell(server: server)
         own.pointee.stickyWaits.noteWait(isInVain: isInVain, nowMs: nowMs)
         own.pointee.futileUntilMs.store(own.pointee.stickyWaits.futileUntilMs, ordering: .relaxed)
         lock.unlock()
     }
 
-    /// When the server last responded to a client of its cookie who had waited for it.
-    func lastStickyAnswerMs(of server: Int) -> UInt64 {
-        cell(server: server).pointee.lastStickyAnswerMs.load(ordering: .relaxed)
+    /// Records that a client of the server's cookie hasn't had to wait.
+    func noteRoom(of server: Int, nowMs: UInt64) {
+        if lastRoomMs(of: server) < nowMs { cell(server: server).pointee.lastRoomMs.store(nowMs, ordering: .relaxed) }
     }
+
+    func lastRoomMs(of server: Int) -> UInt64 { cell(server: server).pointee.lastRoomMs.load(ordering: .relaxed) }
 
     func areStickyWaitsFutile(for server: Int, nowMs: UInt64) -> Bool {
         nowMs < cell(server: server).pointee.futileUntilMs.load(ordering: .relaxed)

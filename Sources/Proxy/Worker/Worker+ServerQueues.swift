@@ -100,19 +100,22 @@ extension Worker {
         return backends[backend].balancer.hasServers(1, outside: full, nowMs: nowMs)
     }
 
+    /// Whether a full server's clients can expect room soon. One burst is served or has expired within `timeouts.queue`.
+    mutating func hasOnlyABurst(_ server: Int, of backend: Int) -> Bool {
+        nowMs < adaptive.ratings.lastRoomMs(of: server) + UInt64(backends[backend].timeouts.queueMs)
+            && !adaptive.ratings.areStickyWaitsFutile(for: server, nowMs: nowMs)
+    }
+
     /// Records the end of a wait, if it was for the server of the request's cookie.
     /// - Returns: false if the client left that wait too soon to show anything.
     @discardableResult
     mutating func noteStickyWait(_ slot: ExchangeSlot, for server: Int32, untilMs: UInt64, isInVain: Bool) -> Bool {
         guard server >= 0, server == exchanges[slot].stick.server else { return true }
-        if isInVain, untilMs -| waitBeganMs(slot) < StickyWaits.patienceMinMs { return false }
+        let queueMs = UInt64(backends[Int(exchanges[slot].backend)].timeouts.queueMs)
+        let waitMs = (untilMs + queueMs) -| exchanges[slot].attempts.queueEndMs
+        if isInVain, waitMs < StickyWaits.patienceMinMs { return false }
         adaptive.ratings.noteStickyWait(for: Int(server), isInVain: isInVain, nowMs: nowMs)
         return true
-    }
-
-    /// 0 if the request hasn't waited.
-    mutating func waitBeganMs(_ slot: ExchangeSlot) -> UInt64 {
-        exchanges[slot].attempts.queueEndMs -| UInt64(backends[Int(exchanges[slot].backend)].timeouts.queueMs)
     }
 
     /// Long connections may keep one server full while the others are always busy. In a rush, all queues are long.

@@ -52,9 +52,12 @@ extension Worker {
             guard triesAgain, triesLastResort(slot) else { return .full }
         }
         if let limits, let own = limitedStickyServer(slot) {
-            let isAdmitted = limits.hasRoom(server: own) && acquirePermit(slot, own)
-            exchanges[slot].stick.wasFull = !isAdmitted
-            if isAdmitted { return .server(own) }
+            if limits.hasRoom(server: own), acquirePermit(slot, own) {
+                if exchanges[slot].state != .queued { adaptive.ratings.noteRoom(of: own, nowMs: nowMs) }
+                exchanges[slot].stick.isInBurst = false
+                return .server(own)
+            }
+            exchanges[slot].stick.isInBurst = hasOnlyABurst(own, of: backend)
             if mayAwaitOneServer(slot) {
                 guard mayTakeSpareRoom(slot, insteadOf: own),
                     let other = askBalancer(slot, backend, limits: concurrency),

@@ -14,8 +14,8 @@ struct RequestStick: BitwiseCopyable {
     var server: Int32 = -1
     /// The cookie need not be replaced if that server responds.
     var isFresh = false
-    /// That server had no room for the request.
-    var wasFull = false
+    /// That server had no room for the request, but hadn't been full for long.
+    var isInBurst = false
 }
 
 extension Worker {
@@ -100,7 +100,9 @@ extension Worker {
         let backend = Int(exchanges[slot].backend)
         // Interim responses such as 100 and 103 get no cookie.
         guard backends[backend].stickName.hasBuffer, !head.isInterim || head.status == 101 else { return CookieOrder() }
-        let server = Int(keepsCookie(slot, from) ? exchanges[slot].stick.server : links[exchanges[slot].link].server)
+        // An application that sets a cookie may have begun a new session on the responding server.
+        let keepsCookie = exchanges[slot].stick.isInBurst && !Rewrite.hasField("set-cookie", fields, buffers, from)
+        let server = Int(keepsCookie ? exchanges[slot].stick.server : links[exchanges[slot].link].server)
         var order = CookieOrder(
             name: backends[backend].stickName, isSecure: backends[backend].isStickSecure,
             sameSite: backends[backend].stickSite)
@@ -108,14 +110,6 @@ extension Worker {
             order.value = backends[backend].stick.value(for: servers[server].key, nonce: cookieNonce())
         }
         return order
-    }
-
-    /// Whether the client stays with its full server, although another one has responded. It doesn't if that server
-    /// has answered no waiter since this request began to wait, or if the response may have begun a new session.
-    private mutating func keepsCookie(_ slot: ExchangeSlot, _ from: BufferRange) -> Bool {
-        guard exchanges[slot].stick.wasFull else { return false }
-        let answeredMs = adaptive.ratings.lastStickyAnswerMs(of: Int(exchanges[slot].stick.server))
-        return answeredMs >= waitBeganMs(slot) && !Rewrite.hasField("set-cookie", fields, buffers, from)
     }
 
     /// A new nonce for each cookie. It does not reveal which worker or node generated it.

@@ -326,20 +326,12 @@ private final class Visitor {
         withExtendedLifetime(held) {}
     }
 
-    @Test(arguments: ["/image", "/login"]) func onlyANewSessionMovesAClientOfABusyServer(path: String) throws {
-        let site = try FullSite { $0.timeouts.queueMs = 20_000 }
-        var held = [try site.hold(0)]
-        let ahead = [try site.queue("/", stuckTo: 0, asNumber: 1), try site.queue("/hold", stuckTo: 0, asNumber: 2)]
-        let last = try site.queue(path, stuckTo: 0, asNumber: 3)
-        held.removeAll()
-        let response = try last.readMessage()
-        #expect(response["X-Server"] == ["s1"])
-        #expect(response["Set-Cookie"].contains { $0.hasPrefix("srv=") } == (path == "/login"))
-        withExtendedLifetime(ahead) {}
-    }
-
-    @Test(arguments: ["/image", "/login"]) func onlyANewSessionMovesAClientThatCannotWait(path: String) throws {
-        let site = try FullSite { $0.backends[0].rules.queueMax = 0 }
+    @Test(arguments: ["/image", "/login"], [0, 10])
+    func onlyANewSessionMovesAClientDuringABurst(path: String, queueMax: Int) throws {
+        let site = try FullSite {
+            $0.backends[0].rules.queueMax = queueMax
+            $0.timeouts.queueMs = 20_000
+        }
         let held = try site.hold(0)
         let response = try site.send(path, stuckTo: 0).readMessage()
         #expect(response["X-Server"] == ["s1"])
@@ -347,11 +339,15 @@ private final class Visitor {
         withExtendedLifetime(held) {}
     }
 
-    @Test(arguments: [4_000, 1]) func aClientLeavesAServerThatStaysFullOnlyOnce(queueMs: Int) throws {
-        let site = try FullSite { $0.timeouts.queueMs = queueMs }
+    @Test(arguments: [(0, 4_000), (10, 4_000), (10, 1)])
+    func aClientLeavesAServerThatStaysFullOnlyOnce(queueMax: Int, queueMs: Int) throws {
+        let site = try FullSite {
+            $0.backends[0].rules.queueMax = queueMax
+            $0.timeouts.queueMs = queueMs
+        }
         let held = try site.hold(0)
         let user = Visitor(site.plane, jar: Self.jar("api/s0"))
-        #expect(try user.ask() == "s1" && user.given == 1)
+        #expect(try eventually { try user.ask() == "s1" && user.given == 1 })
         #expect(eventually { site.plane.plane.metrics.servers["api/s1"]?[.sessions] == 0 })
         #expect(try user.ask() == "s1" && user.given == 1)
         withExtendedLifetime(held) {}
@@ -365,7 +361,8 @@ private final class Visitor {
             let impatient = try site.send("/", stuckTo: 0)
             _ = impatient.hasArrivals(within: 700)
         }
-        #expect(try patient.readMessage()["X-Server"] == ["s1"])
+        let response = try patient.readMessage()
+        #expect(response["X-Server"] == ["s1"] && response["Set-Cookie"].count == 1)
         withExtendedLifetime(held) {}
     }
 
@@ -420,8 +417,7 @@ private final class Visitor {
         let younger = try site.queue("/hold", stuckTo: 1, asNumber: 2)
         #expect(eventually { site.longestWaitMs > 22_000 })
         held.removeLast()
-        let response = try old.readMessage()
-        #expect(response["X-Server"] == ["s1"] && response["Set-Cookie"].count == 1)
+        #expect(try old.readMessage()["X-Server"] == ["s1"])
         withExtendedLifetime((held, younger)) {}
     }
 
