@@ -78,6 +78,27 @@ def test_the_death_of_the_leader_and_of_a_second_node_are_reported(cluster, inbo
     wait("the last node's alert", lambda: inbox.has("outage: clients aren't served"))
 
 
+def test_a_node_that_was_frozen_reports_no_loss_of_the_quorum(cluster, inbox):
+    cluster.start_api()
+    cluster.lengthen_lease()
+    nodes = cluster.start(alerts={"command": inbox.command, "after": "8s"})
+    wait("all nodes to watch their problems", lambda: all(node.status()["uptimeSeconds"] > 6 for node in nodes))
+    first = cluster.owner()
+    first.freeze()
+    wait("a failover", lambda: any("vip-moved" in node.process.output for node in nodes))
+    first.thaw()
+    wait("all nodes", lambda: all(node.sees(nodes) for node in nodes))
+    second = cluster.owner()
+    later = second.status()["uptimeSeconds"] + 1
+    wait("the new owner to note the failover", lambda: second.status()["uptimeSeconds"] > later)
+    # Its message becomes due meanwhile.
+    second.freeze()
+    wait("the others' alert", lambda: inbox.has(f"node {second} is unreachable"))
+    second.thaw()
+    wait("the first failover's alert", lambda: inbox.has(f"failover: {first} → {second}"))
+    assert not inbox.has("no quorum"), inbox.posts
+
+
 @pytest.mark.needs("apprise")
 def test_the_check_and_the_node_use_the_same_proxy(cluster, inbox):
     server = cluster.start_api()

@@ -90,6 +90,10 @@ final class Alerting: Component {
     }
 
     private func observe(_ problems: [Problem], _ view: NodeView) {
+        // After a long stall, the others seem unreachable until the node has read their datagrams.
+        let wasAway =
+            view.hasStalled(within: .seconds(1)) && view.lastStall >= view.core.configuration.timing.silence / 2
+        if wasAway, view.members.count > 1 { return }
         // A node that has just started has yet to hear the others and to check servers.
         let isSettled = view.uptime > PeerFact.settlingTime
         let loop = ownCrashLoop(view)
