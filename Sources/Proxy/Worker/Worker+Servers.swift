@@ -51,10 +51,10 @@ extension Worker {
             let triesAgain = exchanges[slot].attempts.nextRound(policy, nowMs: nowMs) == .again
             guard triesAgain, triesLastResort(slot) else { return .full }
         }
+        exchanges[slot].stick.isInBurst = false
         if let limits, let own = limitedStickyServer(slot) {
             if limits.hasRoom(server: own), acquirePermit(slot, own) {
                 if exchanges[slot].state != .queued { adaptive.ratings.noteRoom(of: own, nowMs: nowMs) }
-                exchanges[slot].stick.isInBurst = false
                 return .server(own)
             }
             exchanges[slot].stick.isInBurst = hasOnlyABurst(own, of: backend)
