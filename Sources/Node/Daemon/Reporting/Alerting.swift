@@ -30,6 +30,7 @@ final class Alerting: Component {
     private var steppedAt: Instant
     private var urls = CredentialsDigest()
     private var lacksApprise = false
+    private var skipsObservation = false
     private var heartbeatError: String?
 
     init(_ drivers: Drivers) {
@@ -93,7 +94,9 @@ final class Alerting: Component {
         // After a long stall, the others seem unreachable until the node has read their datagrams.
         let wasAway =
             view.hasStalled(within: .seconds(1)) && view.lastStall >= view.core.configuration.timing.silence / 2
-        if wasAway, view.members.count > 1 { return }
+        // Never twice in a row, or a node that keeps stalling would report nothing.
+        skipsObservation = wasAway && view.members.count > 1 && !skipsObservation
+        if skipsObservation { return }
         // A node that has just started has yet to hear the others and to check servers.
         let isSettled = view.uptime > PeerFact.settlingTime
         let loop = ownCrashLoop(view)

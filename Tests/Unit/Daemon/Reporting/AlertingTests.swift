@@ -29,6 +29,19 @@ extension SimulatedCluster {
         try cluster.run("the all-clear") { inbox.isAllWell }
     }
 
+    @Test func aNodeThatKeepsStallingReportsThatItIsAlone() throws {
+        let cluster = try SimulatedCluster.alerting()
+        let last = cluster.followers[0]
+        for node in cluster.nodes where node !== last { node.kill(withFence: true) }
+        for _ in 1...12 {
+            last.process.isFrozen = true
+            try cluster.run(for: .milliseconds(700))
+            last.process.isFrozen = false
+            try cluster.run(for: .milliseconds(600))
+        }
+        #expect(cluster.world.inbox.has("outage: clients aren't served"))
+    }
+
     @Test func theStandbysSendWhenTheLeaderCannot() throws {
         let cluster = try SimulatedCluster.alerting()
         let leader = try #require(cluster.leader).id
