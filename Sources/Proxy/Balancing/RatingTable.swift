@@ -264,7 +264,7 @@ struct Ratings {
         lock.unlock()
     }
 
-    /// Records that a client of the server's cookie hasn't had to wait.
+    /// Records that the server has got a request that didn't have to wait.
     func noteRoom(of server: Int, nowMs: UInt64) {
         if lastRoomMs(of: server) < nowMs { cell(server: server).pointee.lastRoomMs.store(nowMs, ordering: .relaxed) }
     }

@@ -18,7 +18,9 @@ extension Worker {
             return enqueue(slot, for: limitedStickyServer(slot))
         }
         switch choose(slot) {
-        case .server(let server): send(slot, to: server)
+        case .server(let server):
+            if backends[backend].stickName.hasBuffer { adaptive.ratings.noteRoom(of: server, nowMs: nowMs) }
+            send(slot, to: server)
         case .full: enqueue(slot)
         case .awaits(let server): enqueue(slot, for: server)
         case .none: giveUp(slot)
@@ -53,10 +55,7 @@ extension Worker {
         }
         exchanges[slot].stick.isInBurst = false
         if let limits, let own = limitedStickyServer(slot) {
-            if limits.hasRoom(server: own), acquirePermit(slot, own) {
-                if exchanges[slot].state != .queued { adaptive.ratings.noteRoom(of: own, nowMs: nowMs) }
-                return .server(own)
-            }
+            if limits.hasRoom(server: own), acquirePermit(slot, own) { return .server(own) }
             exchanges[slot].stick.isInBurst = hasOnlyABurst(own, of: backend)
             if mayAwaitOneServer(slot) {
                 guard mayTakeSpareRoom(slot, insteadOf: own),

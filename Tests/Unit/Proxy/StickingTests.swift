@@ -251,7 +251,9 @@ private final class Visitor {
         let servers: [TestServer]
         let plane: TestPlane
 
-        init(workers: Int = 4, adjust: (inout ProxySettings) -> Void = { _ in }) throws {
+        init(_ balance: Balance = .roundRobin, workers: Int = 4, adjust: (inout ProxySettings) -> Void = { _ in })
+            throws
+        {
             let servers = try (0..<2).map { number in
                 try TestServer { wire, _, log in
                     while true {
@@ -267,7 +269,7 @@ private final class Visitor {
             var routes = StickingTests.routes(servers)
             for number in routes.indices { routes[number].connectionsMax = 1 }
             self.servers = servers
-            plane = try StickingTests.plane(routes, workers: workers, adjust: adjust)
+            plane = try StickingTests.plane(routes, balance, workers: workers, adjust: adjust)
         }
 
         var longestWaitMs: Int { plane.plane.metrics.backends["api"]?.longestWaitMs ?? 0 }
@@ -328,11 +330,12 @@ private final class Visitor {
 
     @Test(arguments: ["/image", "/login"], [0, 10])
     func onlyANewSessionMovesAClientDuringABurst(path: String, queueMax: Int) throws {
-        let site = try FullSite {
+        let site = try FullSite(.first) {
             $0.backends[0].rules.queueMax = queueMax
             $0.timeouts.queueMs = 20_000
         }
-        let held = try site.hold(0)
+        let held = try site.send("/hold", stuckTo: nil)
+        #expect(eventually { site.servers[0].requests.count == 1 })
         let response = try site.send(path, stuckTo: 0).readMessage()
         #expect(response["X-Server"] == ["s1"])
         #expect(response["Set-Cookie"].contains { $0.hasPrefix("srv=") } == (path == "/login"))
