@@ -71,6 +71,13 @@ TRADES: dict[str, Trade] = {
         gains="lost_sessions",
         where={"has_cookie": (True,), "is_limited": (True,), "fault": ("exports", "streams")},
     ),
+    "A_RUSH_IS_SERVED_BY_ANY_SERVER": Trade(
+        "0.2.1761",
+        "In a rush, almost every user gave up while waiting for their own server. Another one serves them, without the session.",
+        loses=("lost_sessions",),
+        gains="timely",
+        where={"has_cookie": (True,), "is_limited": (True,), "impatient_share": (1,), "load": (0,)},
+    ),
     "UNAVAILABLE_SERVER_GETS_NO_REQUEST": Trade(
         "0.2.1660",
         "With waitForServer, a server that answered its check with 503 got requests, and so wrote orders during a migration.",
