@@ -3,6 +3,7 @@
 import json
 from dataclasses import dataclass
 from itertools import pairwise
+from typing import Any
 
 from chaos.world import World
 from harness import Node
@@ -37,11 +38,23 @@ def observed(world: World) -> list[Move]:
     return [Move(at, former, owner) for (_, former), (at, owner) in pairwise(owners) if former != owner]
 
 
+def listed(node: Node) -> list[dict[str, Any]]:
+    rows = [json.loads(line) for line in node.triad("events", "--json").out.splitlines()]
+    return [row for row in rows if row["from"] not in (None, row["to"])]
+
+
+def wait_for_reasons(world: World) -> None:
+    """Until a former owner has told the others why it lost the VIP, only its own disk has the reason."""
+
+    def unexplained() -> list[str]:
+        return [row["text"] for node in world.nodes for row in listed(node) if row["reason"] in UNEXPLAINED]
+
+    world.expect("a reason for each move", lambda: not unexplained(), unexplained)
+
+
 def difference(world: World, node: Node, steps: list[tuple[float, str]]) -> str:
     """`steps` has the start of each operation."""
-    moves = observed(world)
-    rows = [json.loads(line) for line in node.triad("events", "--json").out.splitlines()]
-    rows = [row for row in rows if row["from"] not in (None, row["to"])]
+    moves, rows = observed(world), listed(node)
     if [(row["from"], row["to"]) for row in rows] != [(move.former, move.owner) for move in moves]:
         return f"{node} lists {[row['text'] for row in rows]} for {moves}"
     for index, (move, row) in enumerate(zip(moves, rows, strict=True)):

@@ -16,7 +16,7 @@ from contextlib import AbstractContextManager, contextmanager, nullcontext
 from dataclasses import dataclass
 from pathlib import Path
 
-from chaos import model
+from chaos import model, moves
 from chaos.clients import ADDRESSES
 from chaos.configuration import LAST_NODE, MISTAKES, NEW_SETTINGS, PORTS, RELEASES, ROUTER, SERVERS, SETTINGS
 from chaos.history import DELAY, Exchange, Period
@@ -516,6 +516,7 @@ def rebuild(world: World, node: Node, prepare: Callable[[], object]) -> None:
         node.start()
         world.expect("a node that votes again", is_synced)
 
+    moves.wait_for_reasons(world)
     start = len(node.process.output)
     restart_nodes(world, [node], replace)
     hand_over(world, node)
