@@ -85,7 +85,7 @@ import Testing
 
     @Test func aPlanWithoutKeysGetsANotice() {
         func notice(_ text: String) -> String? {
-            ApplyCommands.notice(about: JSONValue(JSON5.parse(Array(text.utf8)).value))
+            ClientOrder.notice(about: JSONValue(JSON5.parse(Array(text.utf8)).value))
         }
         #expect(notice(#"{"plan": {"needsConsent": false}}"#)?.contains("ask an upgraded node") == true)
         #expect(notice(#"{"plan": {"keys": []}}"#) == nil)

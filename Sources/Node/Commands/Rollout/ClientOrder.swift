@@ -1,0 +1,193 @@
+// ClientOrder: a command's request to plan, apply or roll back a configuration, and the operator's review of its plan.
+// The node parses the request as a `ChangeOrder`.
+
+import Glibc
+import NodeAdminAPI
+import NodeConfiguration
+import NodeHTTPClient
+import NodeRollout
+import NodeSupport
+import Proxy
+
+struct ClientOrder {
+    enum Review {
+        case accepted
+        /// The node has rejected the change.
+        case refused
+        /// The operator didn't consent, or the cluster is unavailable.
+        case stopped
+    }
+
+    private struct File {
+        let text: String
+        /// Its name in messages.
+        let name: String
+        /// The files that it names are looked up beside this path.
+        let path: String
+        let others: [CarriedFile]
+    }
+
+    let cluster: ClusterClient
+    /// The revision that a rollback returns to.
+    var revision: Int?
+    var ifRevision: Int?
+    private let command: String
+    private let arguments: Arguments
+    private var file: File?
+    private var confirmSeconds = 0
+    private var acceptsPlan: Bool
+
+    init(_ arguments: Arguments, _ command: String) throws(UsageError) {
+        self.command = command
+        self.arguments = arguments
+        acceptsPlan = arguments.has("yes")
+        cluster = try ClusterClient(arguments)
+        ifRevision = try arguments.integer("if-revision", in: 0...ChangeCommands.numbers.upperBound)
+        guard let text = arguments["confirm"] else { return }
+        guard let span = Quantity.duration(text), (Duration.seconds(1)...Duration.seconds(86_400)).contains(span)
+        else { throw UsageError("--confirm \(text): a time from 1s to 1d is needed, such as 5m") }
+        confirmSeconds = Int(span.components.seconds)
+    }
+
+    /// nil: the files can't be read, and the reason was printed.
+    init?(file arguments: Arguments, _ command: String) throws(UsageError) {
+        try self.init(arguments, command)
+        let path = arguments.required("FILE")
+        do {
+            try requireSafeTransport()
+            try attach(ChangeCommands.read(path), named: ChangeCommands.name(path), at: path)
+        } catch {
+            ChangeCommands.fail(command, "\(error)", arguments)
+            return nil
+        }
+    }
+
+    /// Throws if others could read the files of `--with-files` on the network.
+    func requireSafeTransport() throws(ChangeError) {
+        guard arguments.has("with-files"), !cluster.isPrivate else { return }
+        let remedy = "run this on a node, or set `status: { tls: true }`"
+        throw ChangeError(description: "files with keys would cross the network in clear text; \(remedy)")
+    }
+
+    /// Sets the configuration. With `--with-files`, also reads the files that it names beside `path`.
+    mutating func attach(_ text: String, named name: String, at path: String) throws {
+        let others = arguments.has("with-files") ? try CarriedFiles.collect(namedBy: text, file: path) : []
+        file = File(text: text, name: name, path: path, others: others)
+    }
+
+    /// The relative paths of the files that are sent with the configuration.
+    var sentPaths: [String] { file?.others.map(\.path) ?? [] }
+
+    /// - Returns: nil if there is no response, and the reason was printed.
+    func send(_ verb: ChangeRequest.Verb) -> AdminResponse? {
+        var writer = JSONWriter()
+        writer.object { writer in
+            if let file {
+                writer.field("text", file.text)
+                writer.field("name", file.name)
+                writer.array("files") { writer in for other in file.others { other.write(to: &writer) } }
+            }
+            writer.field("revision", revision)
+            writer.field("ifRevision", ifRevision)
+            writer.field("note", arguments["note"] ?? "")
+            writer.field("from", Environment.user)
+            writer.field("confirmSeconds", confirmSeconds)
+            writer.field("overwrite", arguments.has("overwrite"))
+            writer.field("atOnce", arguments.has("at-once"))
+            writer.field("noCanary", arguments.has("no-canary"))
+            writer.field("yes", acceptsPlan)
+            writer.field("precedesApply", command == "apply" || isEdit)
+            writer.field("cancelOnDisconnect", true)
+        }
+        do {
+            let response = try AdminResponse(
+                to: .configuration(ChangeRequest(verb: verb, body: writer.bytes)), command, cluster)
+            if verb == .plan || arguments.has("json"), let notice = Self.notice(about: response.json) {
+                Console.error("triad \(command): \(notice)")
+            }
+            return response
+        } catch {
+            let isUnknown = verb != .plan && error.wasSent
+            let advice =
+                isUnknown ? ". The change may or may not have been made; see `triad history` on another node" : ""
+            ChangeCommands.fail(command, "\(error)\(advice)", arguments, isUnknown ? .unknown : .refused)
+            return nil
+        }
+    }
+
+    /// The warning about a plan from a node whose version doesn't compare keys; nil for other responses.
+    static func notice(about response: JSONValue) -> String? {
+        guard !response["plan"].isMissing, response["plan"]["keys"].isMissing else { return nil }
+        return "this node runs an earlier version of Triad, which doesn't list the changed keys or ask for consent "
+            + "to harmful ones. For those checks, ask an upgraded node: run the command there, or use --url"
+    }
+
+    // MARK: - Review
+
+    /// Shows the plan, and prompts if it needs the operator's consent. Prints the reason for any other result than
+    /// `accepted`.
+    mutating func review() -> Review {
+        if arguments.has("at-once") { return .accepted }
+        guard let response = send(.plan) else { return .stopped }
+        if response.status == 404 || response.status == 413 {
+            Console.error("triad \(command): no plan, because the node runs an earlier version of Triad")
+            return .accepted
+        }
+        guard response.isOK else {
+            response.print()
+            if !arguments.has("with-files"), mentionsLocalFile(response) {
+                let folder = isEdit ? "the working directory" : "the configuration's directory"
+                Console.error("--with-files sends the files in \(folder) to all nodes")
+            }
+            return response.isRefusal ? .refused : .stopped
+        }
+        let plan = response.json["plan"]
+        if plan.isMissing { return .accepted }
+        Console.out(Printable.lines(response.text))
+        // The plan is void once somebody else has changed the configuration.
+        ifRevision = response.json["revision"].integer
+        // An outdated copy of the file would remove nodes. Scripts change members without --yes, so only a person is asked.
+        let members = plan["changes"].elements.filter { $0["kind"].text == "members" }.compactMap { $0["text"].text }
+        guard plan["needsConsent"].flag || !members.isEmpty && Console.canAsk, !acceptsPlan else { return .accepted }
+        acceptsPlan = Console.canAsk && Console.ask(question(changing: members))
+        if acceptsPlan { return .accepted }
+        Console.error("triad \(command): nothing changed\(Console.canAsk ? "" : ": \(ChangeOrder.consentNeeded)")")
+        return .stopped
+    }
+
+    private var isEdit: Bool { command == "edit" }
+
+    /// - Parameter members: the plan's lines about nodes that join or leave, which are easy to miss among the others.
+    private func question(changing members: [String]) -> String {
+        if members.isEmpty { return "Apply this change? [y/N] " }
+        let outdated = "If you didn't mean to change `nodes`, your file is outdated: start from `triad show > FILE`.\n"
+        return Printable.lines(members.map { "\($0).\n" }.joined()) + (isEdit ? "" : outdated)
+            + "Change the nodes of the cluster? [y/N] "
+    }
+
+    /// Whether the refusal names, with the system's error for a missing file, one that `--with-files` would send.
+    private func mentionsLocalFile(_ response: AdminResponse) -> Bool {
+        guard let file, response.text.contains(System.explain(ENOENT)),
+            let others = try? CarriedFiles.collect(namedBy: file.text, file: file.path)
+        else { return false }
+        // The configuration may name only the file's directory.
+        return others.contains { other in response.text.contains(other.path.prefix { $0 != "/" }) }
+    }
+}
+
+extension AdminResponse {
+    /// A working cluster has rejected the change before any client used it.
+    var isRefusal: Bool {
+        json["result"].text == ChangeOutcome.Result.refused.rawValue && status < 500 && json["canary"].isMissing
+    }
+}
+
+extension CarriedFile {
+    fileprivate func write(to writer: inout JSONWriter) {
+        writer.object { writer in
+            writer.field("path", path)
+            writer.field("mode", mode)
+            writer.field("base64", Base64.encode(bytes))
+        }
+    }
+}
