@@ -225,7 +225,10 @@ struct Balancer {
             if concurrency != nil, hasFull(closed) { isFull = true }
         }
         guard !isFull, hasReserve, !tried.isEmpty else { return nil }
-        return reserve(closed).map { Int(slots[$0]) }
+        if let found = reserve(closed) { return Int(slots[found]) }
+        closed.concurrency = nil
+        isFull = concurrency != nil && reserve(closed) != nil
+        return nil
     }
 
     mutating func choose(_ key: UInt64, _ closed: Closed) -> Int? {

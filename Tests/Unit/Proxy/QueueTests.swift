@@ -85,6 +85,19 @@ final class Valve: Sendable {
         #expect(metrics.backends["api"]?.longestWaitMs == 0)
     }
 
+    @Test func aRetryWaitsForAFullBackup() throws {
+        let valve = Valve()
+        let server = try Self.holding(valve)
+        var backup = Self.limited(server, to: 1)
+        backup.isBackup = true
+        let plane = try TestPlane([TestServer.route(port: closedPort()), backup])
+        let wires = [try plane.connect(), try plane.connect()]
+        for wire in wires { try wire.send(Self.get("/")) }
+        #expect(Self.queued(plane, 1))
+        valve.open(2)
+        #expect(try wires.map { try $0.readMessage().status } == [200, 200])
+    }
+
     @Test("the limit is that of all workers together, and a place freed in one is taken in another") func workers()
         throws
     {
