@@ -4,6 +4,9 @@
 // left. A long queue alone is no reason: if its clients wait, the reversed order would only make the oldest time out.
 
 struct QueueOrder: BitwiseCopyable {
+    /// A client that leaves after a shorter wait for its cookie's server has changed its mind, as a search field does
+    /// with each key. That is no sign of overload.
+    static var stickyWaitMinMs: UInt64 { 500 }
     /// The order returns to normal when no request has left the queue unserved for this long.
     private static var holdMs: UInt64 { 2_000 }
 

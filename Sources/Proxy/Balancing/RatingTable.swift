@@ -17,8 +17,7 @@ private struct ServerCell: ~Copyable {
     /// As in `LastResort`.
     let firstSentMs: Atomic<UInt64>
     let lastSentMs: Atomic<UInt64>
-    /// As in `StickyWaits`.
-    let futileUntilMs: Atomic<UInt64>
+    let lastStartMs: Atomic<UInt64>
     let lastRoomMs: Atomic<UInt64>
     let cause: Atomic<UInt8>
     let ignoresLaterRequests: Atomic<Bool>
@@ -26,7 +25,6 @@ private struct ServerCell: ~Copyable {
     /// False: `rating` has to be initialized before its next use.
     let isCurrent: Atomic<Bool>
     var rating: ServerRating
-    var stickyWaits: StickyWaits
 }
 
 private struct BackendCell: ~Copyable {
@@ -256,13 +254,13 @@ struct Ratings {
         lock.unlock()
     }
 
-    func noteStickyWait(for server: Int, isInVain: Bool, nowMs: UInt64) {
-        guard lock.tryLock() else { return }
-        let own = cell(server: server)
-        own.pointee.stickyWaits.noteWait(isInVain: isInVain, nowMs: nowMs)
-        own.pointee.futileUntilMs.store(own.pointee.stickyWaits.futileUntilMs, ordering: .relaxed)
-        lock.unlock()
+    /// Records that the server has begun a request.
+    func noteStart(on server: Int, nowMs: UInt64) {
+        guard lastStartMs(of: server) < nowMs else { return }
+        cell(server: server).pointee.lastStartMs.store(nowMs, ordering: .relaxed)
     }
+
+    func lastStartMs(of server: Int) -> UInt64 { cell(server: server).pointee.lastStartMs.load(ordering: .relaxed) }
 
     /// Records that the server has got a request that didn't have to wait.
     func noteRoom(of server: Int, nowMs: UInt64) {
@@ -270,10 +268,6 @@ struct Ratings {
     }
 
     func lastRoomMs(of server: Int) -> UInt64 { cell(server: server).pointee.lastRoomMs.load(ordering: .relaxed) }
-
-    func areStickyWaitsFutile(for server: Int, nowMs: UInt64) -> Bool {
-        nowMs < cell(server: server).pointee.futileUntilMs.load(ordering: .relaxed)
-    }
 
     func servingOrder(_ backend: Int, nowUs: UInt64) -> ServingOrder {
         let reversedUntilMs = cell(backend: backend).pointee.reversedUntilMs.load(ordering: .relaxed)

@@ -127,7 +127,7 @@ struct Exchange: BitwiseCopyable {
     /// When the server was chosen, in microseconds: the turn's time.
     var chosenUs: UInt64 = 0
     var watch = AttemptWatch()
-    /// The request has waited for one server or in an adaptive backend, and has no response yet.
+    /// The request has waited in an adaptive backend's queues, and has no response yet.
     var wasQueued = false
 
     /// Why the request has failed: see Worker+Causes.

@@ -18,6 +18,7 @@ extension Worker {
         guard servers[server].needsPermit else { return true }
         guard concurrency.acquire(.server(server)) else { return false }
         exchanges[slot].permitServer = Int32(server)
+        adaptive.ratings.noteStart(on: server, nowMs: nowMs)
         return true
     }
 
@@ -55,6 +56,7 @@ extension Worker {
             guard exchanges[slot].permitServer < 0, servers[server].needsPermit else { continue }
             concurrency.add(.server(server))
             exchanges[slot].permitServer = Int32(server)
+            adaptive.ratings.noteStart(on: server, nowMs: nowMs)
         }
     }
 
@@ -70,7 +72,7 @@ extension Worker {
             return refuseWithoutServer(slot, .queueFull)
         }
         exchanges[slot].state = .queued
-        exchanges[slot].wasQueued = (backends[backend].isAdaptive || server != nil) && !exchanges[slot].isTCP
+        exchanges[slot].wasQueued = backends[backend].isAdaptive && !exchanges[slot].isTCP
         waiting.totals[backend] += 1
         counters.add(.queued, backend: backend)
         counters.add(.everQueued, backend: backend)
@@ -125,7 +127,6 @@ extension Worker {
         let backend = Int(exchanges[slot].backend)
         if exchanges[slot].wasQueued {
             adaptive.ratings.updateQueueOrder(of: backend) { [nowMs] in $0.noteUnserved(nowMs: nowMs) }
-            noteStickyWait(slot, for: exchanges[slot].awaitedServer, untilMs: nowMs, isInVain: true)
         }
         leaveQueue(slot)
         waiting.forAny.markDue(backend)
@@ -134,10 +135,11 @@ extension Worker {
     /// Records whether a server has worked in vain on a request that had waited in the queue.
     mutating func endQueuedRequest(_ slot: ExchangeSlot, isInVain: Bool) {
         exchanges[slot].wasQueued = false
-        let server = links[exchanges[slot].link].server
-        let counts = noteStickyWait(slot, for: server, untilMs: exchanges[slot].chosenUs / 1_000, isInVain: isInVain)
         let backend = Int(exchanges[slot].backend)
-        guard counts, backends[backend].isAdaptive else { return }
+        if isInVain, links[exchanges[slot].link].server == exchanges[slot].stick.server {
+            let queuedMs = exchanges[slot].attempts.queueEndMs -| UInt64(backends[backend].timeouts.queueMs)
+            guard exchanges[slot].chosenUs / 1_000 >= queuedMs + QueueOrder.stickyWaitMinMs else { return }
+        }
         adaptive.ratings.updateQueueOrder(of: backend) { [nowMs] in $0.noteResponse(isInVain: isInVain, nowMs: nowMs) }
     }
 

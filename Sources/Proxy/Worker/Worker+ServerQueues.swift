@@ -2,12 +2,15 @@
 // every server. In the backend's queue (Worker+Queues), they would hold up requests that another server could take.
 //
 // A free permit goes to the older of the two queues' next requests, also while they serve their newest first. Otherwise a
-// crowd in one queue would starve the other. A request keeps its age and its deadline in every queue. It leaves a
-// server that stays full, because a lost session is better than an error:
+// crowd in one queue would starve the other. A request keeps its deadline in every queue.
 //
-//   after this share of `timeouts.queue`   the request also takes
-//   a half; see also `StickyWaits`         another server's room that nobody waits for
-//   two thirds                             any server, if the queue of one is shorter by 15% of that timeout
+// A lost session is better than an error, but worse than a wait in a queue that moves. So the time at which the server
+// last began a request decides when a request may leave it:
+//
+//   when                                                               the request also takes
+//   it has waited half of `timeouts.queue` while the server began      another server's room that nobody waits for, or any
+//   no other, or 95% of that timeout in all                            server if a queue is shorter by 15% of that timeout
+//   the server has begun none for the whole of `timeouts.queue`        such room at once
 
 extension Worker {
     /// False if the request has moved to the backend's queue, or if it would find no room in a queue.
@@ -37,8 +40,10 @@ extension Worker {
     private mutating func move(_ slot: ExchangeSlot, toQueueOf server: Int?) {
         let sinceUs = waiting.forOne.sinceUs(slot)
         leaveServerQueue(slot)
-        guard let server else { return joinBackendQueue(slot, sinceUs: sinceUs) }
-        joinQueue(slot, ofServer: server, sinceUs: sinceUs)
+        if let server { return joinQueue(slot, ofServer: server, sinceUs: sinceUs) }
+        // With its age, the request would be the last in a queue that serves its newest first.
+        let isReversed = servingOrder(Int(exchanges[slot].backend)).isReversed(oldestUs: sinceUs)
+        joinBackendQueue(slot, sinceUs: isReversed ? nowUs : sinceUs)
     }
 
     private mutating func announceQueue(ofServer server: Int) {
@@ -66,7 +71,7 @@ extension Worker {
                 serve(waiting.forOne.newest(of: server), awaiting: server)
             {}
             while serve(waiting.forOne.oldest(of: server), awaiting: server) {}
-            moveExpiringRequests(of: server)
+            moveToShorterQueue(from: server)
         }
     }
 
@@ -93,8 +98,8 @@ extension Worker {
     mutating func mayTakeSpareRoom(_ slot: ExchangeSlot, insteadOf server: Int) -> Bool {
         let backend = Int(exchanges[slot].backend)
         guard exchanges[slot].state == .queued, !concurrency.isAwaited(.backend(backend)) else { return false }
-        let isPastHalf = nowUs >= waiting.forOne.sinceUs(slot) + timeoutUs(percent: 50, of: slot)
-        guard isPastHalf || adaptive.ratings.areStickyWaitsFutile(for: server, nowMs: nowMs) else { return false }
+        let isBlocked = nowMs >= adaptive.ratings.lastStartMs(of: server) + UInt64(backends[backend].timeouts.queueMs)
+        guard isBlocked || hasWaitedEnough(slot, for: server) else { return false }
         // Cheaper than a choice that finds nothing, which walks the whole ring of `hash`.
         let full = Balancer.Closed(tried: exchanges[slot].attempts.tried, avoids: false, concurrency: concurrency)
         return backends[backend].balancer.hasServers(1, outside: full, nowMs: nowMs)
@@ -103,30 +108,23 @@ extension Worker {
     /// Whether a full server's clients can expect room soon. One burst is served or has expired within `timeouts.queue`.
     mutating func hasOnlyABurst(_ server: Int, of backend: Int) -> Bool {
         nowMs < adaptive.ratings.lastRoomMs(of: server) + UInt64(backends[backend].timeouts.queueMs)
-            && !adaptive.ratings.areStickyWaitsFutile(for: server, nowMs: nowMs)
     }
 
-    /// Records the end of a wait, if it was for the server of the request's cookie.
-    /// - Returns: false if the client left that wait too soon to show anything.
-    @discardableResult
-    mutating func noteStickyWait(_ slot: ExchangeSlot, for server: Int32, untilMs: UInt64, isInVain: Bool) -> Bool {
-        guard server >= 0, server == exchanges[slot].stick.server else { return true }
-        let queueMs = UInt64(backends[Int(exchanges[slot].backend)].timeouts.queueMs)
-        let waitMs = (untilMs + queueMs) -| exchanges[slot].attempts.queueEndMs
-        if isInVain, waitMs < StickyWaits.patienceMinMs { return false }
-        adaptive.ratings.noteStickyWait(for: Int(server), isInVain: isInVain, nowMs: nowMs)
-        return true
+    /// Whether the server is stuck for this request in its queue, or the request is about to expire.
+    private mutating func hasWaitedEnough(_ slot: ExchangeSlot, for server: Int) -> Bool {
+        let sinceUs = waiting.forOne.sinceUs(slot)
+        let lastProgressUs = max(sinceUs, adaptive.ratings.lastStartMs(of: server) * 1_000)
+        let isStuck = nowUs >= lastProgressUs + timeoutUs(percent: 50, of: slot)
+        return isStuck || nowUs >= sinceUs + timeoutUs(percent: 95, of: slot)
     }
 
     /// Long connections may keep one server full while the others are always busy. In a rush, all queues are long.
-    private mutating func moveExpiringRequests(of server: Int) {
+    private mutating func moveToShorterQueue(from server: Int) {
         let oldest = waiting.forOne.oldest(of: server)
-        guard oldest.isThere else { return }
-        let expiringUs = nowUs -| timeoutUs(percent: 67, of: oldest)
-        guard waiting.forOne.sinceUs(oldest) <= expiringUs, hasServerWithShorterQueue(for: oldest) else { return }
-        while case let slot = waiting.forOne.oldest(of: server), slot.isThere,
-            waiting.forOne.sinceUs(slot) <= expiringUs
-        {
+        guard oldest.isThere, hasWaitedEnough(oldest, for: server), hasServerWithShorterQueue(for: oldest) else {
+            return
+        }
+        while case let slot = waiting.forOne.oldest(of: server), slot.isThere, hasWaitedEnough(slot, for: server) {
             move(slot, toQueueOf: nil)
         }
     }

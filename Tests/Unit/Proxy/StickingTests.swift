@@ -356,30 +356,29 @@ private final class Visitor {
         withExtendedLifetime(held) {}
     }
 
-    @Test func clientsStopWaitingWhenManyGiveUp() throws {
-        let site = try FullSite { $0.timeouts.queueMs = 600_000 }
+    @Test func impatientClientsLeaveAServerThatBeginsNoRequest() throws {
+        let site = try FullSite { $0.timeouts.queueMs = 4_000 }
         let held = try site.hold(0)
-        let patient = try site.queue("/", stuckTo: 0, asNumber: 1)
-        for _ in 1...20 where site.servers[1].requests.isEmpty {
+        var response: WireMessage?
+        let isServed = try eventually {
             let impatient = try site.send("/", stuckTo: 0)
-            _ = impatient.hasArrivals(within: 700)
+            if impatient.hasArrivals(within: 500) { response = try impatient.readMessage() }
+            return response?["Set-Cookie"].count == 1
         }
-        let response = try patient.readMessage()
-        #expect(response["X-Server"] == ["s1"] && response["Set-Cookie"].count == 1)
+        #expect(isServed && response?["X-Server"] == ["s1"])
         withExtendedLifetime(held) {}
     }
 
-    /// In each pattern, `x` is a wait in vain, `.` one that succeeds, and a space a pause. Each takes 200 ms.
-    @Test(arguments: [
-        ("x", true), ("xx.", true), ("x       ", true), ("x...", false), ("xxxxxxx.      ", false),
-        ("xxxxxxx" + String(repeating: " ", count: 60), false),
-    ])
-    func onlyManyLastingWaitsInVainAreFutile(pattern: String, isFutile: Bool) {
-        var waits = StickyWaits()
-        for (number, wait) in String(repeating: pattern, count: 30).enumerated() where wait != " " {
-            waits.noteWait(isInVain: wait == "x", nowMs: UInt64(10_000 + number * 200))
-        }
-        #expect((waits.futileUntilMs > 0) == isFutile)
+    @Test func aRequestStaysInAQueueThatMoves() throws {
+        let site = try FullSite { $0.timeouts.queueMs = 28_000 }
+        var held = [try site.hold(0), try site.queue("/hold", stuckTo: 0, asNumber: 1)]
+        held[1].resetOnClose()
+        let bystander = try site.queue("/", stuckTo: 0, asNumber: 2)
+        #expect(eventually { site.longestWaitMs > 10_000 })
+        held.removeFirst()
+        #expect(eventually { site.longestWaitMs > 19_000 })
+        held.removeAll()
+        #expect(try bystander.readMessage()["X-Server"] == ["s0"] && site.servers[1].requests.isEmpty)
     }
 
     @Test func aReloadThatExtendsTheTimeoutFailsNoWaitingRequest() throws {
@@ -397,31 +396,47 @@ private final class Visitor {
         withExtendedLifetime(held) {}
     }
 
-    @Test func whileAllServersAreFullARequestKeepsItsPlaceAndItsServer() throws {
+    @Test func aRequestKeepsItsServerWhileAllQueuesAreEquallyLong() throws {
         let site = try FullSite { $0.timeouts.queueMs = 28_000 }
         var held = [try site.hold(0), try site.hold(1)]
-        let old = try site.queue("/old", stuckTo: 0, asNumber: 1)
-        #expect(eventually { site.longestWaitMs > 14_200 })
-        let younger = [
-            try site.queue("/new", stuckTo: 0, asNumber: 2), try site.queue("/hold", stuckTo: 1, asNumber: 3),
-        ]
+        let oldest = try site.queue("/", stuckTo: 0, asNumber: 1)
+        let others = try (2...3).map { try site.queue("/hold", stuckTo: 1, asNumber: $0) }
+        #expect(eventually { site.longestWaitMs > 15_000 })
         held.removeLast()
         #expect(eventually { site.servers[1].requests.count == 2 })
         held.removeAll()
-        #expect(try old.readMessage()["X-Server"] == ["s0"] && younger[0].readMessage().status == 200)
-        #expect(site.servers[0].requests.dropFirst().map(\.startLine) == ["GET /old HTTP/1.1", "GET /new HTTP/1.1"])
+        #expect(try oldest.readMessage()["X-Server"] == ["s0"])
+        withExtendedLifetime(others) {}
     }
 
-    @Test func aRequestThatIsAboutToExpireGoesAheadOfAShorterQueue() throws {
+    @Test func aRequestLeavesAStuckServerForAShorterQueueAndKeepsItsCookie() throws {
         let site = try FullSite { $0.timeouts.queueMs = 25_000 }
         var held = [try site.hold(0), try site.hold(1)]
         let old = try site.queue("/old", stuckTo: 0, asNumber: 1)
         #expect(eventually { site.longestWaitMs > 5_000 })
         let younger = try site.queue("/hold", stuckTo: 1, asNumber: 2)
-        #expect(eventually { site.longestWaitMs > 22_000 })
+        #expect(eventually { site.longestWaitMs > 16_000 })
         held.removeLast()
-        #expect(try old.readMessage()["X-Server"] == ["s1"])
+        let response = try old.readMessage()
+        #expect(response["X-Server"] == ["s1"] && response["Set-Cookie"].isEmpty)
         withExtendedLifetime((held, younger)) {}
+    }
+
+    @Test func aRequestJoinsAReversedQueueAsItsNewest() throws {
+        let site = try FullSite { $0.timeouts.queueMs = 20_000 }
+        var held = [try site.hold(0), try site.hold(1)]
+        site.plane.plane.adaptive.handle.ratings.updateQueueOrder(of: 0) { order in
+            for _ in 0..<32 { order.noteResponse(isInVain: true, nowMs: .max / 2_000) }
+        }
+        let user = try site.queue("/", stuckTo: 0, asNumber: 1)
+        let queuedAt = ContinuousClock.now
+        #expect(eventually { site.longestWaitMs > 6_000 })
+        let stranger = try site.queue("/hold", stuckTo: nil, asNumber: 2)
+        // The user's move resets its age, which leaves the stranger's as the longest.
+        #expect(eventually { queuedAt.duration(to: .now) > .milliseconds(site.longestWaitMs + 4_000) })
+        held.removeLast()
+        #expect(try user.readMessage()["X-Server"] == ["s1"])
+        withExtendedLifetime((held, stranger)) {}
     }
 
     @Test func aWaitingClientLeavesAServerThatIsDrained() throws {
