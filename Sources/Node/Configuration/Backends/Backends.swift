@@ -354,6 +354,8 @@ extension ConfigurationReader {
         var hasTLSKey = false
         /// The `rules` value.
         var rules: Setting?
+        /// The `stickCookie` value.
+        var stickCookie: Setting?
     }
 
     static let backendsExample =
@@ -411,7 +413,8 @@ extension ConfigurationReader {
             backends.append(
                 FileBackend(
                     backend: backend, addresses: servers.map(\.setting), hasCheck: fields.optional("check") != nil,
-                    hasTLSKey: fields.optional("tls") != nil, rules: fields.optional("rules")))
+                    hasTLSKey: fields.optional("tls") != nil, rules: fields.optional("rules"),
+                    stickCookie: fields.optional("stickCookie")))
         }
         // A rule may name a login service that comes later.
         for index in backends.indices where backends[index].rules != nil {

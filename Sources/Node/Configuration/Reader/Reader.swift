@@ -187,6 +187,7 @@ package struct ConfigurationReader {
             singleBackends: backends.map(\.backend).filter { $0.balance == .single }.map(\.name))
         checkACME(configuration, fields)
         checkGuards(frontends, backends)
+        checkSharedCookies(frontends, backends)
         configuration.orderedSites = orderedSites
         configuration.backends = backends.map(\.backend)
         configuration.frontends = frontends.map(\.frontend)
