@@ -162,6 +162,7 @@ struct ScoutCoder {
             coder.number(&view.passes)
             coder.number(&view.failures)
             coder.number(&view.failureBits)
+            coder.number(&view.errorResponseBits)
             coder.number(&view.shortage)
         }
     }

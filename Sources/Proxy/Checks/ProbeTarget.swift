@@ -126,6 +126,8 @@ public struct ProbeView: Sendable, Equatable {
     public var failures: UInt64 = 0
     /// A bit for each of the latest probes, which is set if it failed. The lowest is the last probe's.
     public var failureBits: UInt64 = 0
+    /// The failures among them to which the server responded, which proves that the path to it works.
+    public var errorResponseBits: UInt64 = 0
     /// The errno if the last probe couldn't start, because this machine lacks ports, descriptors or memory; else 0.
     public var shortage = 0
 
@@ -143,6 +145,8 @@ public struct ProbeView: Sendable, Equatable {
 
     /// Whether a failed check's reason is status 503, by which the server says that it can't serve.
     public static func isUnavailable(_ reason: String) -> Bool { reason.hasPrefix(statusMark(503)) }
+
+    public var hasPassedLastProbe: Bool { passes > 0 && failureBits & 1 == 0 }
 
     public var isUnavailable: Bool { verdict == .down && Self.isUnavailable(reason) }
 

@@ -399,7 +399,7 @@ public struct Prober: ~Copyable {
 
     private mutating func finish(_ slot: Int, _ outcome: Probe.Outcome, now: UInt64, reactor: borrowing Reactor) {
         let index = probes[slot].target
-        record(index, outcome, now: now)
+        record(index, outcome, isAnswered: probes[slot].connected && probes[slot].kind != .icmp, now: now)
         release(slot)
         targets[index].slot = nil
         switch outcome {
@@ -415,23 +415,23 @@ public struct Prober: ~Copyable {
         guard let slot = targets[index].slot else { return }
         let limit = Probe.milliseconds(targets[index].check.limitNs)
         let what = probes[slot].connected ? ProbeView.noResponseMark : "no connection"
-        record(index, .failed("\(what) in \(limit)ms"), now: now)
+        record(index, .failed("\(what) in \(limit)ms"), isAnswered: false, now: now)
         release(slot)
         targets[index].slot = nil
     }
 
-    private mutating func record(_ index: Int, _ outcome: Probe.Outcome, now: UInt64) {
+    private mutating func record(_ index: Int, _ outcome: Probe.Outcome, isAnswered: Bool, now: UInt64) {
         if let slot = targets[index].slot { targets[index].view.latencyNs = now - probes[slot].startedNs }
         targets[index].view.checkedNs = now
         targets[index].view.shortage = 0
         switch outcome {
         case .passed(let reason), .drains(let reason):
             targets[index].view.passes += 1
-            appendResult(index, failureBit: 0)
+            appendResult(index, failureBit: 0, errorResponseBit: 0)
             targets[index].view.reason = reason
         case .failed(let reason):
             targets[index].view.failures += 1
-            appendResult(index, failureBit: 1)
+            appendResult(index, failureBit: 1, errorResponseBit: isAnswered ? 1 : 0)
             targets[index].view.reason = reason + targets[index].target.destinationSuffix
         case .gaveUp(let reason, let shortage):
             targets[index].view.reason = reason
@@ -439,9 +439,10 @@ public struct Prober: ~Copyable {
         }
     }
 
-    private mutating func appendResult(_ index: Int, failureBit: UInt64) {
+    private mutating func appendResult(_ index: Int, failureBit: UInt64, errorResponseBit: UInt64) {
         let earlier = targets[index].view.failureBits
         targets[index].view.failureBits = earlier << 1 | failureBit
+        targets[index].view.errorResponseBits = targets[index].view.errorResponseBits << 1 | errorResponseBit
         if earlier & 1 != failureBit { flips.append(targets[index].view.id) }
     }
 

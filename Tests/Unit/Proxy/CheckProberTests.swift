@@ -188,6 +188,23 @@ private let ok = "HTTP/1.1 200 OK\r\nContent-Length: 2\r\n\r\nok"
         #expect(change.reason.hasPrefix("connected in "))
     }
 
+    @Test func onlyAResponseMakesAFailureAnErrorResponse() throws {
+        var stage = try Stage()
+        let cases: [(Behaviour, timeout: Duration, errorResponseBits: UInt64)] = [
+            (.answers("HTTP/1.1 500 No\r\nContent-Length: 0\r\n\r\n"), .seconds(600), 1),
+            (.frozen, .milliseconds(50), 0), (.refuses, .seconds(600), 0),
+        ]
+        for (number, (behaviour, timeout, bits)) in cases.enumerated() {
+            let settings = ProbeSettings(
+                kind: .http(HTTPCheck(path: "/")), interval: .milliseconds(20), timeout: timeout)
+            let target = ProbeTarget(id: "api/s\(number)", address: try stage.serve(behaviour), settings: settings)
+            stage.prober.setTargets([target], now: System.bootNanoseconds())
+            let hasFailed = stage.run { $0.prober.view(of: target.id)?.failures == 1 }
+            #expect(hasFailed)
+            #expect(stage.prober.view(of: target.id)?.errorResponseBits == bits)
+        }
+    }
+
     @Test func theServersProgramNeverSeesATcpCheck() throws {
         var stage = try Stage()
         let address = try stage.serve(.frozen)

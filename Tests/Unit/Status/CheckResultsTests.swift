@@ -6,9 +6,10 @@ import Testing
 @testable import NodeStatus
 
 @Suite struct CheckResultsTests {
-    /// - Parameter text: `x` for a failure and `.` for a pass, oldest first.
+    /// - Parameter text: `x` for an unanswered check, `e` for an error response and `.` for a pass, oldest first.
     private func results(_ text: String) -> CheckResults {
-        CheckResults(server: .max, failureBits: text.reduce(0) { $0 << 1 | ($1 == "x" ? 1 : 0) })
+        func bits(of marks: String) -> UInt64 { text.reduce(0) { $0 << 1 | (marks.contains($1) ? 1 : 0) } }
+        return CheckResults(server: .max, failureBits: bits(of: "xe"), errorResponseBits: bits(of: "e"))
     }
 
     @Test(arguments: [
@@ -22,6 +23,10 @@ import Testing
         ("a loss that has just begun", "xx.x", "x....", true),
         ("a shared loss", ".x.xxxxxx", "x.xx..x.x..", true),
         ("a fault during a shared loss", "xxxxxxxxxx", "x.xx..x.x..", false),
+        ("a lost path to a server with errors", "e..e..e..xx", "e..e..e..e..", false),
+        ("shared errors", ".e.e..eee", "e.ee..e.e..", true),
+        ("shared errors and timeouts", ".e.x..exx", "x.ex..e.x..", true),
+        ("one timeout after errors", ".e.e..eex", "e.ee..e.e..", true),
         ("no pass at all", String(repeating: "x", count: 32), String(repeating: "xxxxxxx.", count: 4), false),
     ])
     func onlySharedFailuresExcuseANode(situation: String, own: String, other: String, isChance: Bool) {
@@ -29,9 +34,16 @@ import Testing
     }
 
     @Test func allContestedServersFitADatagram() {
-        let longest = CheckResults(server: .max, failureBits: .max - 1)
+        let longest = CheckResults(server: .max, failureBits: .max - 1, errorResponseBits: .max - 1)
         let bulletin = Bulletin.results(Array(repeating: longest, count: ReachSurvey.contestedMax))
         #expect(bulletin.encode().count <= Envelope.payloadBytesMax)
         #expect(Bulletin.decode(bulletin.encode()) == bulletin)
+    }
+
+    /// The lower half of the number is all that 0.2.1881 sends and reads.
+    @Test func errorResponsesTravelAboveTheFailures() {
+        var reader = ByteReader(results("xe.").bytes)
+        #expect(reader.fixed64() == .max)
+        #expect(reader.varint() == 0b010 << 32 | 0b110)
     }
 }

@@ -34,8 +34,11 @@ final class FlakyServers: Component {
     override func addMetrics(to row: inout NodeRow, _ view: NodeView) { row[.readsCheckResults] = 1 }
 
     private func report(_ view: NodeView) {
-        let own = view.core.contestedServers.map {
-            CheckResults(server: $0.digest, failureBits: scout.views[$0.description]?.failureBits ?? 0)
+        let own = view.core.contestedServers.compactMap { server in
+            scout.views[server.description].map {
+                CheckResults(
+                    server: server.digest, failureBits: $0.failureBits, errorResponseBits: $0.errorResponseBits)
+            }
         }.filter(\.isMixed)
         reports[view.me] = (own, view.now)
         if !own.isEmpty { send(.results(own), to: view.peers(with: .readsCheckResults)) }

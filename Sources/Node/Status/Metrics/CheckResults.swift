@@ -11,17 +11,31 @@ package struct CheckResults: Equatable, Sendable {
     package let server: UInt64
     /// As in `ProbeView.failureBits`.
     private let failures: UInt32
+    /// As in `ProbeView.errorResponseBits`, for the last 31 checks: with one more, a full bulletin wouldn't fit a datagram.
+    private let errorResponses: UInt32
 
-    package init(server: UInt64, failureBits: UInt64) {
+    package init(server: UInt64, failureBits: UInt64, errorResponseBits: UInt64 = 0) {
         self.server = server
         failures = UInt32(truncatingIfNeeded: failureBits)
+        errorResponses = UInt32(truncatingIfNeeded: errorResponseBits) & (.max >> 1)
     }
 
     /// Some checks have passed, and some have failed.
     package var isMixed: Bool { failures != 0 && failures != .max }
 
     /// Whether a node whose checks fail as often as those of `other` could have had this node's current run of failures.
+    /// A server's error responses to `other` don't explain why this node gets no response at all.
     package func isChance(beside other: CheckResults) -> Bool {
+        let areLastTwoUnanswered = unanswered.failures & 0b11 == 0b11
+        return areLastTwoUnanswered ? unanswered.resembles(other.unanswered) : resembles(other)
+    }
+
+    /// The results if every response counted as a pass.
+    private var unanswered: CheckResults {
+        CheckResults(server: server, failureBits: UInt64(clamping: failures & ~errorResponses))
+    }
+
+    private func resembles(_ other: CheckResults) -> Bool {
         let isFarWorse = count > 2 &* other.count &+ 8
         guard isMixed, other.failureRate > 0, !isFarWorse else { return false }
         let run = (~failures).trailingZeroBitCount
@@ -42,9 +56,14 @@ package struct CheckResults: Equatable, Sendable {
     var bytes: [UInt8] {
         var writer = ByteWriter()
         writer.fixed64(server)
-        writer.varint(UInt64(clamping: failures))
+        // Versions up to 0.2.1881 send zeros in the upper half, and ignore it.
+        writer.varint(UInt64(clamping: errorResponses) << 32 | UInt64(clamping: failures))
         return writer.bytes
     }
 
-    init(from reader: inout ByteReader) { self.init(server: reader.fixed64(), failureBits: reader.varint()) }
+    init(from reader: inout ByteReader) {
+        let server = reader.fixed64()
+        let bits = reader.varint()
+        self.init(server: server, failureBits: bits, errorResponseBits: bits >> 32)
+    }
 }
