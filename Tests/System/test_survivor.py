@@ -159,6 +159,21 @@ def test_a_node_that_was_left_behind_serves_once_the_owner_has_gone(cluster, own
     assert ownership.history() == [leader, behind]
 
 
+def test_a_lone_owner_without_servers_stays_only_if_it_has_reached_one_alone(cluster):
+    prepare(cluster)
+    check = {"type": "tcp", "interval": "1s", "timeout": "1s", "fall": 6, "rise": 2}
+    leader, *standbys = start(cluster, backends=[{"name": "api", "check": check, "servers": [f"{SERVERS}:8080"]}])
+    cluster.cut([leader], [*standbys, cluster.servers])
+    for node in standbys:
+        node.kill()
+    leader.process.wait_for("no longer serves alone: it has reached no server")
+    cluster.heal()
+    wait_until_alone(cluster, leader)
+    cluster.cut([leader], [cluster.servers])
+    wait("the server to be down", lambda: leader.reports("backend api") and fetch(cluster.client, VIP).outcome == 503)
+    assert leader.reports(ALONE) and leader.process.output.count("no longer serves alone") == 1
+
+
 def test_a_single_backend_waits_for_the_operator(cluster):
     prepare(cluster)
     backends = [{"name": "api", "balance": "single", "servers": [{"id": "a", "address": f"{SERVERS}:8080"}]}]
@@ -199,6 +214,7 @@ def test_only_a_link_with_a_router_must_stay_up(cluster):
         node.kill()
     cluster.cable(leader, "down", "eth1")
     wait_until_alone(cluster, leader)
+    wait("the lost link in the status", lambda: not leader.reports("clients are served"))
     # This also removes the default route.
     leader.ip("link set eth0 down")
     leader.process.wait_for("the interface to its router has no link")

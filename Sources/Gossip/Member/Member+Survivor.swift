@@ -4,7 +4,8 @@
 //               no quorum, no obstacle                 no claim, and the routers answer
 //   standby ───────────────────────────▶ searching ──────────────────────────────────────▶ serving alone
 //    ⟲ tests ◀─────────────────────────      ⟲     ◀──────────────────────────────────────   │  ⟲ announces
-//      ▲          a quorum returns                    a claim, a lapsed hold, a lost link    │
+//      ▲          a quorum returns                    a claim, a lapsed hold, a lost link,   │
+//      │                              or no server since the quorum's loss   │
 //      └───────────────────────────── a leader is elected, as in Member+Forced ──────────────┘
 //
 // A node that has met an owner three times is *left behind*. It needs two vacant rounds, with a long silence between.
@@ -39,6 +40,15 @@ struct Survivor: Sendable {
     var announceAt = Instant(nanoseconds: 0)
     /// As leader: neighbours may have learned another machine's address for the VIPs.
     var owesAnnouncement = false
+    /// When this node last had a quorum.
+    var quorumAt = Instant(nanoseconds: 0)
+    /// The beginning of the latest check that a server is known to have passed.
+    var passedCheckAt = Instant(nanoseconds: 0)
+
+    /// The node has reached a server since it lost the quorum, so the same fault hasn't cut it off from them.
+    var hasReachedServer: Bool { passedCheckAt > quorumAt }
+
+    mutating func notePassedCheck(begunAt: Instant) { passedCheckAt = max(passedCheckAt, begunAt) }
 
     /// One more vacant round lets this node serve.
     var isNextRoundDecisive: Bool { !record.isLeftBehind || vacantAt != nil }
@@ -164,6 +174,7 @@ extension Member {
     /// Called in every step, before the forced hold is renewed.
     mutating func tendSurvivor(now: Instant) {
         guard survivor.isEnabled else { return }
+        if hasQuorum(now: now) { survivor.quorumAt = now }
         if servesAlone { checkLoneOwnership(now: now) }
         announceIfDue(now: now)
         let purpose = roundPurpose(now: now)
@@ -264,6 +275,8 @@ extension Member {
             holdLapsed()
         } else if !fitness.hasLink, !isFitAlone(now: now) {
             stopServingAlone("a VIP's interface has no link")
+        } else if condition.reach == 0, !survivor.hasReachedServer {
+            stopServingAlone("it has reached no server since it lost the quorum")
         }
     }
 

@@ -92,6 +92,21 @@ import Testing
         #expect(reason.hasPrefix("nothing was changed"))
     }
 
+    @Test(arguments: [false, true]) func aLoneOwnerWithoutServersStaysOnlyIfItHasReachedOneAlone(hasReached: Bool)
+        throws
+    {
+        let world = try testedWorld()
+        let withQuorum = world.local(0)
+        for node in [1, 2] { world.crash(node) }
+        try #require(world.run(atMost: .seconds(3)) { $0.nodes[0].member?.servesAlone == true })
+        world.step(0, .serverCheckPassed(begunAt: hasReached ? world.local(0) : withQuorum))
+        for server in world.settings.servers { world.observe(server, .down, at: 0) }
+        world.run(.seconds(2))
+        #expect(world.nodes[0].member?.servesAlone == hasReached)
+        world.observe(world.settings.servers[0], .up, at: 0)
+        #expect(world.run(atMost: .seconds(2)) { $0.nodes[0].member?.servesAlone == true })
+    }
+
     @Test func aLoneOwnerHasNoSessionLeaseUntilItIsForced() throws {
         let world = try testedWorld { $0.hasSingleServer = true }
         func hasLease() -> Bool { world.nodes[0].member?.sessionLeaseEnd.map { world.local(0) < $0 } ?? false }

@@ -133,6 +133,8 @@ import Testing
         lost.alone = .hearsOwner
         #expect(lost.problems.map(\.level) == [.warning])
         #expect(lost.problems.allSatisfy { $0.text.contains("probably served") && !$0.text.contains("force-leader") })
+        lost.vips.append("10.1.0.100")
+        #expect(lost.problems.allSatisfy { $0.text.contains("at least one VIP") && !$0.text.contains("served") })
         lost.alone = .serving
         lost.isForced = true
         lost.stateAgeMs = 42_000

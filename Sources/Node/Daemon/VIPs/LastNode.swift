@@ -1,5 +1,5 @@
 // LastNode: connects the core's rules for serving alone (Gossip/Survivor/DESIGN.md) with the key, the fence, the file
-// `survivor` in the data directory, and the other nodes' tests, which travel in their metrics.
+// `survivor` in the data directory, the health checks, and the other nodes' tests, which travel in their metrics.
 
 import Gossip
 import NodeConfiguration
@@ -16,6 +16,7 @@ final class LastNode: Component {
     private static let reportDelay = Duration.seconds(30)
 
     private let machine: any Machine
+    private let scout: any ScoutDriver
     private let disk: any JournalDisk
     /// The result is the record that was written; nil after a failure.
     private let saving: BackgroundTask<SurvivorRecord?>
@@ -31,6 +32,7 @@ final class LastNode: Component {
     /// Reads a file: only before the control thread's first turn.
     init(_ start: NodeStart, _ drivers: Drivers) {
         machine = drivers.machine
+        scout = drivers.scout
         disk = drivers.journals
         saving = BackgroundTask("survivor", on: drivers.tasks)
         if start.configuration.leadership.servesWithoutQuorum {
@@ -49,6 +51,7 @@ final class LastNode: Component {
         case .secondElapsed where isEnabled:
             machine.fence?.watchLinks(routers: view.linkRouters)
             learnTests(view)
+            if !view.hasQuorum { reportPassedCheck() }
             timeObstacles(view)
             save(view.core.survivorRecord)
         default: break
@@ -114,6 +117,13 @@ final class LastNode: Component {
         }
     }
 
+    private func reportPassedCheck() {
+        // Only the IDs of servers' checks contain a slash.
+        let passed = scout.views.values.lazy.filter { $0.hasPassedLastProbe && $0.id.utf8.contains(UInt8(ascii: "/")) }
+        guard let begunNs = passed.map({ $0.checkedNs -| $0.latencyNs }).max() else { return }
+        feed(.serverCheckPassed(begunAt: Instant(nanoseconds: begunNs)))
+    }
+
     /// The next call retries a write that fails. `DiskFact` reports the disk.
     private func save(_ record: SurvivorRecord) {
         if case let written?? = saving.take() { stored = written }
@@ -153,7 +163,8 @@ extension NodeView {
 
     var standingAlone: VIPFact.Alone {
         if core.servesAlone {
-            return unserved == nil && servers.list.singleBackends.isEmpty ? .serving : .servingInPart
+            let servesAll = links.areUp && unserved == nil && servers.list.singleBackends.isEmpty
+            return servesAll ? .serving : .servingInPart
         }
         if !configuration.canAskLinks || linkRouters.isEmpty { return .impossible }
         if core.hearsOwner(now: now) { return .hearsOwner }

@@ -14,7 +14,7 @@ package struct VIPFact: Fact {
         /// Another machine answers for the VIP on its link. That may be a switch that remembers a dead owner.
         case hearsOwner
         case serving
-        /// The node has the VIP, but a backend serves no clients, which is a problem of its own.
+        /// The node has the VIP, but a link is down or a backend serves no clients, which is a problem of its own.
         case servingInPart
 
         fileprivate var hasVIP: Bool { self == .serving || self == .servingInPart }
@@ -87,13 +87,8 @@ package struct VIPFact: Fact {
         // Until the VIP is vacant, the last answer may be that of an owner that has just died.
         // A removed node remembers its last leader, so it never finds the VIP vacant.
         if findsOwner, isVacant || !voters.contains(node), !hasMajority, nonVoters.isEmpty {
-            let finding =
-                isAnswering
-                ? "the VIP still answers, so another node serves clients"
-                : "another machine answers for the VIP, so clients are probably served"
-            return first + [
-                Problem(.warning, .noQuorum, "node \(node) is cut off from the cluster: \(finding); \(reason)\(remedy)")
-            ]
+            let text = "node \(node) is cut off from the cluster: \(ownerEvidence); \(reason)\(remedy)"
+            return first + [Problem(.warning, .noQuorum, text)]
         }
         if isServed {
             let lack = hasMajority ? "no leader yet" : "no quorum"
@@ -108,6 +103,14 @@ package struct VIPFact: Fact {
     }
 
     private var findsOwner: Bool { isAnswering || alone == .hearsOwner }
+
+    private var ownerEvidence: String {
+        // An owner that answers for one VIP may lack the link of another.
+        if vips.count > 1 { return "another machine answers for at least one VIP" }
+        return isAnswering
+            ? "the VIP still answers, so another node serves clients"
+            : "another machine answers for the VIP, so clients are probably served"
+    }
 
     private var missingAddressProblem: Problem {
         Problem(.outage, .vipUnowned, "clients aren't served: node \(node) can't add the VIP \(vips.listed)")
