@@ -31,6 +31,15 @@ struct AlertChannel: Sendable {
         let isCrashingAlone: Bool
         let settings: Configuration.AlertsSection
         let now: Instant
+        let wallMs: Int64
+    }
+
+    /// When the last message was sent.
+    struct Sent {
+        let wallMs: Int64
+        /// The message had this age at `knownAt`. An `Instant` can't lie before the machine's boot.
+        var age = Duration.zero
+        let knownAt: Instant
     }
 
     /// What the last message said of a problem.
@@ -49,6 +58,7 @@ struct AlertChannel: Sendable {
     private(set) var failovers: [String] = []
     /// Those that finished, delivered or not.
     private(set) var attempts: UInt64 = 0
+    private(set) var sent: Sent?
     /// The operator's latest message may not be this node's last one.
     var isSuperseded = false
     private var leader = Leader.silent
@@ -61,7 +71,6 @@ struct AlertChannel: Sendable {
     private var owesEnd = false
     /// The message that is being delivered.
     private var attempt: AlertMessage.Content?
-    private var sentAt: Instant?
     private var failure: (at: Instant, hadQuorum: Bool)?
     private var retryPause = Duration.zero
 
@@ -90,7 +99,10 @@ struct AlertChannel: Sendable {
         if told.isEmpty, failovers.isEmpty { failure = nil }
     }
 
-    mutating func restore(_ saved: SavedAlerts) {
+    mutating func restore(_ saved: SavedAlerts, now: Instant, wallMs: Int64) {
+        // Without a time, a reminder that is due at once would be sent by each run.
+        let sentAtMs = min(saved.sentAtMs ?? wallMs, wallMs)
+        sent = sent ?? Sent(wallMs: sentAtMs, age: .milliseconds(wallMs - sentAtMs), knownAt: now)
         for open in saved.open { told[open.key] = Told(headline: open.headline, state: .present) }
         mayHaveMissedMessage = saved != .empty && saved.upToDate & destination.bit == 0
         if mayHaveMissedMessage { record(failovers: saved.failovers.sorted()) }
@@ -135,7 +147,7 @@ struct AlertChannel: Sendable {
         content.isReminder = isReminder
         content.followsFailure = isFailing
         attempt = content
-        sentAt = present.now
+        sent = Sent(wallMs: present.wallMs, knownAt: present.now)
         hasNewFailover = false
         mayHaveMissedMessage = false
         isSuperseded = false
@@ -204,7 +216,9 @@ struct AlertChannel: Sendable {
     }
 
     private func isReminderDue(_ present: Present) -> Bool {
-        guard let sentAt, sentAt.duration(to: present.now) >= present.settings.reminder else { return false }
+        guard let sent, sent.age + sent.knownAt.duration(to: present.now) >= present.settings.reminder else {
+            return false
+        }
         return told.keys.contains { present.problems.episodes[$0]?.presentSince != nil }
     }
 

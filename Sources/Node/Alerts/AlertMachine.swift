@@ -103,6 +103,7 @@ package struct AlertMachine: Sendable {
                 key: $0, headline: $1.headline, sinceMs: problems.episodes[$0]?.sinceMs)
         }
         var saved = SavedAlerts(open: Set(open), failovers: Set(channels.flatMap(\.failovers) + failovers.texts))
+        if !open.isEmpty { saved.sentAtMs = channels.filter { !$0.told.isEmpty }.compactMap(\.sent?.wallMs).min() }
         if saved != .empty, failovers.texts.isEmpty {
             saved.upToDate = channels.filter(\.isUpToDate).reduce(0) { $0 | $1.destination.bit }
         }
@@ -114,7 +115,7 @@ package struct AlertMachine: Sendable {
         case .configured(let fresh): configure(fresh, now: now)
         case .restored(let saved, let wallMs):
             for open in saved.open { problems.restore(open.key, sinceMs: open.sinceMs ?? wallMs, now: now) }
-            for index in channels.indices { channels[index].restore(saved) }
+            for index in channels.indices { channels[index].restore(saved, now: now, wallMs: wallMs) }
         case .finished(let destination, let isDelivered):
             guard let index = index(of: destination) else { return }
             channels[index].finish(isDelivered: isDelivered, settings, now: now)
@@ -150,8 +151,7 @@ package struct AlertMachine: Sendable {
         if observation.isCrashingAlone { _ = failovers.take() }
         let present = AlertChannel.Present(
             problems: problems, hasQuorum: hasQuorum, isComplete: observation.isComplete,
-            isCrashingAlone: observation.isCrashingAlone, settings: settings,
-            now: now)
+            isCrashingAlone: observation.isCrashingAlone, settings: settings, now: now, wallMs: observation.wallMs)
         for (index, destination) in channels.map(\.destination).enumerated() {
             if hasPeerSent(to: destination, observation) { channels[index].isSuperseded = true }
             channels[index].follow(leader(for: destination, observation), present)

@@ -2,6 +2,7 @@
 // is over. Pure.
 //
 // Versions up to 0.2.1660 know problems by their headlines, and stop reading before the identities at the end.
+// Versions up to 0.2.1881 stop before the time of the last message.
 
 import Gossip
 import NodeStatus
@@ -23,6 +24,8 @@ package struct SavedAlerts: Sendable, Equatable {
     var failovers: Set<String> = []
     /// By `AlertDestination.bit`: the destination has got the last message, and lacks no failover.
     var upToDate: UInt64 = 0
+    /// When the last message was sent, in milliseconds since 1970. Of several destinations, the earliest counts.
+    var sentAtMs: Int64?
 
     package static let empty = SavedAlerts()
 
@@ -43,6 +46,7 @@ package struct SavedAlerts: Sendable, Equatable {
             writer.string(problem.headline)
         }
         writer.varint(upToDate)
+        writer.varint(UInt64(clamping: sentAtMs ?? 0))
         return writer.bytes
     }
 }
@@ -51,6 +55,10 @@ extension SavedAlerts {
     /// A damaged file counts as empty: problems that still last open again. Later versions may append to the format.
     package init(_ bytes: [UInt8]) {
         func text(_ reader: inout ByteReader) -> String { reader.string(limit: Self.bytesMax) }
+        func time(_ reader: inout ByteReader) -> Int64? {
+            let ms = Int64(clamping: min(reader.varint(), Self.latestMs))
+            return ms > 0 ? ms : nil
+        }
         self.init()
         var reader = ByteReader(bytes)
         guard reader.varint() == Self.format else { return }
@@ -62,11 +70,11 @@ extension SavedAlerts {
         for index in problems.indices where hasIDs {
             problems[index].key.id = Problem.ID(
                 Problem.Kind(name: text(&reader)), node: text(&reader), of: text(&reader))
-            let sinceMs = Int64(clamping: min(reader.varint(), Self.latestMs))
-            problems[index].sinceMs = sinceMs > 0 ? sinceMs : nil
+            problems[index].sinceMs = time(&reader)
             problems[index].headline = text(&reader)
         }
         if reader.remaining > 0 { upToDate = reader.varint() }
+        if reader.remaining > 0 { sentAtMs = time(&reader) }
         open = Set(problems).union(resolved)
         if reader.failed || !owesMessage { self = .empty }
     }

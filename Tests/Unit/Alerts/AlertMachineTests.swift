@@ -384,8 +384,8 @@ private struct Bench {
         bench.run(60, dead, down("a"))
         let bytes = bench.machine.saved.bytes
         #expect(SavedAlerts(bytes).open.count == 2)
-        // Two of the lengths are those of former formats.
-        #expect(bytes.indices.count { SavedAlerts(Array(bytes.prefix($0))) != .empty } == 2)
+        // Three of the lengths are those of former formats.
+        #expect(bytes.indices.count { SavedAlerts(Array(bytes.prefix($0))) != .empty } == 3)
     }
 
     @Test func aRecipientGetsItsAllClearAfterAnotherIsInsertedAbove() {
@@ -410,6 +410,62 @@ private struct Bench {
             if run < 6 { bench.run(5, loop) } else { bench.run(5, loop, outage) }
         }
         #expect(bench.sentAt == [0, 15, 30, 30])
+    }
+
+    /// With a broken destination, which each run retries.
+    @Test(arguments: [false, true]) func aCrashLoopGetsItsReminders(hasBrokenDestination: Bool) {
+        let loop = Problem(.warning, .crashLoop, node: "n1", "node n1 keeps crashing")
+        var bench = Bench(urls: hasBrokenDestination ? "ntfy://a.example/topic" : "")
+        bench.broken = bench.settings.destinations.filter { $0 != Bench.command }
+        bench.settings.reminder = .seconds(100)
+        bench.observation.isCrashingAlone = true
+        for _ in 0..<25 {
+            bench.restart()
+            bench.run(10, loop)
+        }
+        #expect(bench.sentAt.map { $0 / 10 } == [0, 10, 20])
+        #expect(bench.titles.last == "reminder: \(loop.what)")
+    }
+
+    /// The monotonic clock begins at the boot, and the saved time may be ahead of the wall clock.
+    @Test(arguments: zip([-90, 0, 1_000_000] as [Int64], [10, 100, 100]))
+    func theSavedTimeCountsAfterAReboot(sentAfterSeconds: Int64, reminderAt: Int) {
+        let (boot, bootMs) = (Instant(nanoseconds: 0), Int64(1_800_000_000_000))
+        var earlier = Bench()
+        earlier.run(60, dead)
+        var saved = earlier.machine.saved
+        saved.sentAtMs = bootMs + sentAfterSeconds * 1_000
+        var bench = Bench()
+        bench.settings.reminder = .seconds(100)
+        bench.observation.isCrashingAlone = true
+        bench.machine.step(.configured(bench.settings), now: boot)
+        bench.machine.step(.restored(SavedAlerts(saved.bytes), wallMs: bootMs), now: boot)
+        bench.run(105, dead)
+        #expect(bench.sentAt == [reminderAt])
+    }
+
+    @Test func aFileOfVersion1881CountsAsSentAtTheFirstStart() {
+        let loop = Problem(.warning, .crashLoop, node: "n1", "node n1 keeps crashing")
+        var writer = ByteWriter()
+        writer.raw([1, 1])
+        for text in [loop.id.formerHeadline ?? loop.what, ""] { writer.string(text) }
+        // No outage, a message is owed, no resolved problems and no failovers.
+        writer.raw([0, 1, 0, 0])
+        for text in [loop.id.kind.name, "n1", ""] { writer.string(text) }
+        writer.varint(1_000)
+        writer.string(loop.what)
+        writer.varint(Bench.command.bit)
+        var bench = Bench()
+        bench.second = 1_000
+        bench.settings.reminder = .seconds(100)
+        bench.observation.isCrashingAlone = true
+        bench.restart(with: writer.bytes)
+        #expect(bench.machine.saved.bytes.starts(with: writer.bytes))
+        for _ in 0..<15 {
+            bench.run(10, loop)
+            bench.restart()
+        }
+        #expect(bench.sentAt == [1_100])
     }
 
     @Test func aShortRunRepeatsWhatWasOpenAndSendsNoHeartbeat() {
