@@ -2,6 +2,8 @@
 Every earlier release can be upgraded directly.
 """
 
+import os
+import shutil
 import time
 
 import pytest
@@ -84,6 +86,75 @@ def test_an_upgrade_failovers_and_a_downgrade(cluster, ownership, previous):
         expect_shared_state(cluster, leader=n2)
         restart_with(cluster, previous, n1, n2, n3)
         expect_shared_state(cluster, leader=n1)
+
+
+@pytest.mark.slow
+@pytest.mark.release("0.2.1881")
+def test_the_files_of_expired_revisions_are_removed_and_still_reach_a_returning_node(cluster, previous):
+    """That release keeps the content of revisions that have left the history."""
+    old, new, deleted = (f"{name}:{{SHA}}W6ph5Mm5Pz8GgiULbPgzG37mj9g=\n" for name in ("bob", "ann", "deleted"))
+
+    def frontends(*lists):
+        return [{"name": "http", "port": 80, "backend": "api", "rules": [{"path": f"/{one}", "users": one} for one in lists]}]
+
+    def change(node):
+        node.apply("--at-once", timeouts={"server": f"{40 + next(cluster.numbers)}s"}).expect()
+
+    def has_deleted_file(node):
+        return run("grep", "-rqF", deleted.strip(), node.folder / "data").code == 0
+
+    def replace(node, binary, is_restored=False):
+        node.process.stop()
+        node.install(binary)
+        for path in node.folder.glob("data/history/*"):
+            os.utime(path, (0, 0))
+        if is_restored:
+            shutil.rmtree(node.folder / "data")
+            node.write("staff", old)
+            node.configure()
+        node.start()
+        cluster.wait_until_healthy()
+        wait("the revision", lambda: all(one.file.read_text() == n1.file.read_text() for one in cluster.nodes))
+        # Only a node that has caught up takes part in a change.
+        change(node)
+
+    cluster.lengthen_lease(2)
+    cluster.start_api()
+    n1, n2, n3 = cluster.add_nodes()
+    for node in cluster.nodes:
+        node.install(previous)
+        node.write("staff", old)
+    cluster.start(vip=None, frontends=frontends("staff"))
+    n3.process.stop()
+    wait("n3 to count as unreachable", lambda: n1.status()["quorum"] and n1.reports("n3") and n2.reports("n3"))
+    desk = cluster.save(frontends=frontends("staff", "guests"))
+    for name, text in {"staff": new, "guests": deleted}.items():
+        (desk.parent / name).write_text(text)
+    n1.triad("apply", desk, "--with-files", "--at-once").expect()
+    for _ in range(51):
+        change(n1)
+    for node in (n1, n2):
+        (node.folder / "guests").unlink()
+
+    replace(n3, cluster.binary)
+    assert (n3.folder / "staff").read_text() == new
+    assert [has_deleted_file(node) for node in cluster.nodes] == [True, True, False]
+    for node in (n1, n2):
+        revisions = node.status()["revisions"]
+        replace(node, cluster.binary)
+        assert [one for one in revisions if one not in node.status()["revisions"]] == [
+            min(revisions, key=lambda one: one["number"])
+        ]
+        wait("the removal", lambda node=node: not has_deleted_file(node))
+        change(n2)
+    replace(n3, cluster.binary, is_restored=True)
+    assert (n3.folder / "staff").read_text() == new and not has_deleted_file(n3)
+
+    replace(n3, previous, is_restored=True)
+    for node in (n1, n2):
+        replace(node, previous)
+    n1.triad("rollback", "--at-once").expect()
+    assert [len(node.status()["revisions"]) for node in cluster.nodes] == [50] * 3
 
 
 @pytest.mark.slow

@@ -70,17 +70,25 @@ package struct NodeSnapshot: Sendable {
     /// - Parameter node: the node that most likely has them.
     package func content(_ hash: String, _ kind: History.Kind, from node: String) throws -> [UInt8] {
         if let own = file.history.bytes(hash, kind) { return own }
+        let bytes = try fetch(from: node) { peer in
+            let bytes = try inspectors.histories.content(hash, kind, of: peer, configuration)
+            return History.hash(bytes) == hash ? bytes : nil
+        }
+        try file.history.keep(bytes, as: kind)
+        return bytes
+    }
+
+    /// The first result that a peer gives.
+    /// - Parameter node: the node that most likely has it.
+    func fetch<Value>(from node: String, _ ask: (Peer) throws -> Value?) throws -> Value {
         var problem = "there is no other node"
         // A node that has just started hasn't heard its peers yet, so those that seem unreachable are asked too, last.
         let byLikelihood = peers.filter { $0.id == node } + peers.filter { $0.id != node }
         for peer in byLikelihood.filter(\.isAlive) + byLikelihood.filter({ !$0.isAlive }) {
-            switch Result(catching: { try inspectors.histories.content(hash, kind, of: peer, configuration) }) {
-            case .success(let bytes) where History.hash(bytes) == hash:
-                try file.history.keep(bytes, as: kind)
-                return bytes
-            case .success: problem = "\(peer.id) doesn't have it"
-            case .failure(let failure): problem = "\(peer.id): \(failure)"
-            }
+            do {
+                if let value = try ask(peer) { return value }
+                problem = "\(peer.id) doesn't have it"
+            } catch { problem = "\(peer.id): \(error)" }
         }
         throw ChangeError(status: 503, description: "the revision's content can't be fetched: \(problem)")
     }
@@ -97,6 +105,8 @@ package struct NodeSnapshot: Sendable {
             CarriedFiles(try content($0, .files, from: $1))?.files ?? []
         }
         plan.askPeers = { Array(filesOfPeers($0).values) }
+        plan.fetchVersions = { try versions(inFiles: $0, from: $1) }
+        plan.fetchFromPeers = { contentOfPeers($0) }
         return plan
     }
 

@@ -43,9 +43,30 @@ private struct Bench {
     }
 
     func plan() -> FilePlan {
-        FilePlan(file: file, text: Array(text.utf8), inUse: Configuration(), log: log, record: file.record(of: "n1")) {
-            [file] hash, _ in file.history.bytes(hash, .files).flatMap { CarriedFiles($0) }?.files ?? []
+        let (history, record) = (file.history, file.record(of: "n1"))
+        var plan = FilePlan(file: file, text: Array(text.utf8), inUse: Configuration(), log: log, record: record) {
+            hash, _ in history.bytes(hash, .files).flatMap { CarriedFiles($0) }?.files ?? []
         }
+        plan.fetchVersions = { hash, _ in
+            guard let manifest = history.manifest(hash) else { throw ChangeError(description: "lost") }
+            return manifest.versions
+        }
+        return plan
+    }
+
+    /// Makes all revisions so far leave the history.
+    mutating func expire() throws {
+        for _ in 0..<RevisionLog.countMax { try add() }
+    }
+
+    /// The plan of a node that has missed all revisions, beside an up-to-date peer with these files.
+    func planReturn(peer: [String: String]) throws -> FilePlan {
+        let (files, last) = (Self.files(peer), log.last?.number ?? 0)
+        var plan = plan()
+        plan.askPeers = { _ in [UsedFiles(revision: last, versions: files.manifest.versions)] }
+        plan.fetchFromPeers = { wanted in wanted.reduce(into: [:]) { $0[$1.path] = $1.content(among: files.files) } }
+        try plan.catchUp(after: 0, lastMissed: last)
+        return plan
     }
 
     /// Takes the revisions after `taken`, as the follower does. Returns the warnings.
@@ -259,11 +280,10 @@ private struct Bench {
 
     @Test func anExpiredRevisionReplacesFilesButCreatesNone() throws {
         var bench = try Bench(["users": "1"])
+        Disk.setModified(bench.scratch.file("users"), ms: 0)
         try bench.add(["users": "2", "deleted": "1"])
-        for _ in 0..<RevisionLog.countMax { try bench.add() }
-        var plan = bench.plan()
-        try plan.catchUp(after: 0)
-        #expect(plan.net.paths == ["users"])
+        try bench.expire()
+        #expect(try bench.planReturn(peer: ["users": "2", "deleted": "1"]).net.after == Bench.files(["users": "2"]))
     }
 
     @Test(arguments: ["2", "3"]) func aMissedRevisionThatHasExpiredCountsOnlyIfAPeerUsesItsFile(peersFile: String)
@@ -272,12 +292,37 @@ private struct Bench {
         var bench = try Bench(["users": "1"])
         Disk.setModified(bench.scratch.file("users"), ms: 0)
         try bench.add(["users": "2"])
-        for _ in 0..<RevisionLog.countMax { try bench.add() }
-        var plan = bench.plan()
-        let last = try #require(bench.log.last).number
-        plan.askPeers = { _ in [UsedFiles(revision: last, versions: ["users": History.hash(Array(peersFile.utf8))])] }
-        try plan.catchUp(after: 0, lastMissed: last)
+        try bench.expire()
+        let plan = try bench.planReturn(peer: ["users": peersFile])
+        let warning = "users stays, because no other node is known to use the file of revision 1"
         #expect(plan.net.paths == (peersFile == "2" ? ["users"] : []))
+        #expect(plan.warnings == (peersFile == "2" ? [] : [warning]))
+    }
+
+    @Test func theKeyOfAnExpiredRevisionIsNotWrittenWithoutItsCertificate() throws {
+        var bench = try Bench(["key": "-----BEGIN 1", "certificate": "-----BEGIN 1", "page": "1"])
+        for path in ["key", "certificate", "page"] { Disk.setModified(bench.scratch.file(path), ms: 0) }
+        bench.text = bench.text.replacing(
+            "cluster:", with: #"certificates: [{ file: "certificate", keyFile: "key" }], cluster:"#)
+        try bench.add(["key": "-----BEGIN 2", "certificate": "-----BEGIN 2", "page": "2"])
+        try bench.expire()
+        let plan = try bench.planReturn(peer: ["key": "-----BEGIN 2", "certificate": "-----BEGIN 3", "page": "2"])
+        #expect(plan.net.paths == ["page"])
+    }
+
+    @Test func aRollbackRestoresTheFileOfAMissedRevisionThatHasExpired() throws {
+        var bench = try Bench(["users": "1"])
+        Disk.setModified(bench.scratch.file("users"), ms: 0)
+        try bench.add(["users": "2"])
+        try bench.expire()
+        let (target, sent) = (try #require(bench.log.last).number, try bench.keep(["users": "3"]))
+        let replaced = try bench.keep(["users": "2", "other": "1"])
+        bench.log.add(
+            Revision(number: target + 1, text: History.hash([]), files: sent, sentFiles: sent), replacing: replaced)
+        var plan = try bench.planReturn(peer: ["users": "3"])
+        #expect(plan.net.after == Bench.files(["users": "3"]) && plan.warnings == [])
+        plan.undo(after: target)
+        #expect(plan.net.after == Bench.files(["users": "2"]))
     }
 
     @Test func lostFilesOfAnExpiredRevisionDontBlockTheLaterOnes() throws {
@@ -286,15 +331,44 @@ private struct Bench {
         try bench.take()
         try bench.add(["users": "1"])
         for _ in 0..<RevisionLog.countMax { try bench.add(["page": "1"]) }
-        let (file, lost) = (bench.file, bench.log.expired.last?.files)
-        var plan = FilePlan(file: file, text: [], inUse: Configuration(), log: bench.log, record: file.record(of: "n1"))
-        {
-            hash, _ in
-            if hash == lost { throw ChangeError(description: "lost") }
-            return Bench.files(["page": "1"]).files
-        }
+        let lost = try #require(bench.log.expired.last?.files)
+        try Disk().remove("\(bench.file.history.folder)/\(lost).files")
+        var plan = bench.plan()
         try plan.catchUp(after: 1)
         #expect(plan.net.paths == ["page"] && plan.warnings == ["the files of revision 2 aren't written: lost"])
+    }
+
+    // MARK: Revisions of version 0.2.1881
+
+    @Test func expiredRevisionsOfVersion1881AreReadWholeAndLoseOnlyTheirContent() throws {
+        let bench = try Bench()
+        let history = bench.file.history
+        let sent = try bench.keep(["key": "deleted"])
+        let replaced = try bench.keep(["key": "deleted", "page": "1"])
+        let current = try bench.keep(["page": "2"])
+        func revision(_ number: Int, files: String, sentFiles: String) -> [UInt8] {
+            var writer = ByteWriter()
+            // The fields of commit 5472777, and no file names.
+            writer.raw(stored(number, files: files) + [0])
+            writer.string(sentFiles)
+            return writer.bytes
+        }
+        var writer = ByteWriter()
+        writer.raw([1, 1])
+        writer.block(revision(52, files: current, sentFiles: current))
+        // No pending change, and one expired revision.
+        writer.raw([0, 1])
+        writer.block(revision(2, files: replaced, sentFiles: sent))
+        let log = try #require(RevisionLog(writer.bytes))
+        #expect(log.bytes == writer.bytes && log.expired.flatMap(\.fileHashes) == [replaced, sent])
+
+        for _ in 0..<2 {
+            for name in Disk.names(in: history.folder) ?? [] { Disk.setModified("\(history.folder)/\(name)", ms: 0) }
+            history.forget(allBut: [current], manifestsOf: [replaced, sent])
+        }
+        let names = ["\(current).files", "\(replaced).manifest", "\(sent).manifest"]
+        #expect(Disk.names(in: history.folder)?.sorted() == names.sorted())
+        #expect(history.manifest(sent)?.versions == ["key": History.hash(Array("deleted".utf8))])
     }
 
     // MARK: Revisions of commit 5472777

@@ -51,7 +51,7 @@ final class Queries: Component {
             restartAt = view.now.advanced(by: Self.restartDelay)
             reply(.content([]))
         case .content(let hash, let kind):
-            inBackground(query, view) { .content($0.file.history.bytes(hash, kind) ?? []) }
+            inBackground(query, view) { .content($0.contentForPeer(hash, kind)) }
         case .fileDigest: inBackground(query, view) { .text($0.fileDigest()) }
         case .files(let paths):
             let revision = view.revisions.follower.usedRevision

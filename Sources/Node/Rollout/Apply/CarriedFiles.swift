@@ -72,6 +72,16 @@ package struct CarriedFiles: Sendable, Equatable {
         if !reader.finished { return nil }
     }
 
+    /// The same paths, each with its version in place of its content. A version is the hash of a file's content.
+    var manifest: CarriedFiles {
+        CarriedFiles(files.map { CarriedFile(path: $0.path, mode: 0, bytes: Array(History.hash($0.bytes).utf8)) })
+    }
+
+    /// For a manifest: the versions by path.
+    var versions: [String: String] {
+        Dictionary(files.map { ($0.path, String(decoding: $0.bytes, as: UTF8.self)) }) { first, _ in first }
+    }
+
     /// Their current content in a directory, without those that are missing.
     func present(in folder: String) throws -> CarriedFiles {
         CarriedFiles(try files.compactMap { try CarriedFile($0.path, at: "\(folder)/\($0.path)") })

@@ -9,6 +9,8 @@
 // Nobody has compared a node's files with the revisions that it has missed, so a file may be newer. It stays if an
 // up-to-date peer uses it. Content that a revision has replaced is old if a peer uses the revision's. Otherwise the
 // time decides, as for a renewed certificate.
+//
+// Of a revision that has left the history, only the files' versions are known. Their content comes from elsewhere.
 
 import Glibc
 import NodeConfiguration
@@ -26,6 +28,10 @@ struct FilePlan {
     var createsFiles = true
     /// Returns the versions of these files that the other nodes use.
     var askPeers: ([String]) -> [UsedFiles] = { _ in [] }
+    /// Like `Fetch`, but returns only the files' versions by path.
+    var fetchVersions: (_ hash: String, _ node: String) throws -> [String: String] = { _, _ in [:] }
+    /// Returns by path the content of those among the files that another node uses.
+    var fetchFromPeers: ([ExpiredFile]) -> [String: [UInt8]] = { _ in [:] }
 
     private let file: NodeFile
     private let text: [UInt8]
@@ -55,24 +61,79 @@ struct FilePlan {
 
     /// Plans the revisions after `taken`, in order.
     /// - Parameter lastMissed: the revisions up to this one were agreed while the node was away.
-    /// - Returns: the changes of each, by its number.
+    /// - Returns: the changes of each that is in the history, by its number.
     @discardableResult mutating func catchUp(after taken: Int, lastMissed: Int = 0) throws -> [Int: FileChanges] {
         // The log doesn't know that this node has left a revision by itself, so the later steps start from that
         // revision.
         if let left = record.left, let confirmed = log.confirmed(before: left) {
             replay(log.revisions.filter { $0.number > confirmed.number && $0.number <= left }.map { changes(by: $0) })
         }
+        let unavailable = planExpired(after: taken)
         defer { planning = nil }
-        for revision in log.withExpired where revision.number > taken {
+        for revision in log.revisions where revision.number > taken {
             planning = revision
             do { planned[revision.number] = try plan(revision, isMissed: revision.number <= lastMissed) } catch {
                 // All nodes that had the files of an old revision may have been replaced since.
-                guard log[revision.number] == nil || record.taken == nil && revision != log.last else { throw error }
+                guard record.taken == nil, revision != log.last else { throw error }
                 warnings.append("the files of revision \(revision.number) aren't written: \(error)")
             }
         }
-        keepNewerFiles(than: setBy.filter { $0.value.number <= lastMissed })
+        var hasKeptPEM = false
+        for file in unavailable where setBy[file.path] == nil {
+            guard let own = try? current(file.path) else { continue }
+            warnings.append("\(own.path.printable) stays, because \(Self.notInUse(file.revision))")
+            hasKeptPEM = hasKeptPEM || own.isPEM
+        }
+        keepNewerFiles(than: setBy.filter { $0.value.number <= lastMissed }, hasKeptPEM: hasKeptPEM)
         return planned
+    }
+
+    /// Plans the revisions after `taken` that have left the history.
+    /// - Returns: the files whose content can't be fetched.
+    private mutating func planExpired(after taken: Int) -> [ExpiredFile] {
+        var latest: [String: ExpiredFile] = [:]
+        for revision in log.expired where revision.number > taken {
+            guard let hash = revision.ownFiles else { continue }
+            do {
+                for (path, version) in try fetchVersions(hash, revision.node) {
+                    latest[path] = ExpiredFile(path: path, version: version, revision: revision)
+                }
+            } catch { warnings.append("the files of revision \(revision.number) aren't written: \(error)") }
+        }
+        // A file that this node lacks may have been deleted on all nodes long ago.
+        let wanted = latest.values.sorted { $0.path < $1.path }.filter { sent in
+            guard !secrets.includes("\(file.folder)/\(sent.path)"), let own = try? current(sent.path) else {
+                return false
+            }
+            return History.hash(own.bytes) != sent.version
+        }
+        if wanted.isEmpty { return [] }
+        let contents = findContents(of: wanted)
+        for sent in wanted {
+            guard let bytes = contents[sent.path], let own = try? current(sent.path) else { continue }
+            let fresh = CarriedFile(path: own.path, mode: own.mode, bytes: bytes)
+            if secrets.includes(fresh, in: file.folder) { continue }
+            setBy[own.path] = sent.revision
+            net.append(own.path, from: own, to: fresh)
+        }
+        return wanted.filter { contents[$0.path] == nil }
+    }
+
+    /// The history has the content that its revisions have replaced. Without it, their rollback would restore an older
+    /// file here than on the other nodes.
+    private func findContents(of wanted: [ExpiredFile]) -> [String: [UInt8]] {
+        var found = fetchFromPeers(wanted)
+        for revision in log.revisions where found.count < wanted.count {
+            guard let hash = revision.files, let stored = try? fetchVersions(hash, revision.node) else { continue }
+            for sent in wanted where found[sent.path] == nil && stored[sent.path] == sent.version {
+                found[sent.path] = sent.content(among: (try? fetch(hash, revision.node)) ?? [])
+            }
+        }
+        return found
+    }
+
+    private static func notInUse(_ revision: Revision) -> String {
+        "no other node is known to use the file of revision \(revision.number)"
     }
 
     private mutating func plan(_ revision: Revision, isMissed: Bool) throws -> FileChanges {
@@ -83,14 +144,12 @@ struct FilePlan {
     }
 
     /// Drops the changes of files that are newer than the missed revisions. The steps keep them, for later rollbacks.
-    private mutating func keepNewerFiles(than missed: [String: Revision]) {
+    private mutating func keepNewerFiles(than missed: [String: Revision], hasKeptPEM: Bool) {
         let paths = net.paths.filter { missed[$0] != nil && net.byPath[$0]?.before != nil }
         if paths.isEmpty { return }
         let peers = askPeers(paths)
-        lazy var sent = SentFiles(log.withExpired) { [fetch] in
-            SentFiles.versions(of: (try? fetch($0, $1.node)) ?? [])
-        }
-        var hasKeptPEM = false
+        lazy var sent = SentFiles(log.withExpired) { [fetchVersions] in (try? fetchVersions($0, $1.node)) ?? [:] }
+        var hasKeptPEM = hasKeptPEM
         for path in paths {
             guard let own = net.byPath[path]?.before, let revision = missed[path] else { continue }
             let version = History.hash(own.bytes)
@@ -102,7 +161,7 @@ struct FilePlan {
                 keep(own, because: "another node uses it")
             } else if log[revision.number] == nil, !isPlanInUse {
                 // The other nodes' files may have been edited long ago, as by deleting a user.
-                keep(own, because: "no other node is known to use the file of revision \(revision.number)")
+                keep(own, because: Self.notInUse(revision))
             } else {
                 // Only a peer can show that operators haven't returned to replaced content, as by deleting a user.
                 guard isModifiedLater, !isPlanInUse || sent.replaced[path]?.contains(version) != true else { continue }
@@ -126,9 +185,7 @@ struct FilePlan {
         var step = FileChanges()
         for var sent in try hash.map({ try fetch($0, node) }) ?? [] where !secrets.includes(sent, in: file.folder) {
             let present = try current(sent.path)
-            // The files of an expired revision may have been deleted on all nodes long ago.
-            let isExpired = planning.map { log[$0.number] == nil } ?? false
-            if present == nil, !createsFiles || isExpired { continue }
+            if present == nil, !createsFiles { continue }
             setBy[sent.path] = planning
             sent.mode = present?.mode ?? sent.mode
             step.append(sent.path, from: present, to: sent)

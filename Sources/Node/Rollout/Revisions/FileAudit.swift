@@ -1,15 +1,23 @@
-// FileAudit: finds this node's outdated files: a revision has replaced their content, and an up-to-date peer has other
-// content that no revision has replaced. Its functions block, so `OutdatedFiles` calls them in a background task.
+// FileAudit: finds this node's outdated files: a revision has replaced their content, and an up-to-date peer has the
+// version that a revision last sent. For a password file, any content that no revision has replaced is enough, because
+// other files may rightly differ between nodes. Its functions block, so `OutdatedFiles` calls them in a background task.
 
 import NodeConfiguration
 import NodeSupport
 
 package struct FileAudit: Sendable {
-    /// By the hash of a revision's files, the version of each.
-    private var stored: [String: [String: String]] = [:]
-    /// For each file that has replaced content here, all its replaced versions. Operators may have returned to such content
-    /// on all nodes, as by deleting a user.
-    private var suspects: [String: Set<String>] = [:]
+    /// A file that has replaced content here. Operators may have returned to such content on all nodes, as by deleting a
+    /// user.
+    private struct Suspect: Sendable {
+        let replaced: Set<String>
+        let latest: String?
+        let hasPasswords: Bool
+
+        func isOlder(than version: String) -> Bool { hasPasswords ? !replaced.contains(version) : version == latest }
+    }
+
+    /// By path.
+    private var suspects: [String: Suspect] = [:]
 
     package init() {}
 
@@ -19,22 +27,29 @@ package struct FileAudit: Sendable {
     package mutating func readOwnFiles(_ node: NodeSnapshot) {
         var node = node
         node.peers = node.living
-        let known = exchange(&stored, with: [:])
-        let replaced = SentFiles(node.log?.withExpired ?? []) { hash, revision in
-            lazy var files = try? CarriedFiles(node.content(hash, .files, from: revision.node))?.files
-            stored[hash] = stored[hash] ?? known[hash] ?? files.map(SentFiles.versions)
-            return stored[hash] ?? [:]
-        }.replaced.filter { !$0.value.isEmpty }
-        let own = node.versions(of: replaced.keys.sorted())
-        suspects = replaced.filter { own[$0.key].map($0.value.contains) ?? false }
+        let sent = SentFiles(node.log?.withExpired ?? []) { (try? node.versions(inFiles: $0, from: $1.node)) ?? [:] }
+        let folder = node.file.folder
+        let passwordFiles = node.configuration.source.namedFiles.filter(\.hasPasswords).compactMap {
+            Disk.relative($0.path, to: folder)
+        }
+        suspects = [:]
+        for (path, own) in node.versions(of: sent.replaced.filter { !$0.value.isEmpty }.keys.sorted()) {
+            guard let replaced = sent.replaced[path], replaced.contains(own) else { continue }
+            suspects[path] = Suspect(
+                replaced: replaced, latest: sent.latest[path], hasPasswords: passwordFiles.contains(path))
+        }
     }
 
     /// - Returns: the outdated files, and the peers that have newer ones. Both are sorted.
     package func compareWithPeers(_ node: NodeSnapshot) -> (paths: [String], peers: [String]) {
         let peers = hasSuspects ? node.filesOfPeers(suspects.keys.sorted()) : [:]
         let newer = peers.filter { $0.value.revision == node.log?.last?.number }.mapValues { used in
-            used.versions.filter { suspects[$0.key]?.contains($0.value) == false }.map(\.key)
+            used.versions.filter { suspects[$0.key]?.isOlder(than: $0.value) == true }.map(\.key)
         }
         return (Set(newer.values.joined()).sorted(), newer.filter { !$0.value.isEmpty }.keys.sorted())
     }
+}
+
+extension NamedFile {
+    fileprivate var hasPasswords: Bool { key.hasSuffix(".users") || key.hasSuffix(".passwordFile") }
 }

@@ -11,6 +11,10 @@ package struct History: Sendable {
     package enum Kind: String, Sendable, CaseIterable {
         case text = "json5"
         case files
+        /// The manifest of the files with this hash (`CarriedFiles.manifest`). It outlasts them.
+        case manifest
+        /// Those of the files with this hash that a node still uses. Peers ask for them, and they are never stored.
+        case usedFiles
 
         var bytesMax: Int { self == .text ? JSON5.Limit.bytes : History.bytesMax }
     }
@@ -60,6 +64,21 @@ package struct History: Sendable {
         return bytes
     }
 
+    /// The manifest of the files with this hash, which is stored when it is first needed. nil: the node has neither.
+    @discardableResult func manifest(_ hash: String) -> CarriedFiles? {
+        let stored = try? disk.read(path(hash, .manifest), limit: Self.bytesMax)
+        if let manifest = stored.flatMap({ CarriedFiles($0) }) { return manifest }
+        guard let manifest = bytes(hash, .files).flatMap({ CarriedFiles($0) })?.manifest else { return nil }
+        keep(manifest: manifest, of: hash)
+        return manifest
+    }
+
+    /// A failure is harmless, because the other nodes have the manifest too.
+    func keep(manifest: CarriedFiles, of hash: String) {
+        _ = try? disk.makeDirectory(folder)
+        try? disk.replace(path(hash, .manifest), with: manifest.bytes)
+    }
+
     func keep(_ changes: FileChanges) throws(DiskError) -> FileChanges.Stored {
         if changes.paths.isEmpty { return [] }
         return [try keep(changes.before.bytes, as: .files), try keep(changes.after.bytes, as: .files)]
@@ -73,8 +92,12 @@ package struct History: Sendable {
     }
 
     /// Removes old content whose hash isn't among these.
-    func forget(allBut kept: Set<String>) {
+    /// - Parameter expired: the hashes of the files of which only the manifest stays.
+    func forget(allBut kept: Set<String>, manifestsOf expired: [String]) {
+        for hash in expired { manifest(hash) }
+        let manifests = Set(expired.map { path($0, .manifest) })
         for name in Disk.names(in: folder) ?? [] where name.utf8.count > Self.hashLength {
+            if manifests.contains("\(folder)/\(name)") { continue }
             var facts = stat()
             guard !kept.contains(String(name.prefix(Self.hashLength))), stat("\(folder)/\(name)", &facts) == 0,
                 time(nil) - facts.st_mtim.tv_sec > Self.keptSeconds
@@ -130,10 +153,10 @@ struct NodeRecord: Sendable, Equatable {
     /// The configuration and the files that this node has begun to write. It completes them after a crash.
     var unfinished: Write?
 
-    /// All hashes that the record refers to.
-    var hashes: [String] {
-        [running, former, edited, unfinished?.text].compactMap(\.self) + fileChanges.values.joined()
-            + (unfinished?.files ?? [])
+    /// The hashes that the record refers to, without the changes of revisions that have left the history.
+    func hashes(in log: RevisionLog) -> [String] {
+        let changes = log.revisions.flatMap { fileChanges[$0.number] ?? [] }
+        return [running, former, edited, unfinished?.text].compactMap(\.self) + changes + (unfinished?.files ?? [])
     }
 
     init(node: String, file: String) { (self.node, self.file) = (node, file) }

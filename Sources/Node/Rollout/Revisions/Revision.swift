@@ -47,6 +47,8 @@ package struct Revision: Sendable, Equatable {
 
     /// The hash of the files that came with it, as far as the log still knows; nil if there are none.
     var ownFiles: String? { sentFiles == "" ? nil : sentFiles ?? files }
+
+    var fileHashes: [String] { [files, ownFiles].compactMap(\.self) }
 }
 
 extension Revision {
@@ -87,6 +89,6 @@ extension Revision {
         if reader.remaining > 0 { fileNames = reader.strings(countMax: Limit.fileNames) }
         if reader.remaining > 0 { sentFiles = reader.string(limit: History.hashLength) }
         // The hashes become file names.
-        if reader.failed || ![text, self.files, ownFiles].compactMap(\.self).allSatisfy(History.isHash) { return nil }
+        if reader.failed || !History.isHash(text) || !fileHashes.allSatisfy(History.isHash) { return nil }
     }
 }

@@ -117,13 +117,13 @@ package struct RevisionFollower: Sendable {
         (status.taken, status.undoneAlone, status.problem) = (record.taken ?? 0, record.left, problem)
     }
 
-    /// Removes old content that no revision names, such as refused configurations.
+    /// Removes old content that no revision in the history names, such as refused configurations and deleted keys.
     private func prune(_ node: NodeSnapshot) {
         guard let log = node.log, node.hasQuorum else { return }
         let isLogCurrent = (log.last?.number ?? 0) >= (record.taken ?? 0)
         guard isLogCurrent else { return }
-        let hashes = log.revisions.map(\.text) + log.withExpired.flatMap { [$0.files, $0.ownFiles] }.compactMap(\.self)
-        node.file.history.forget(allBut: Set(hashes + record.hashes))
+        let hashes = log.revisions.flatMap { [$0.text] + $0.fileHashes } + record.hashes(in: log)
+        node.file.history.forget(allBut: Set(hashes), manifestsOf: log.expired.flatMap(\.fileHashes))
     }
 
     /// Stores the content of the revisions that this node has skipped. Otherwise it would be lost once every node has been

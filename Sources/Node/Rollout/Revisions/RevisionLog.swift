@@ -19,6 +19,7 @@ package struct RevisionLog: Sendable, Equatable {
     /// The newest last.
     package private(set) var revisions: [Revision] = []
     /// The latest revisions with files that have left `revisions`, for nodes that have missed them. The newest last.
+    /// Nodes keep only the manifests of their files.
     private(set) var expired: [Revision] = []
     /// The last change that began and wasn't committed. `ChangeView.pending` says whether it is still in progress.
     package private(set) var pending: PendingChange?
@@ -27,7 +28,7 @@ package struct RevisionLog: Sendable, Equatable {
 
     package var last: Revision? { revisions.last }
 
-    /// All revisions whose files are known.
+    /// All revisions whose files' versions are known.
     var withExpired: [Revision] { Array([expired, revisions].joined()) }
 
     subscript(number: Int) -> Revision? { revisions.first { $0.number == number } }

@@ -1,8 +1,10 @@
-// SentFiles: the versions of files that revisions have replaced. A version is the hash of a file's content. Pure.
+// SentFiles: the versions of files that revisions have sent and replaced. A version is the hash of a file's content. Pure.
 
 struct SentFiles {
     /// By path, the versions that are older than what the last revision gave that file.
     private(set) var replaced: [String: Set<String>] = [:]
+    /// By path, the version that a revision last sent.
+    private(set) var latest: [String: String] = [:]
 
     /// - Parameter versions: returns the versions of the stored files with a hash, by path. They came with that revision.
     init(_ revisions: [Revision], versions: (_ hash: String, Revision) -> [String: String]) {
@@ -19,14 +21,11 @@ struct SentFiles {
                 replaced[path] = earlier.subtracting([version])
                 sent[path, default: []].insert(version)
                 sentBy[path] = revision.number
+                latest[path] = version
             }
             // The next revision with files has stored what it replaces here.
             let later: [String: String] = revision.files.map { versions($0, revision) } ?? [:]
             for (path, version) in later { stored[path, default: []].insert(version) }
         }
-    }
-
-    static func versions(of files: [CarriedFile]) -> [String: String] {
-        Dictionary(files.map { ($0.path, History.hash($0.bytes)) }) { first, _ in first }
     }
 }

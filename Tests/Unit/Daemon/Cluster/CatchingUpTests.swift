@@ -191,7 +191,8 @@ import Testing
         #expect(try start(old.id).read("office") == "203.0.113.2\n")
     }
 
-    /// With a rollback, the revision that it undoes leaves the history just before the rollback itself would.
+    /// With a rollback, the revision that it undoes leaves the history just before the rollback itself would. The nodes
+    /// then remove the content, so the file must come from a peer that uses it.
     @Test(arguments: [Absence.lostDisk, .off], [false, true])
     func aFileOutlastsTheHistoryOfItsRevision(absence: Absence, isRolledBack: Bool) throws {
         try succeed(Self.change(seconds: 21, office: "203.0.113.2\n"))
@@ -204,8 +205,25 @@ import Testing
             try succeed(.change(.rollback, ["atOnce": true]))
         }
         for step in 0..<RevisionLog.countMax - (isRolledBack ? 1 : 0) { try succeed(Self.change(seconds: 30 + step)) }
+        for node in cluster.running {
+            let history = node.view.snapshot(node.drivers.inspectors).file.history
+            for name in Disk.names(in: history.folder) ?? [] { Disk.setModified("\(history.folder)/\(name)", ms: 0) }
+        }
+        try succeed(Self.change(seconds: 99))
+        for node in cluster.running { #expect(!hasInHistory("203.0.113.", node)) }
         old.write("office", "203.0.113.2\n")
-        #expect(try start(old.id).read("office") == "203.0.113.3\n")
+        let node = try start(old.id)
+        #expect(node.read("office") == "203.0.113.3\n")
+        try cluster.run(for: .seconds(2))
+        #expect(!hasInHistory("203.0.113.4", node))
+    }
+
+    private func hasInHistory(_ content: String, _ node: SimulatedNode) -> Bool {
+        let folder = node.view.snapshot(node.drivers.inspectors).file.history.folder
+        return (Disk.names(in: folder) ?? []).contains { name in
+            let bytes = (try? Disk().read("\(folder)/\(name)", limit: History.bytesMax)) ?? []
+            return String(decoding: bytes, as: UTF8.self).contains(content)
+        }
     }
 
     @Test(arguments: [false, true]) func theLaterOfAnEditAndAMissedRevisionWins(isEditLater: Bool) throws {

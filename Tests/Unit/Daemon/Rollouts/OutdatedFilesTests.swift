@@ -37,6 +37,29 @@ import Testing
         #expect(try warnings(in: cluster) == [])
     }
 
+    @Test func filesThatDifferOnEveryNodeAreNoWarning() throws {
+        let cluster = try cluster()
+        for (id, list) in ["n1": "203.0.113.7\n", "n2": Self.old, "n3": "203.0.113.8\n"] {
+            cluster[id].write("office", list)
+        }
+        #expect(try warnings(in: cluster) == [])
+    }
+
+    @Test func replacedPasswordsAreAWarningAlthoughNoPeerHasTheRevisionsFile() throws {
+        func users(_ names: String...) -> String { names.map { "\($0):{SHA}W6ph5Mm5Pz8GgiULbPgzG37mj9g=\n" }.joined() }
+        let text = SimulatedCluster.text(
+            SimulatedCluster.site.replacing("port: 80", with: "rules: [{path: '/staff', users: 'staff'}], port: 80"))
+        let cluster = try SimulatedCluster(text, files: ["staff": users("ann", "bob")])
+        try cluster.settle()
+        let files = [["path": "staff", "base64": Data(users("ann").utf8).base64EncodedString()]]
+        try #require(cluster.request(.change(.apply, ["text": text, "files": files, "atOnce": true])).status == 200)
+        for node in cluster.nodes {
+            node.write("staff", users("ann", node.id == "n2" ? "bob" : "eve"))
+            try cluster.request(.reload, on: node.id)
+        }
+        #expect(try warnings(in: cluster).mention("node n2 uses an outdated file: unlike n1"))
+    }
+
     @Test(arguments: [false, true]) func aListThatOneNodeDownloadsFirstIsNoWarning(sendsFile: Bool) throws {
         let cluster = try cluster(sendsFile: sendsFile)
         cluster["n3"].write("office", "203.0.113.3\n")

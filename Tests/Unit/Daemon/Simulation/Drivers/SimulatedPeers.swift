@@ -50,7 +50,8 @@ final class SimulatedPeers: PeerTransport, PeerHistories, @unchecked Sendable {
     func content(_ hash: String, _ kind: History.Kind, of peer: NodeSnapshot.Peer, _ configuration: Configuration)
         throws(PeerRequestError) -> [UInt8]
     {
-        History(data: try reach(peer).start.configuration.data).bytes(hash, kind) ?? []
+        let node = try reach(peer)
+        return node.view.snapshot(node.drivers.inspectors).contentForPeer(hash, kind)
     }
 
     func files(_ paths: [String], of peer: NodeSnapshot.Peer, _ configuration: Configuration)
