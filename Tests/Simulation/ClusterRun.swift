@@ -265,9 +265,9 @@ struct ClusterRun {
 }
 
 extension ClusterWorld {
-    /// A node and a majority that may vote hear each other.
+    /// A node and a majority that may vote hear each other. A removed node can't lead, whatever its own roster says.
     var someoneCanLead: Bool {
-        nodes.indices.contains { node in
+        voters.contains { node in
             let reached = nodes.indices.filter { hasVote($0) && areConnected(node, $0) }
             guard hasVote(node), let roster = nodes[node].roster, let me = member(node, of: node), roster.votes(me),
                 !settings.leadership.votesOnly(MemberID(node))
