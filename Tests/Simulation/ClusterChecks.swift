@@ -134,6 +134,7 @@ extension ClusterWorld {
         guard let role = nodes[node].member?.role, let term = nodes[node].member?.term,
             let commit = nodes[node].member?.commitIndex, let applied = nodes[node].member?.appliedIndex
         else { return }
+        if let invariant = nodes[node].member?.violatedInvariant { checks.fail("n\(node) violates: \(invariant)") }
         let seen = checks.seen[node]
         if term != seen.term || role != seen.role { checkRole(node, role, term: term) }
         if commit != seen.commit { checkCommit(node, from: seen.commit, to: commit) }

@@ -24,6 +24,7 @@
 //   Member+Roster.swift       membership changes                                                 Roster
 //   Member+VIPs.swift         the list of VIPs in the log
 //   Member+Selection.swift    backends that use one server at a time                             SingleBackend
+//   Member+Invariants.swift   what holds between the fields after every step
 //
 // Raft as in Ongaro's dissertation (2014): ch. 3 with pre-vote (9.6), check-quorum and stickiness (6.2, 6.4.1),
 // leadership transfer (3.10), membership changes (4.3). Deviations: votes carry the voter's recent heartbeat
@@ -81,6 +82,7 @@ struct TermLeader: Sendable {
     }
 }
 
+/// `violatedInvariant` states how the fields relate to each other.
 public struct Member: Sendable {
     public internal(set) var configuration: ClusterConfiguration
     var boot: UInt64
