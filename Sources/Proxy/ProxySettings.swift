@@ -293,6 +293,40 @@ public enum Balance: String, Sendable, CaseIterable, BitwiseCopyable {
     case first
     /// The one server that the table selects (`ServerEntry.selection`). Clients wait while there is none.
     case single
+
+    // These switches have no default, so that a new method must answer each question.
+
+    /// The choice depends on a key of the request, by `HashOn`.
+    public var usesKey: Bool {
+        switch self {
+        case .hash: true
+        case .roundRobin, .leastConnections, .random, .first, .single: false
+        }
+    }
+
+    /// The choice compares the servers' requests in flight.
+    public var comparesLoads: Bool {
+        switch self {
+        case .leastConnections, .random: true
+        case .roundRobin, .hash, .first, .single: false
+        }
+    }
+
+    /// Requests are tied to one server, which they leave only if it is down or silent.
+    public var pinsRequests: Bool {
+        switch self {
+        case .hash, .first, .single: true
+        case .roundRobin, .leastConnections, .random: false
+        }
+    }
+
+    /// The kernel can forward by this method, although it doesn't count each server's connections.
+    public var worksInKernel: Bool {
+        switch self {
+        case .roundRobin, .random, .hash, .single: true
+        case .leastConnections, .first: false
+        }
+    }
 }
 
 /// The part of a request that `Balance.hash` uses as its key. A request without that header, cookie or parameter is

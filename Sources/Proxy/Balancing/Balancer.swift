@@ -100,7 +100,7 @@ struct Balancer {
     }
 
     /// Whether choices depend on the servers' requests in flight, which must then be counted.
-    var needsLoads: Bool { balance == .leastConnections || balance == .random || balance == .hash && boundPercent > 0 }
+    var needsLoads: Bool { balance.comparesLoads || balance.usesKey && boundPercent > 0 }
 
     // MARK: the table
 
@@ -128,7 +128,7 @@ struct Balancer {
         hasReserve = candidates.contains { $0.isBackup != usesBackups }
         indexSlots()
         recount(nowMs)
-        guard balance == .hash else { return }
+        guard balance.usesKey else { return }
         var members: ContiguousArray<HashRing.Member> = []
         members.reserveCapacity(servers.count)
         for server in servers where server.weight > 0 && server.isBackup == usesBackups {
@@ -141,7 +141,7 @@ struct Balancer {
     /// Applies a change to one ready server, such as a new weight, without visiting the others.
     /// - Returns: false, with nothing changed, if the change affects other servers. Call `update` in that case.
     mutating func reweigh(_ server: Server, nowMs: UInt64, wallMs: Int64) -> Bool {
-        guard balance != .hash, server.isReady, let index = index(of: server.slot),
+        guard !balance.usesKey, server.isReady, let index = index(of: server.slot),
             candidates[index].key == server.key, candidates[index].isBackup == server.isBackup
         else { return false }
         let old = candidates[index]

@@ -205,7 +205,7 @@ struct BackendState {
         balancer.usesOneBackup = settings.usesOneBackup
         timeouts = settings.timeouts ?? common
         balancer.setSlowStart(ms: UInt64(max(settings.slowStartMs, 0)))
-        keyKind = settings.balance == .hash ? RequestKey(settings.hashOn) : .none
+        keyKind = settings.balance.usesKey ? RequestKey(settings.hashOn) : .none
         budget.adopt(settings.retries)
         isStickSecure = settings.stickCookie?.isSecure ?? false
         stickSite = settings.stickCookie?.sameSite ?? .lax

@@ -14,8 +14,7 @@ extension Configuration {
 }
 
 extension Configuration.Backend {
-    /// The balancing method ties requests to one server, which they leave only if it is down or silent.
-    package var pinsRequests: Bool { [.hash, .first, .single].contains(settings.rules.balance) }
+    package var pinsRequests: Bool { settings.rules.balance.pinsRequests }
 
     var awaitsRestarts: Bool { mayFailOpen && serverWaitMs > 0 }
 

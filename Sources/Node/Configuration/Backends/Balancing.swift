@@ -13,8 +13,7 @@ extension Configuration.Backend {
 
     /// The error for a hash option on a backend that doesn't hash; nil if it does.
     static func needsHash(_ backend: Self, _ key: String) -> String? {
-        backend.balance == .hash
-            ? nil : "requires balance: \"hash\"; add that, or remove \(key)"
+        backend.balance.usesKey ? nil : "requires balance: \"hash\"; add that, or remove \(key)"
     }
 
     /// The error for an option that spreads requests over servers, on a backend that uses one; nil for other backends.
@@ -80,7 +79,7 @@ extension ConfigurationReader {
     /// A TCP frontend doesn't see requests or responses, so it can only hash the client's address.
     mutating func checkBalancing(_ backend: Configuration.Backend, isTCP: Bool, at setting: Setting) {
         guard isTCP else { return }
-        if backend.balance == .hash, backend.hashOn != .source {
+        if backend.balance.usesKey, backend.hashOn != .source {
             report.add(
                 setting,
                 "the frontend's mode is \"tcp\", and hashOn: \"\(backend.hashOn)\" of backend "

@@ -96,7 +96,6 @@ extension ConfigurationReader {
 
     private static func proxyOnlyOptions(of backend: Configuration.Backend) -> [(key: String, reason: String)] {
         let isLimited = backend.maxConnections != nil || backend.servers.contains { $0.maxConnections != nil }
-        let needsCounts = [.leastConnections, .first].contains(backend.balance)
         let options = [
             (backend.tls != nil, "tls", unchanged), (backend.sendProxy != nil, "sendProxy", unchanged),
             (isLimited, "maxConnections", uncounted), (!backend.timeouts.isEmpty, "timeouts", untimed),
@@ -104,7 +103,7 @@ extension ConfigurationReader {
             (backend.outlier != nil, "outlier", unread),
             (backend.slowStartMs > 0, "slowStart", "the kernel's weights don't change gradually"),
             (
-                needsCounts, "balance: \"\(backend.balance.rawValue)\"",
+                !backend.balance.worksInKernel, "balance: \"\(backend.balance.rawValue)\"",
                 "the kernel doesn't count each server's connections"
             ),
         ]

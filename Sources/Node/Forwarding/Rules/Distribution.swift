@@ -15,7 +15,10 @@ enum Distribution {
             switch balance {
             // A fixed seed makes all nodes choose the same server.
             case .hash where servers.count > 1: ("jhash \(ip) saddr mod \(hashBuckets) seed 1", buckets(servers))
-            default: turnsAndIndex(servers, isRandom: balance == .random)
+            case .random: turnsAndIndex(servers, isRandom: true)
+            case .roundRobin, .hash, .single: turnsAndIndex(servers, isRandom: false)
+            // The configuration's reader refuses these, by `worksInKernel`.
+            case .leastConnections, .first: turnsAndIndex(servers, isRandom: false)
             }
         let entries = table.enumerated().map { "\($0) : \($1.host) . \($1.port)" }
         return "\(index) map { \(entries.joined(separator: ", ")) }"
