@@ -94,8 +94,17 @@ struct Connection: BitwiseCopyable {
     }
 }
 
+/// The owner of an index on the worker's timer wheel. Connections use even indexes and exchanges odd ones.
+enum TimerOwner {
+    case connection(ConnectionSlot)
+    case exchange(ExchangeSlot)
+
+    @inline(__always) init(_ timer: Int) {
+        self = timer % 2 == 0 ? .connection(ConnectionSlot(timer / 2)) : .exchange(ExchangeSlot(timer / 2))
+    }
+}
+
 extension Slot<Connection> {
-    /// The index on the worker's timer wheel. Connections use even indexes and exchanges odd ones.
     @inline(__always) var timer: Int { 2 * index }
 }
 

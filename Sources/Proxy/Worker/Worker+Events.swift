@@ -132,7 +132,8 @@ extension Worker {
 
     // MARK: deadlines
 
-    /// How long the reactor may wait.
+    /// How long the reactor may wait. Each deadline that `expireTimers` or `turn` acts on must be listed here too, or an
+    /// idle worker would miss it.
     mutating func waitMs() -> Int32 {
         if gatherUntilUs > 0 || !pending.isEmpty || !handshakes.isEmpty || waiting.isDue || mustResume {
             return 0
@@ -149,9 +150,13 @@ extension Worker {
         return Int32(min(wait, 60_000))
     }
 
+    /// Acts on the deadlines that `waitMs` lists.
     mutating func expireTimers() {
         while let timer = timers.next(nowMs: seen.ms) {
-            if timer % 2 == 0 { expired(ConnectionSlot(timer / 2)) } else { expired(ExchangeSlot(timer / 2)) }
+            switch TimerOwner(timer) {
+            case .connection(let slot): expired(slot)
+            case .exchange(let slot): expired(slot)
+            }
         }
         if !unwatched.isEmpty { watchLongLived() }
         if nowMs >= young.dueMs { reportLastingConnections() }
@@ -194,7 +199,7 @@ extension Worker {
         case .exchanging:
             if exchanges[slot].watch.isDueForReview { return reviewAttempt(slot) }
             if !exchanges[slot].waitsForClient { return serverTimedOut(slot) }
-            if hasGoneOn(slot) { return }
+            if extendTimeoutIfReading(slot) { return }
             reportClientTimeout(slot)
             let mayAnswer =
                 !exchanges[slot].responseStarted && exchanges[slot].ready == 0 && exchanges[slot].link.isThere
@@ -222,6 +227,9 @@ extension Worker {
 
     // MARK: mail
 
+    /// Some steps depend on their order. Settings define the slots that the servers refer to, and changes amend the
+    /// table of servers. A first session lease precedes that table, and the lease's number is confirmed only after the
+    /// servers that it excludes are known. Health is applied to the final table.
     mutating func readMail() {
         // Another worker that frees capacity under a connection limit wakes this worker without posting mail.
         defer { serveAllSoon() }

@@ -115,7 +115,7 @@ extension Worker {
     /// Extends an expired client timeout, and returns true, if the client has read enough in the meantime. The kernel
     /// reports a socket as writable only when much of its buffer is free, which can take a slow client longer than the
     /// timeout.
-    mutating func hasGoneOn(_ slot: ExchangeSlot) -> Bool {
+    mutating func extendTimeoutIfReading(_ slot: ExchangeSlot) -> Bool {
         guard exchanges[slot].owesClient else { return false }
         let unsent = connections[exchanges[slot].connection].channel.unsentBytes
         let moved = exchanges[slot].unsent - unsent

@@ -233,7 +233,7 @@ extension Worker {
                 send(slot, to: server)
                 if concurrency.isAwaited(.server(server)) { offerRoom(of: server) }
                 return true
-            case .full, .awaits:
+            case .mustWait, .awaits:
                 if exchanges[slot].attempts.tried.isEmpty { return false }
                 slot = newestFirst ? waiting.forAny.previous(before: slot) : waiting.forAny.next(after: slot)
             }

@@ -81,7 +81,7 @@ extension Worker {
         switch choose(slot) {
         case .awaits(server): return false
         case .awaits(let other): move(slot, toQueueOf: other)
-        case .full: move(slot, toQueueOf: nil)
+        case .mustWait: move(slot, toQueueOf: nil)
         case .none:
             leaveQueue(slot)
             giveUp(slot)

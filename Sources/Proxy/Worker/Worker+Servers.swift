@@ -21,7 +21,7 @@ extension Worker {
         case .server(let server):
             if backends[backend].stickName.hasBuffer { adaptive.ratings.noteRoom(of: server, nowMs: nowMs) }
             send(slot, to: server)
-        case .full: enqueue(slot)
+        case .mustWait: enqueue(slot)
         case .awaits(let server): enqueue(slot, for: server)
         case .none: giveUp(slot)
         }
@@ -30,8 +30,9 @@ extension Worker {
     enum Choice {
         /// If the server has a connection limit, the exchange now counts against it.
         case server(Int)
-        /// Every server is full, or the backend waits for a server.
-        case full
+        /// The request waits in the backend's queue: every server is full or down, a descriptor is lacking, the backend
+        /// pauses before it reconnects, or the node is starting.
+        case mustWait
         /// The request can't use every server, and waits for this full one.
         case awaits(Int)
         case none
@@ -44,47 +45,54 @@ extension Worker {
             return .server(server)
         }
         // A request to an HTTP/2 server needs no descriptor of its own.
-        if lacksDescriptor, !canEvict, !backends[backend].rules.speaksHTTP2, !closeIdleClient() { return .full }
+        if lacksDescriptor, !canEvict, !backends[backend].rules.speaksHTTP2, !closeIdleClient() { return .mustWait }
         let limits = backends[backend].isLimited ? permits(for: slot) : nil
-        if limits != nil, nowMs < backends[backend].reconnectAtMs { return .full }
-        if backends[backend].failsOpen, !triesLastResort(slot) {
-            guard backends[backend].rules.serverWaitMs > 0 else { return isStarting ? .full : .none }
-            let policy = retryPolicy(backend)
-            let triesAgain = exchanges[slot].attempts.nextRound(policy, nowMs: nowMs) == .again
-            guard triesAgain, triesLastResort(slot) else { return .full }
-        }
+        if limits != nil, nowMs < backends[backend].reconnectAtMs { return .mustWait }
+        if backends[backend].failsOpen, let choice = choiceWithoutLastResort(slot, backend) { return choice }
         exchanges[slot].stick.isInBurst = false
-        if let limits, let own = limitedStickyServer(slot) {
-            if limits.hasRoom(server: own), acquirePermit(slot, own) { return .server(own) }
-            exchanges[slot].stick.isInBurst = hasOnlyABurst(own, of: backend)
-            if mayAwaitOneServer(slot) {
-                guard mayTakeSpareRoom(slot, insteadOf: own),
-                    let other = askBalancer(slot, backend, limits: concurrency),
-                    acquirePermit(slot, other)
-                else { return .awaits(own) }
-                return .server(other)
-            }
-        }
+        if let limits, let choice = choiceByCookie(slot, backend, limits) { return choice }
         while true {
             if let chosen = askBalancer(slot, backend, limits: limits) {
                 // Another worker may have filled the server in the meantime.
                 if acquirePermit(slot, chosen) { return .server(chosen) }
             } else if backends[backend].balancer.isFull {
                 let tried = exchanges[slot].attempts.tried
-                guard !tried.isEmpty, mayAwaitOneServer(slot) else { return .full }
+                guard !tried.isEmpty, mayAwaitOneServer(slot) else { return .mustWait }
                 let closed = Balancer.Closed(tried: tried, avoids: true, concurrency: limits)
-                return backends[backend].balancer.firstFull(closed).map { .awaits($0) } ?? .full
+                return backends[backend].balancer.firstFull(closed).map { .awaits($0) } ?? .mustWait
             } else if backends[backend].isSingle, backends[backend].balancer.candidates.isEmpty {
-                return .full
+                return .mustWait
             } else {
                 let policy = retryPolicy(backend)
                 switch exchanges[slot].attempts.nextRound(policy, nowMs: nowMs) {
                 case .again: continue
-                case .later: return .full
-                case .over: return isStarting && exchanges[slot].attempts.tried.isEmpty ? .full : .none
+                case .later: return .mustWait
+                case .over: return isStarting && exchanges[slot].attempts.tried.isEmpty ? .mustWait : .none
                 }
             }
         }
+    }
+
+    /// For a backend that fails open; nil if the request may try a server that fails its health check.
+    @inline(__always) private mutating func choiceWithoutLastResort(_ slot: ExchangeSlot, _ backend: Int) -> Choice? {
+        if triesLastResort(slot) { return nil }
+        guard backends[backend].rules.serverWaitMs > 0 else { return isStarting ? .mustWait : Choice.none }
+        let policy = retryPolicy(backend)
+        let triesAgain = exchanges[slot].attempts.nextRound(policy, nowMs: nowMs) == .again
+        return triesAgain && triesLastResort(slot) ? nil : .mustWait
+    }
+
+    /// For a request whose cookie names a server with a limit; nil if it has none, or can't wait for that server.
+    @inline(__always)
+    private mutating func choiceByCookie(_ slot: ExchangeSlot, _ backend: Int, _ limits: ConcurrencyLimits) -> Choice? {
+        guard let own = limitedStickyServer(slot) else { return nil }
+        if limits.hasRoom(server: own), acquirePermit(slot, own) { return .server(own) }
+        exchanges[slot].stick.isInBurst = hasOnlyABurst(own, of: backend)
+        guard mayAwaitOneServer(slot) else { return nil }
+        guard mayTakeSpareRoom(slot, insteadOf: own), let other = askBalancer(slot, backend, limits: concurrency),
+            acquirePermit(slot, other)
+        else { return .awaits(own) }
+        return .server(other)
     }
 
     @inline(__always)

@@ -25,6 +25,7 @@ struct Worker: ~Copyable {
         let untilMs: UInt64
     }
 
+    // Limits, and the channels to the control thread
     var limits: ProxyLimits
     /// The largest request body that any backend accepts.
     var bodyBytesMax = UInt64.max
@@ -39,6 +40,7 @@ struct Worker: ~Copyable {
     let counterBlock: Counters
     let counters: CounterWriter
 
+    // Frontends, and the checks of their clients
     var frontends: ContiguousArray<FrontendState> = []
     /// Indexed by frontend slot. Read only if the frontend has `limitsSources`.
     var sourceLimits: ContiguousArray<SourceLimits> = []
@@ -59,6 +61,8 @@ struct Worker: ~Copyable {
     /// The cache of password check results, and the thread that checks credentials that are not cached.
     var passwords = PasswordMemory()
     let passwordThread: Passwords
+
+    // Balancing and queues
     let concurrency: ConcurrencyLimits
     let balancing: SharedBalancing
     let adaptive: Adaptive
@@ -71,6 +75,8 @@ struct Worker: ~Copyable {
     /// The number of frontends paused at their connection limit, and whether to check if they can resume.
     var pausedFrontends = 0
     var mustResume = false
+
+    // TLS
     /// TLS contexts by frontend slot; nil for cleartext frontends.
     var secured: ContiguousArray<FrontendTLS?> = []
     /// TLS contexts by backend slot; nil for cleartext backends.
@@ -82,6 +88,8 @@ struct Worker: ~Copyable {
     /// Clients whose TLS handshake is queued, and the time spent on handshakes in this turn of the loop.
     var handshakes = FIFO<Token>()
     var handshakeNs: UInt64 = 0
+
+    // Listeners
     /// Keeps the sockets of `frontends` open, by slot.
     var listeners: ContiguousArray<ListenerSocket?> = []
     /// The time at which the next removed frontend stops listening; `.max` if there is none.
@@ -89,6 +97,7 @@ struct Worker: ~Copyable {
     var listenersPaused = false
     var resumeAcceptMs: UInt64 = 0
 
+    // Connections and requests in progress
     var connections: Slab<Connection>
     var exchanges: Slab<Exchange>
     var links: Slab<ServerLink>
@@ -105,6 +114,8 @@ struct Worker: ~Copyable {
     var hasRested = false
     /// By connection slot: the destination address from the PROXY header, if it had one.
     var destinations: ContiguousArray<SocketAddress> = []
+
+    // Backends and their servers
     var servers: ContiguousArray<ServerState> = []
     /// Indexed like `servers`.
     var serverNames: ContiguousArray<ServerNames> = []
@@ -116,6 +127,8 @@ struct Worker: ~Copyable {
     var sessionLeaseNumber = 0
     /// The slots of the servers whose connections have yet to be reset.
     var excludedServers: [Int] = []
+
+    // Buffers, parsed heads and timeouts
     let buffers: BufferPool
     /// A buffer for rewriting response heads.
     let scratch: Int32
@@ -125,6 +138,8 @@ struct Worker: ~Copyable {
     /// For the head that a backend's rules see. It changes places with `fields` while they are evaluated.
     var sentFields: FieldTable
     var timers: TimerWheel
+
+    // Records of requests
     /// Owns the memory behind `sample`, which all workers share.
     let sampleStore: SampleStore
     let sample: SampleTable
@@ -134,30 +149,38 @@ struct Worker: ~Copyable {
     var history: RequestHistory
     /// The eventfd that wakes the access log thread.
     let logWake: Int32
+
+    // What requests look up
     /// The tables that the entries of `frontends` index into.
     var tables = FrontendTables()
     /// The current time as an HTTP date. At most a second old while the worker has events.
     let date: BufferRange
     var dateDueMs: UInt64 = 0
 
-    /// The tokens of connections and exchanges that can continue without an event. Each is served in the next round.
+    // Work that no event announces
+    /// The tokens of the client connections, exchanges and HTTP/2 links to servers that can continue without an event.
+    /// Each is served in the next round.
     var pending: ContiguousArray<UInt64> = []
-
     /// Clients that aren't registered with the reactor.
     var unwatched = FIFO<Unwatched>()
     var young: YoungConnections
 
+    // Time
     /// The time of this turn of the loop.
     var nowMs: UInt64
     var nowUs: UInt64
     /// The time up to which all events have been handled. Deadlines are compared with this time.
     var seen: SeenTime
+
+    // Idle connections
     let idleLinks: IdleLinks
     /// The HTTP/2 connections to servers that have no stream.
     var idleParents = 0
     /// The slot at which the search for an idle client continues.
     var idleScanCursor = 0
     var purgeMs: UInt64 = 0
+
+    // Start and end
     var isDraining = false
     /// The node doesn't know yet which servers are up, so a request without a server waits.
     var isStarting = false
