@@ -2,7 +2,7 @@
 
 import re
 import sys
-from collections import Counter
+from collections import Counter, defaultdict
 from pathlib import Path
 from xml.etree import ElementTree
 
@@ -12,7 +12,7 @@ texts = {path.stem: path.read_text(errors="replace").rstrip() for path in folder
 reports = {stem: ElementTree.fromstring(text) for stem, text in texts.items() if text.endswith("</testsuites>")}
 cases = [case for report in reports.values() for case in report.iter("testcase")]
 # The time of a unit test includes its wait for a thread.
-timed = [case for stem in reports.keys() & {"system", "alone", "busy", "simulations"} for case in reports[stem].iter("testcase")]
+timed = [(lane, case) for lane in reports.keys() - {"unit", "heavy", "swift"} for case in reports[lane].iter("testcase")]
 failed = [(case, found) for case in cases for found in [*case.findall("failure"), *case.findall("error")][:1]]
 skipped = Counter(found.get("message") or found.text or "no reason given" for case in cases for found in case.findall("skipped"))
 
@@ -33,9 +33,20 @@ def seconds(case: ElementTree.Element) -> float:
 for log in folder.glob("*.log") if status else []:
     problems = r"^.*(?:recorded an issue|error: |Fatal error|unexpected signal).*\n(?:(?![✔◇]).*\n){0,25}"
     print(*map(ends, re.findall(problems, log.read_text(errors="replace"), re.MULTILINE)[:10]), sep="")
+if reports:
+    print("== lanes, from start to end")
+for lane, report in sorted(reports.items()):
+    print(f"{sum(map(seconds, report.iter('testsuite'))):6.1f} s  {lane}")
+files: dict[str, float] = defaultdict(float)
+for lane, case in timed:
+    files[f"{lane}: {case.get('classname')}"] += seconds(case)
 if timed:
-    print("== slowest")
-for case in sorted(timed, key=seconds, reverse=True)[:10]:
+    print("== files that take a second or more")
+    print(
+        *(f"{total:6.1f} s  {file}" for file, total in sorted(files.items(), key=lambda item: -item[1]) if total >= 1), sep="\n"
+    )
+    print("== slowest tests")
+for _, case in sorted(timed, key=lambda item: -seconds(item[1]))[:10]:
     print(f"{seconds(case):6.1f} s  {name(case)}")
 if skipped:
     print("== skipped", *(f"{count:6}    {reason}" for reason, count in skipped.most_common()), sep="\n")
