@@ -12,13 +12,19 @@ package struct FileRoute: Sendable {
         case defaultBackend
     }
 
-    /// The values that all ways of one frontend have in common.
+    /// The values that all ways of one frontend have in common. A frontend may have thousands of ways and of rules, so
+    /// its rules are read here, once.
     private final class Shared: Sendable {
         let index: Int
         let frontend: Configuration.Frontend
         let backends: [Configuration.Backend]
         let changingRules: [RequestRule]
+        let rewritingRules: [RequestRule]
+        let guardIndexes: [Int]
+        let discardedFields: [FieldChange]
         let verifiedHeaders: Set<String>
+        let isAnswered: Bool
+        let servesPlainHTTP: Bool
 
         init(_ frontend: Configuration.Frontend, at index: Int, _ backends: [Configuration.Backend]) {
             self.index = index
@@ -26,6 +32,12 @@ package struct FileRoute: Sendable {
             self.backends = backends
             let own = frontend.settings.requestRules
             changingRules = own.filter { $0.path != nil || !$0.requestFields.isEmpty || $0.forwardAuth != nil }
+            rewritingRules = own.filter { $0.path != nil }
+            guardIndexes = own.indices.filter { own[$0].effect.controlsAccess }
+            discardedFields = own.discardedFields
+            isAnswered = frontend.answersAll()
+            servesPlainHTTP =
+                frontend.settings.mode == .http && !frontend.mayServeHTTPS && !frontend.answersAll(butExceptions: true)
             let reached = frontend.mode == .http ? frontend.backendIndexes : []
             let names = (own + reached.flatMap { backends[$0].settings.requestRules }).flatMap(\.identityHeaders)
             // Clients do send these two, and the login service gets them.
@@ -82,10 +94,25 @@ package struct FileRoute: Sendable {
     package var choosingRule: RequestRule? { isTCP ? nil : ruleIndex.map { entrance.settings.requestRules[$0] } }
     /// How many of the frontend's rules the requests pass. Later guards don't apply to them.
     package var passedCount: Int { ruleIndex.map { $0 + 1 } ?? .max }
-    /// The request rules of the frontend and the backend.
-    package var rules: [RequestRule] { isTCP ? [] : entrance.settings.requestRules + backend.settings.requestRules }
     /// The frontend's rules that change the path or request headers, or have a login.
     package var changingRules: [RequestRule] { shared.changingRules }
+    /// The frontend's rules that change the path.
+    package var rewritingRules: [RequestRule] { shared.rewritingRules }
+    /// The frontend's guards that the requests meet.
+    package var passedGuards: [RequestRule] {
+        let passed = shared.guardIndexes.prefix { $0 < passedCount }
+        return isTCP ? [] : passed.map { shared.frontend.settings.requestRules[$0] }
+    }
+    /// Whether the frontend has a guard, even one that the requests don't meet.
+    package var hasFrontendGuards: Bool { !shared.guardIndexes.isEmpty }
+    /// The changes of the frontend and the backend that replace or remove a header in every request.
+    package var discardedFields: [FieldChange] {
+        isTCP ? [] : shared.discardedFields + backend.settings.requestRules.discardedFields
+    }
+    /// A rule responds to every request, as a redirect to HTTPS does, so that none takes this way.
+    package var isAnswered: Bool { shared.isAnswered }
+    /// false if a proxy in front may terminate TLS, or if a rule responds to every request without TLS.
+    package var servesPlainHTTP: Bool { shared.servesPlainHTTP }
     /// The folded names of the headers that only a login or a client certificate supplies.
     package var verifiedHeaders: Set<String> { shared.verifiedHeaders }
 
@@ -114,4 +141,25 @@ extension Configuration {
 extension Configuration.Frontend {
     /// The backends to which it sends clients.
     package var backendIndexes: [Int] { Set(settings.reachedBackends + routes.map(\.backend)).sorted() }
+
+    /// Whether it terminates TLS, or a proxy in front may.
+    fileprivate var mayServeHTTPS: Bool {
+        tlsOptions != nil || settings.isClientSecure || !settings.trustedProxies.isEmpty
+            || !settings.acceptProxy.isEmpty
+    }
+
+    /// Whether a rule responds to every request.
+    /// - Parameter butExceptions: also if the rule has `unless` or `notFrom`.
+    fileprivate func answersAll(butExceptions: Bool = false) -> Bool {
+        settings.requestRules.prefix { $0.backend == nil }.contains { rule in
+            rule.answer != nil && (butExceptions || rule.exceptions.isEmpty)
+                && rule.conditions.allSatisfy { $0 == .isSecure(false) && !mayServeHTTPS }
+        }
+    }
+}
+
+extension [RequestRule] {
+    fileprivate var discardedFields: [FieldChange] {
+        filter(\.allConditions.isEmpty).flatMap(\.requestFields).filter { $0.kind != .add }
+    }
 }

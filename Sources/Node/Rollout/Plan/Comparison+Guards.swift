@@ -61,7 +61,7 @@ extension Comparison {
         let texts = Dictionary(grouping: added, by: \.backend.name).flatMap { name, ways in
             let guards = FileRoute.frontendGuards(onAll: before[name] ?? []).filter(\.admitsOnlySome)
             return ways.filter { way in
-                !guards.allSatisfy(way.isCovered) && way.entrance.requiredCAs == nil && !way.entrance.answersAll()
+                !guards.allSatisfy(way.isCovered) && way.entrance.requiredCAs == nil && !way.isAnswered
             }
             .map {
                 "frontend \($0.frontend) would have a new way to backend \(name), without the guards of today's ways"
@@ -81,12 +81,12 @@ extension Comparison {
     /// New ways to servers that only clients with a certificate of certain CAs reach today.
     private var uncertifiedClients: [String] {
         let (before, after) = (old.entrances, new.entrances)
-        let uses = before.filter { !$0.entrance.answersAll() }.flatMap { route in
+        let uses = before.filter { !$0.isAnswered }.flatMap { route in
             route.servers.map { ($0, [route.entrance]) }
         }
         let certified = Dictionary(uses, uniquingKeysWith: +).filter { $0.value.allSatisfy { $0.requiredCAs != nil } }
         let texts = after.filter { route in
-            !route.entrance.answersAll()
+            !route.isAnswered
                 && route.servers.compactMap { certified[$0] }.contains { frontends in
                     guard let own = route.entrance.requiredCAs else { return true }
                     // The key `clientCA` reports its own change.
@@ -127,7 +127,7 @@ extension Comparison {
                 if heirs[backend.name]?.contains(owner.name) == true { return nil }
                 let own = unruled.contains(target) ? [] : (new.backend(named: owner.name) ?? owner).guards
                 let shared = FileRoute.frontendGuards(onAll: users[target, default: []].flatMap { routes[$0] ?? [] })
-                let ways = routes[backend.name, default: []].filter { !$0.isTCP && !$0.entrance.answersAll() }
+                let ways = routes[backend.name, default: []].filter { !$0.isTCP && !$0.isAnswered }
                 let keepsGuards =
                     own.allSatisfy(backend.guards.contains) && ways.allSatisfy { shared.allSatisfy($0.isCovered) }
                 return keepsGuards ? nil : "backend \(backend.name) would use \(servers)"
@@ -138,9 +138,7 @@ extension Comparison {
 }
 
 extension FileRoute {
-    fileprivate var isGuarded: Bool {
-        !isTCP && (entrance.settings.requestRules.contains(where: \.effect.controlsAccess) || !backend.guards.isEmpty)
-    }
+    fileprivate var isGuarded: Bool { !isTCP && (hasFrontendGuards || !backend.guards.isEmpty) }
 
     /// Equal for the same way in two configurations.
     fileprivate var identity: [String] {
@@ -152,9 +150,9 @@ extension FileRoute {
 
     /// A frontend's guards see the path before all rewrites, and a backend's guards before that backend's rewrites.
     fileprivate var rewritesToGuardedPaths: [String] {
-        if isTCP { return [] }
+        guard isGuarded else { return [] }
         let own = backend[dynamicMember: \.requestRules].filter(\.buildsPath)
-        let earlier = changingRules.filter { $0.buildsPath && meetsHost(of: $0) }
+        let earlier = rewritingRules.filter { $0.buildsPath && meetsHost(of: $0) }
         if own.isEmpty, earlier.isEmpty { return [] }
         let passed = passedGuards.filter(meetsHost)
         let risky =
@@ -172,7 +170,7 @@ extension FileRoute {
     /// The guards of frontends that requests meet on each of these ways, without their conditions on the host.
     fileprivate static func frontendGuards(onAll routes: [FileRoute]) -> [RequestRule] {
         var common: [RequestRule]?
-        for route in routes where !route.entrance.answersAll() && common != [] {
+        for route in routes where !route.isAnswered && common != [] {
             let met = route.passedGuards.filter { route.meetsHost(of: $0) && route.mayMatchPath(of: $0) }
             let general = met.map(\.forAnyHost)
             common = common?.filter(general.contains) ?? general
@@ -188,14 +186,10 @@ extension FileRoute {
             }
     }
 
-    private var passedGuards: [RequestRule] {
-        isTCP ? [] : entrance.settings.requestRules.prefix(passedCount).filter(\.effect.controlsAccess)
-    }
-
     /// A rewrite may produce any path.
     private func mayMatchPath(of rule: RequestRule) -> Bool {
         rule.patterns(for: .path, relateTo: requests.path, by: TextPattern.overlaps)
-            || (changingRules + backend[dynamicMember: \.requestRules]).contains { $0.path != nil }
+            || !rewritingRules.isEmpty || backend[dynamicMember: \.requestRules].contains { $0.path != nil }
     }
 }
 

@@ -17,7 +17,7 @@ extension Comparison {
     func unjudgedLoginChanges(_ keys: [KeyChange], outdated: [String]) -> [Plan.Change] {
         if outdated.isEmpty { return [] }
         let services = new.loginServices.map { "backends[\($0.name)]." }
-        let users = new.entrances.filter { $0.rules.contains { $0.forwardAuth != nil } }.flatMap {
+        let users = new.entrances.filter(\.hasLogin).flatMap {
             ["frontends[\($0.frontend)].", "backends[\($0.backend.name)]."]
         }
         // These keys shape the request that the login service gets.
@@ -67,28 +67,46 @@ extension Comparison {
         let verified = Set(old.requestRules.flatMap(\.identityHeaders).map(RequestRule.folded))
         let discarded = Dictionary(
             old.entrances.map { ($0.backend.name, $0.discardedFields) }, uniquingKeysWith: +)
-        let known = old.requestRules.filter { !$0.requestFields.isEmpty }
-        return new.entrances.flatMap { entrance -> [String] in
-            let names = entrance.verifiedHeaders.intersection(verified)
-            func isFiltered(_ name: String) -> Bool {
-                RequestRule.isCertificateHeader(name)
-                    || discarded[entrance.backend.name, default: []].contains {
-                        $0.covers(name) && (RequestRule.namesUser(name) || $0.kind == .remove && !$0.hasWildcard)
-                    }
-            }
-            return entrance.rules.flatMap { rule in
+        let known = Dictionary(grouping: old.requestRules.filter { !$0.requestFields.isEmpty }, by: \.patternTexts)
+        /// The headers that new rules write, if they are verified ones or get a client's text.
+        func newWrites(of rules: [RequestRule], on way: FileRoute) -> Set<String> {
+            let fields = rules.flatMap { rule in
                 rule.requestFields.filter { field in
                     field.kind != .remove
-                        && (names.contains(RequestRule.folded(field.name))
-                            || entrance.isChosenByClient(field.value, in: rule) && isFiltered(field.name))
-                        && !known.contains {
+                        && (isVerified(field.name, on: way) || way.isChosenByClient(field.value, in: rule))
+                        && !known[rule.patternTexts, default: []].contains {
                             $0.requestFields.contains(field) && $0.conditions == rule.conditions
                                 && $0.exceptions == rule.exceptions
                         }
                 }
-                .map { "a rule would write the identity header \($0.name) for backend \(entrance.backend.name)" }
+            }
+            return Set(fields.map(\.name))
+        }
+        func isVerified(_ name: String, on way: FileRoute) -> Bool {
+            let folded = RequestRule.folded(name)
+            return verified.contains(folded) && way.verifiedHeaders.contains(folded)
+        }
+        func isFiltered(_ name: String, on way: FileRoute) -> Bool {
+            RequestRule.isCertificateHeader(name)
+                || discarded[way.backend.name, default: []].contains {
+                    $0.covers(name) && (RequestRule.namesUser(name) || $0.kind == .remove && !$0.hasWildcard)
+                }
+        }
+        return Dictionary(grouping: new.entrances.filter { !$0.isTCP }, by: \.frontendIndex).values.flatMap { ways in
+            let ofFrontend = newWrites(of: ways[0].changingRules, on: ways[0])
+            return ways.flatMap { way in
+                ofFrontend.union(newWrites(of: way.backend[dynamicMember: \.requestRules], on: way))
+                    .filter { isVerified($0, on: way) || isFiltered($0, on: way) }
+                    .map { "a rule would write the identity header \($0) for backend \(way.backend.name)" }
             }
         }
+    }
+}
+
+extension RequestRule {
+    /// Equal for rules with equal conditions, and different for the rules of most sites.
+    fileprivate var patternTexts: [String] {
+        conditions.flatMap { if case .text(_, let patterns) = $0 { patterns.map(\.text) } else { [String]() } }
     }
 }
 
@@ -118,8 +136,8 @@ extension FileRoute {
             }
     }
 
-    /// The changes that replace or remove a header in every request.
-    fileprivate var discardedFields: [FieldChange] {
-        rules.filter(\.allConditions.isEmpty).flatMap(\.requestFields).filter { $0.kind != .add }
+    fileprivate var hasLogin: Bool {
+        !isTCP
+            && [changingRules, backend[dynamicMember: \.requestRules]].joined().contains { $0.forwardAuth != nil }
     }
 }

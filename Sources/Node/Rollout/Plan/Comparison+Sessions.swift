@@ -65,7 +65,7 @@ extension Comparison {
     /// sessions to lose.
     private func unsentCookies(_ pairs: [(was: Configuration.Backend, will: Configuration.Backend)]) -> [Plan.Change] {
         func backends(_ side: Routing) -> Set<String> {
-            let plain = side.entrances.filter(\.entrance.servesPlainHTTP).map(\.backend)
+            let plain = side.entrances.filter(\.servesPlainHTTP).map(\.backend)
             return Set(plain.filter { $0.stickCookie?.needsTLS == true && $0.hasChoice }.map(\.name))
         }
         return backends(new).subtracting(backends(old)).sorted().map { name in
@@ -108,11 +108,4 @@ extension Comparison {
 extension Configuration.Backend {
     /// A client could be sent to another server.
     fileprivate var hasChoice: Bool { servers.count > 1 || discovery != nil }
-}
-
-extension Configuration.Frontend {
-    /// false if a proxy in front may terminate TLS, or if a rule responds to every request without TLS.
-    fileprivate var servesPlainHTTP: Bool {
-        settings.mode == .http && !mayServeHTTPS && !answersAll(butExceptions: true)
-    }
 }

@@ -153,23 +153,6 @@ struct Routing {
     }
 }
 
-extension Configuration.Frontend {
-    /// Whether it terminates TLS, or a proxy in front may.
-    var mayServeHTTPS: Bool {
-        tlsOptions != nil || settings.isClientSecure || !settings.trustedProxies.isEmpty
-            || !settings.acceptProxy.isEmpty
-    }
-
-    /// Whether a rule responds to every request, as a redirect to HTTPS does, so that none reaches a backend.
-    /// - Parameter butExceptions: also if the rule has `unless` or `notFrom`.
-    func answersAll(butExceptions: Bool = false) -> Bool {
-        settings.requestRules.prefix { $0.backend == nil }.contains { rule in
-            rule.answer != nil && (butExceptions || rule.exceptions.isEmpty)
-                && rule.conditions.allSatisfy { $0 == .isSecure(false) && !mayServeHTTPS }
-        }
-    }
-}
-
 extension DryRun.Rejection {
     var reason: String {
         switch self {
