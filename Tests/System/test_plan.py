@@ -55,6 +55,43 @@ def test_the_plan_names_what_clients_would_lose(cluster, site):
         connection.close()
 
 
+def test_the_plan_of_a_reloaded_standby_starts_from_what_clients_get(cluster, site):
+    def routing(host):
+        return {"frontends": [{"name": "http", "port": 80, "routes": [{"host": host, "backend": "api"}]}]}
+
+    cluster.lengthen_lease(2)
+    nodes = cluster.start(**routing("shop.example"))
+    owner, standby = cluster.owner(), cluster.standbys()[0]
+    wait("the VIP to respond", lambda: cluster.client.get(f"http://{VIP}/", Host="shop.example") == "8080")
+
+    def requires_consent():
+        standby.reload(**routing("shpo.example")).expect()
+        standby.triad("apply", standby.file, "--overwrite").expect("shop.example would get 404", "--yes", code=1)
+
+    # Before the first revision, and after it.
+    requires_consent()
+    owner.apply("--overwrite", "--no-canary", timeouts={"server": "41s"}).expect("revision")
+    requires_consent()
+
+    # Once the owner has the edit too, clients get it.
+    for node in nodes:
+        node.reload(**routing("shpo.example")).expect()
+    assert "would get 404" not in plan(cluster, standby, **routing("shpo.example"))
+
+
+def test_the_plan_warns_of_a_new_vip_outside_all_networks(cluster, site):
+    [node] = cluster.start(cluster.add_nodes(1))
+    usual = cluster.config["vip"]
+    near, far, farther = (usual | {"address": f"{host}/24"} for host in ("10.80.0.110", "192.168.0.10", "192.168.0.11"))
+    routed = usual | {"address": "192.168.0.10/32", "routed": True}
+    assert "no network" not in plan(cluster, node, vip=[usual, near, routed])
+    warning = "Warning: vip: no network of n1 contains"
+    assert node.apply("--no-canary", vip=[usual, far]).expect(f"{warning} 192.168.0.10", "is in use").count("no network") == 1
+    # Only the new VIP has a warning, although it is in the subnet of the other one.
+    text = plan(cluster, node, vip=[usual, far, farther])
+    assert f"{warning} 192.168.0.11" in text and text.count("no network") == 1
+
+
 def test_a_plan_waits_for_a_leader_to_renew_its_lease(cluster):
     """The fence ends soon after the last VIP has gone. The leader then has no lease until its next heartbeat."""
     cluster.start_api()

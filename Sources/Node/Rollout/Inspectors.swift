@@ -38,6 +38,8 @@ package protocol DataPlaneInspector: Sendable {
 package protocol MachineInspector: Sendable {
     /// The machine's IP addresses; nil if they are unknown.
     var addresses: [SocketAddress]? { get }
+    /// The networks of the machine's addresses, other than the given ones; nil if they are unknown.
+    func networks(withoutAddresses excluded: Set<String>) -> [Network]?
     /// Whether a program on this machine, other than the node and its scout, has sent the request.
     func isLocal(_ origin: RequestOrigin, scout: Int32?) -> Bool
     /// Why this machine can't set up the VIPs or bind the node's ports in `fresh`.

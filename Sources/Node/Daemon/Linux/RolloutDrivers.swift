@@ -5,6 +5,7 @@ import NodeAdminAPI
 import NodeConfiguration
 import NodeFence
 import NodeHTTPClient
+import NodeNetlink
 import NodeRollout
 import NodeSupport
 import Proxy
@@ -55,6 +56,11 @@ extension PeerCall {
 
 struct LinuxInspector: MachineInspector {
     var addresses: [SocketAddress]? { StartupCheck.machineAddresses() }
+
+    func networks(withoutAddresses excluded: Set<String>) -> [Network]? {
+        guard var watch = try? AddressWatch(), let entries = try? watch.listAddresses() else { return nil }
+        return entries.filter { !excluded.contains($0.address.host) }.map { Network($0.address, prefix: $0.prefix) }
+    }
 
     func isLocal(_ origin: RequestOrigin, scout: Int32?) -> Bool { AdminClient.isOtherProgram(origin, scout: scout) }
 

@@ -144,9 +144,11 @@ final class Rollouts: Component {
             order.isAtOnce || samples.count == findings.count
         else { return }
         sampling[id] = nil
-        startJob(effect, of: id, view) { [table = view.table] node in
+        startJob(effect, of: id, view) { [table = view.table, owner = view.owner.map(view.name)] node in
             let revision = try node.draft(order, proposal, findings, log)
-            let plan = revision == nil || order.isAtOnce ? nil : try node.plan(proposal, findings, samples, table)
+            let plan =
+                revision == nil || order.isAtOnce
+                ? nil : try node.plan(proposal, findings, samples, table, owner: owner)
             return .event(.drafted(.success(ChangeDraft(revision: revision, plan: plan))))
         }
     }

@@ -7,9 +7,10 @@ import Proxy
 
 extension NodeSnapshot {
     /// Runs the traffic samples of all nodes that examined the proposal through both configurations.
+    /// - Parameter owner: the node that has the VIP.
     package func plan(
         _ proposal: Proposal, _ findings: [String: Examination], _ responses: [String: PeerResult],
-        _ table: BackendTable
+        _ table: BackendTable, owner: String?
     ) throws -> Plan {
         var samples: [TrafficSample] = []
         var missing: [String] = []
@@ -20,7 +21,14 @@ extension NodeSnapshot {
             case .failure(let problem): missing.append("the traffic of \(node) is missing from this plan: \(problem)")
             }
         }
-        let (old, unknown) = Self.baseline(configuration, on: id, findings, replacedFiles)
+        var served = configuration
+        if let owner, let examination = findings[owner] {
+            do { served = try servedConfiguration(on: owner, examination) } catch {
+                missing.append(
+                    "this plan starts from the configuration of \(id), not from that of \(owner): \(error)".printable)
+            }
+        }
+        let (old, unknown) = Self.baseline(served, on: id, findings, replacedFiles)
         let text = try content(proposal.text, .text, from: proposal.coordinator)
         let new = try load(text, proposal)
         var plan = Plan(
@@ -33,7 +41,35 @@ extension NodeSnapshot {
         plan.notes += missing
         let regressions = configuration.certificateRegressions(in: new, now: Int(wallMs / 1_000))
         plan.warnings += regressions.filter { $0.kind == .older }.map(\.text.printable)
+        plan.warnings += warnings(ofVIPsIn: new, replacing: old)
         return plan
+    }
+
+    /// The owner's configuration if only this node has reloaded a manual edit, and otherwise this node's. Before the first
+    /// revision, the owner's configuration counts as the agreed one.
+    private func servedConfiguration(on owner: String, _ found: Examination) throws -> Configuration {
+        let agreed = log?.last?.text ?? found.running
+        guard found.running != running, found.running == agreed else { return configuration }
+        let isInFindings = History.hash(found.ownText) == agreed
+        let text = isInFindings ? found.ownText : try content(agreed, .text, from: owner)
+        return try FileChanges().preview(text, inPlaceOf: configuration)
+    }
+
+    /// The new VIPs that no client can reach without a route. A witness may be in another network.
+    private func warnings(ofVIPsIn new: Configuration, replacing old: Configuration) -> [String] {
+        let known = Set(old.vips.map(\.host))
+        let added = new.vips.filter { !known.contains($0.host) && !$0.isRouted && $0.platform == nil }
+        guard !added.isEmpty, configuration.witness == nil,
+            let networks = inspectors.machine.networks(withoutAddresses: known)
+        else { return [] }
+        return added.compactMap { vip in
+            guard let address = SocketAddress(address: vip.host, port: 0),
+                !networks.contains(where: { $0.contains(address) })
+            else { return nil }
+            return
+                "vip: no network of \(id) contains \(vip.host), so clients can't reach it unless a router forwards it "
+                + "to the nodes; otherwise choose an unused address in the nodes' network"
+        }
     }
 
     /// The configuration in use, with the other nodes' version of each list of addresses or users that was edited in
@@ -44,8 +80,7 @@ extension NodeSnapshot {
         _ used: Configuration, on node: String, _ findings: [String: Examination],
         _ replacedFiles: (String, Examination) -> [CarriedFile]
     ) -> (Configuration, unknown: [String]) {
-        let file = NodeFile(used)
-        let home = Disk.absolute(file.folder)
+        let home = Disk.absolute(NodeFile(used).folder)
         let lists = used.source.namedFiles.filter { $0.kind == .confidential }
         let edited = Set(lists.compactMap { Disk.relative($0.path, to: home) })
             .intersection(findings.values.flatMap(\.changedFiles))
@@ -54,11 +89,7 @@ extension NodeSnapshot {
         let versions = findings.sorted { $0.key < $1.key }.flatMap { replacedFiles($0, $1) }
         let former = FileChanges(
             before: CarriedFiles([]), after: CarriedFiles(versions.filter { edited.contains($0.path) }))
-        guard var old = try? former.preview(used.source.text, of: file, { try $0.get() }) else {
-            return (used, edited.sorted())
-        }
-        old.agreedCertificates = used.agreedCertificates
-        old.discover(from: used.discovery.source)
+        guard let old = try? former.preview(used.source.text, inPlaceOf: used) else { return (used, edited.sorted()) }
         return (old, edited.subtracting(former.paths).sorted())
     }
 
@@ -75,6 +106,16 @@ extension NodeSnapshot {
             return edit.hasSuffix(Examination.loss)
                 ? Plan.Change(text, can: Impact.locksOut) : Plan.Change(kind: .fileReplaced, text: text)
         }
+    }
+}
+
+extension FileChanges {
+    /// Loads `text` with these changes, and with the certificates and containers that the cluster has added to `used`.
+    fileprivate func preview(_ text: [UInt8], inPlaceOf used: Configuration) throws -> Configuration {
+        var loaded = try preview(text, of: NodeFile(used)) { try $0.get() }
+        loaded.agreedCertificates = used.agreedCertificates
+        loaded.discover(from: used.discovery.source)
+        return loaded
     }
 }
 

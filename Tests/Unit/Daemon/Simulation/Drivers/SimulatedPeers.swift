@@ -89,6 +89,7 @@ extension SimulatedDataPlane: DataPlaneInspector {
 extension SimulatedInstallation: MachineInspector {
     var addresses: [SocketAddress]? { nil }
 
+    func networks(withoutAddresses excluded: Set<String>) -> [Network]? { nil }
     func isLocal(_ origin: RequestOrigin, scout: Int32?) -> Bool { origin.hasMachineAddress }
     func error(in fresh: Configuration, _ node: NodeSnapshot) -> String? { nil }
     func fenceErrors(in fresh: Configuration, on member: MemberID) -> [String] { [] }
