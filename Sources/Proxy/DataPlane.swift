@@ -243,7 +243,8 @@ public final class DataPlane: Sendable {
             for page in pages where page.body.count > pageBytesMax {
                 throw ProxyError(
                     "\(kind) \(name): the error page for \(page.status) has \(page.body.count) bytes, but the "
-                        + "buffers allocated at startup have room for \(pageBytesMax): restart to use larger ones (limits.buffer)"
+                        + "buffers allocated at startup have room for \(pageBytesMax): apply the larger limits.buffer first, "
+                        + "without the page, and run `triad restart`"
                 )
             }
         }

@@ -100,6 +100,6 @@ import Testing
         let plane = try DataPlane(settings)
         settings.frontends[0].errorPages = large.frontends[0].errorPages
         let problem = #expect(throws: ProxyError.self) { try plane.apply(settings) }
-        #expect(problem?.description.contains("restart to use larger ones (limits.buffer)") == true)
+        #expect(problem?.description.contains("apply the larger limits.buffer first") == true)
     }
 }

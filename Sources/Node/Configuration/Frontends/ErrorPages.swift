@@ -25,6 +25,10 @@ extension Form where Value == [ErrorPage] {
 }
 
 extension ConfigurationReader {
+    /// A running node refuses a page that needs more than the buffers it started with.
+    static let largePageRemedy =
+        "shorten it, or apply a larger limits.buffer first, without the page, and run `triad restart`"
+
     fileprivate mutating func errorPages(_ setting: Setting) -> [ErrorPage]? {
         let statuses = ErrorPage.statuses
         guard let fields = Fields(setting, known: statuses.map(String.init), &report) else { return nil }
@@ -37,7 +41,8 @@ extension ConfigurationReader {
         guard let name = setting.string("the path of a page, such as \"\(status).html\"", &report) else { return nil }
         let path = resolve(name)
         let bytesMax = bufferBytes - ProxyLimits.errorPageRoom
-        let room = "the size of limits.buffer minus \(ProxyLimits.errorPageRoom) bytes for the headers"
+        let room =
+            "the size of limits.buffer minus \(ProxyLimits.errorPageRoom) bytes for the headers; \(Self.largePageRemedy)"
         do {
             let saved = try disk.read(path, limit: bytesMax)
             let text = (try? SavedText.decode(saved)).map { Array($0.utf8) }

@@ -58,8 +58,7 @@ extension ConfigurationReader {
 
     fileprivate mutating func reportLargeBody(_ setting: Setting) {
         let limit = bodyBytesMax
-        report.add(
-            setting, "is larger than \(limit) bytes; shorten it, raise limits.buffer, or serve it from a backend")
+        report.add(setting, "is larger than \(limit) bytes; serve it from a backend, \(Self.largePageRemedy)")
     }
 
     fileprivate mutating func bodyFile(_ setting: Setting) -> Configuration.RequestRule.Body? {
