@@ -223,6 +223,8 @@ def test_rules_and_limits_that_keep_clients_out(cluster):
         reported(cluster.nodes, name, text)
         reload_all(cluster)
     all_is_well(cluster)
+    reload_all(cluster, frontends=[{"name": "http", "port": 80, "routes": [{"host": "other.example", "backend": "api"}]}])
+    reported(cluster.nodes, "a missing route", f"{refuses}: no route matches")
     reload_all(cluster, frontends=[HTTP | {"maxConnections": 2}])
     with ExitStack() as idle, cluster.client.entered():
         for _ in range(4):

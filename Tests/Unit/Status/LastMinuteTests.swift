@@ -1,4 +1,4 @@
-// LastMinuteTests: the problem that failed TLS handshakes of the last minute raise.
+// LastMinuteTests: the problems that the last minute's failed TLS handshakes and refused requests raise.
 
 import Gossip
 import Proxy
@@ -33,5 +33,22 @@ import Testing
                 "all of the last 400 TLS handshakes failed; no certificate covers shop.example") == true)
         counted[.newTLS13] += 15
         #expect(problems(75).isEmpty && problems(80).isEmpty)
+    }
+
+    /// Two frontends refuse 50 requests a second each.
+    @Test(arguments: [(100, true), (50, false), (0, false)])
+    func aMissingRouteIsNamedOnlyIfItIsCertain(unrouted: Int, isNamed: Bool) {
+        var watch = LastMinute()
+        var counted = Tally<FrontendMetric>()
+        counted[.responses2] = 1
+        for second in 1...3 {
+            counted[.responses4] += 50
+            counted[.ruleResponses4] += 50
+            let now = Instant(nanoseconds: UInt64(second) * 1_000_000_000)
+            watch.record(["http": counted, "https": counted], unrouted: second * unrouted, now: now)
+        }
+        let texts = watch.facts.flatMap { $0.problems }.map(\.text)
+        #expect(texts.map { $0.contains("no route matches") } == [isNamed, isNamed])
+        #expect(texts.map { $0.contains("password") } == [!isNamed, !isNamed])
     }
 }

@@ -62,7 +62,8 @@ package struct ServerLedger: Sendable {
     /// Records this node's own metrics.
     /// - Returns: this second's encoded bulletins. Servers are reported in rotation if they don't all fit.
     package mutating func close(_ second: ServerSecond, _ own: Metrics) -> [[UInt8]] {
-        lastMinute.record(own.frontends, own.totals, clients: own.frontendClients, now: second.now)
+        lastMinute.record(
+            own.frontends, own.totals, unrouted: own.causes[.noRoute], clients: own.frontendClients, now: second.now)
         let names = second.servers.backends.joined().map(\.name)
         if names != self.names || second.servers.names != backends {
             (self.names, backends) = (names, second.servers.names)

@@ -6,7 +6,7 @@ struct FrontendFact: Fact {
     enum Cause: Sendable {
         /// The frontend is at `maxConnections`.
         case full
-        /// Rules, passwords or limits per source refuse nearly all requests.
+        /// Nearly all requests lack a route, or rules, passwords or limits per source refuse them.
         case rules
         /// Login services deny nearly all requests that need a login, or fail.
         case loginsDenied, loginsFailed
@@ -26,6 +26,8 @@ struct FrontendFact: Fact {
     var requests = 0
     /// The part of `failed` that `ClientWatch` attributes to a single client.
     var isolated = 0
+    /// The part of `failed` that is known to have matched no route.
+    var unrouted = 0
 
     let isOwn = true
 
@@ -47,9 +49,12 @@ struct FrontendFact: Fact {
             case .full:
                 "new clients of frontend \(frontend) must wait: it is at its maxConnections; raise the limit, or look for "
                     + "clients that hold many connections"
+            case .rules where unrouted > failed / 2:
+                "frontend \(frontend) refuses nearly all requests: no route matches \(StatusText.part(unrouted, of: requests)) "
+                    + "requests; add a route for their host, or a default backend"
             case .rules:
-                "frontend \(frontend) refuses nearly all requests: its rules, passwords or perSource limits answered \(part) "
-                    + "with an error; `triad explain URL` shows which rule matches"
+                "frontend \(frontend) refuses nearly all requests: it answered \(part) with an error, because of a rule, a "
+                    + "password, a perSource limit or a missing route; `triad explain URL` shows the cause"
             case .loginsDenied:
                 "nearly nobody can log in at frontend \(frontend): the login service denied \(part); check `forwardAuth.path` "
                     + "and the service's log"

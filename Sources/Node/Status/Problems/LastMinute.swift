@@ -15,6 +15,8 @@ package struct LastMinute: Sendable {
         let at: Instant
         let frontends: [String: Tally<FrontendMetric>]
         let totals: Tally<WorkerMetric>
+        /// The requests of all frontends that matched no route.
+        let unrouted: Int
         /// By frontend: the isolated failures since the previous sample.
         let isolated: [String: Tally<ClientEvent>]
 
@@ -30,12 +32,12 @@ package struct LastMinute: Sendable {
 
     mutating func record(
         _ frontends: [String: Tally<FrontendMetric>], _ totals: Tally<WorkerMetric> = Tally(),
-        clients: [String: ClientGroups] = [:], now: Instant
+        unrouted: Int = 0, clients: [String: ClientGroups] = [:], now: Instant
     ) {
         watches = watches.filter { clients[$0.key] != nil }
         var found: [String: Tally<ClientEvent>] = [:]
         for (name, groups) in clients { found[name] = watches[name, default: ClientWatch()].step(groups) }
-        samples.append(Sample(at: now, frontends: frontends, totals: totals, isolated: found))
+        samples.append(Sample(at: now, frontends: frontends, totals: totals, unrouted: unrouted, isolated: found))
         samples.removeAll { $0.at.duration(to: now) > Self.span }
     }
 
@@ -136,6 +138,16 @@ package struct LastMinute: Sendable {
         let (bad, requests) = (failed(last) - failed(first), all(last) - all(first))
         guard Double(bad) >= Double(requests) * FrontendFact.shareMin else { return nil }
         let excused = cause == .loginsFailed ? isolatedFailures(.failed, at: frontend, since: first) : 0
-        return FrontendFact(frontend: frontend, cause: cause, failed: bad, requests: requests, isolated: excused)
+        var fact = FrontendFact(frontend: frontend, cause: cause, failed: bad, requests: requests, isolated: excused)
+        if cause == .rules { fact.unrouted = min(bad, unrouted(at: frontend, from: first, to: last)) }
+        return fact
+    }
+
+    /// A lower bound: workers don't count these requests by frontend, so any refusal of another frontend may be one.
+    private func unrouted(at frontend: String, from first: Sample, to last: Sample) -> Int {
+        let elsewhere = last.frontends.keys.filter { $0 != frontend }.map {
+            max(0, last.count($0, [.ruleResponses4]) - first.count($0, [.ruleResponses4]))
+        }
+        return max(0, last.unrouted - first.unrouted - elsewhere.reduce(0, +))
     }
 }
