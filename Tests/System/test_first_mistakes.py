@@ -1,4 +1,4 @@
-"""The status names a server that expects HTTPS and a redirect loop, but not a site that is meant to refuse or redirect."""
+"""Messages name a newcomer's mistakes, such as a redirect loop or a forgotten sudo, but not a site that is meant to refuse."""
 
 import pytest
 
@@ -60,3 +60,19 @@ def test_only_real_mistakes_are_problems(cluster):
     backends[0] |= {"servers": [f"https://{SERVERS}:{PORTS['secure']}"], "tls": {"verify": False}}
     node.reload(backends=backends).expect()
     wait("the end of the problem", lambda: not any("expect HTTPS" in text for text in problems()))
+
+
+def test_a_user_without_access_to_the_nodes_files_is_told_to_use_sudo(cluster, site):
+    (node,) = cluster.start(cluster.add_nodes(1), vip=None)
+    # In a private /etc, only root may enter the node's folder. The user has a copy of the configuration.
+    script = f"""
+        mount -t tmpfs none /etc; mkdir -m 750 /etc/triad; cp {node.folder}/gossip.key {node.folder}/admin.token /etc/triad
+        cd /etc; install {node.file} new.json5; touch binary; mount --bind {cluster.binary} binary
+        exec setpriv --reuid=65534 --regid=65534 --clear-groups ./binary "$@"
+    """
+
+    def run(*words):
+        return node.run("unshare", "--mount", "sh", "-ec", script, "sh", *words, TRIAD_URL=node.url)
+
+    run("show").expect("can't read /etc/triad/admin.token: use sudo", code=1)
+    assert "keygen" not in run("check", "new.json5").expect("can't read /etc/triad/gossip.key", "use sudo", code=1)

@@ -1,11 +1,23 @@
 // AdminToken: finds the token that a command presents to the nodes.
 
+import Glibc
 import NodeConfiguration
 import NodeHTTPClient
 import NodeSupport
 import Proxy
 
 enum AdminToken {
+    /// The message if a node requires a token, and `read` has found none.
+    static var missing: String {
+        let sources = "--token-file FILE or TRIAD_TOKEN"
+        do throws(DiskError) { try Disk.requireAccess(LocalNode.tokenFile, R_OK) } catch {
+            if error.code == EACCES {
+                return "an admin token is needed, and this user can't read \(LocalNode.tokenFile): use sudo, \(sources)"
+            }
+        }
+        return "an admin token is needed: \(sources)"
+    }
+
     /// The admin token from `file` if given, else from TRIAD_TOKEN, else from `triad proxy` or the local node's token
     /// file. Without a token the result is nil, and the node decides whether one is needed.
     static func read(_ file: String?, for urls: [StatusURL] = []) throws(HTTPError) -> String? {

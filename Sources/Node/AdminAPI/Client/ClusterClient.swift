@@ -170,9 +170,7 @@ package final class ClusterClient: Sendable {
 
     /// The message for the user in a response to `send`.
     package func message(of response: HTTPAnswer) -> String {
-        if response.status == 401, state.withLock({ $0.token }) == nil {
-            return "an admin token is needed: --token-file FILE or TRIAD_TOKEN"
-        }
+        if response.status == 401, state.withLock({ $0.token }) == nil { return AdminToken.missing }
         if response.isUnknownAdminRoute { return Self.earlierVersion(without: "this command") }
         let json = JSONValue(JSON5.parse(response.body, bytesMax: HTTPAnswer.statusBytesMax).value)
         return json["text"].text ?? StatusText.firstLine(response.text)

@@ -1,5 +1,6 @@
 // CheckCommand: `triad check FILE` validates a configuration and prints all of its errors.
 
+import Glibc
 import NodeConfiguration
 import NodeFirewall
 import NodeRollout
@@ -33,13 +34,29 @@ package enum CheckCommand {
             Environment.variable($0)
         }
         reader.readPath = { path in
-            guard Disk.mode(of: path) == nil, let name = Disk.relative(path, to: Disk.parent(of: file)) else {
-                return path
-            }
-            let installed = "\(ServiceCheck.configurationFolder)/\(name)"
-            return Disk.mode(of: installed) == nil ? path : installed
+            installedPath(for: path, namedIn: file).flatMap { Disk.mode(of: $0) == nil ? nil : $0 } ?? path
         }
-        return reader.read().explained(by: reader.namedFiles)
+        return reader.read().explained(by: reader.namedFiles).mapError { explainingDenials($0, in: file) }
+    }
+
+    /// Where a node has a file that is missing beside the configuration.
+    private static func installedPath(for path: String, namedIn file: String) -> String? {
+        guard Disk.mode(of: path) == nil else { return nil }
+        return Disk.relative(path, to: Disk.parent(of: file)).map { "\(ServiceCheck.configurationFolder)/\($0)" }
+    }
+
+    /// The node may have a file that this user can't see. The usual advice, to create it, would replace a key in use.
+    private static func explainingDenials(_ problems: ConfigurationProblems, in file: String) -> ConfigurationProblems {
+        var explained = problems
+        for (index, problem) in problems.all.enumerated() {
+            guard let path = problem.unreadableFile, let installed = installedPath(for: path, namedIn: file) else {
+                continue
+            }
+            do throws(DiskError) { try Disk.requireAccess(installed, R_OK) } catch {
+                if error.code == EACCES { explained.all[index].text = error.explained }
+            }
+        }
+        return explained
     }
 
     private static func run(_ file: String, has: (_ flag: String) -> Bool) -> Int32 {
