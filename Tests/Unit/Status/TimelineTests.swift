@@ -200,6 +200,30 @@ import Testing
         }
     }
 
+    @Test func aNodeThatServesAloneAfterAPowerCutFollowsTheOwnersThatItMissed() {
+        func death(of node: String, at second: Int) -> KeptEvent {
+            var end = event(.nodeDown, node, at: second, "died", on: node)
+            end.reason = .died
+            return end
+        }
+        var forced = event(.vipAcquired, "n1", at: 55)
+        forced.reason = .forced
+        var successor = event(.vipAcquired, "n2", at: 11, on: "n2")
+        successor.term = 1
+        successor.former = "n1"
+        successor.gapMs = 300
+        let own = [event(.vipAcquired, "n1", at: 0), death(of: "n1", at: 10), forced]
+        #expect(rows(own).contains { $0.hasPrefix("outage the VIP, an unknown time (at most 45s) without an owner") })
+
+        let returned = event(.nodeUp, "n2", at: 60, on: "n2")
+        #expect(rows(own + [returned]).contains { $0.hasPrefix("outage the VIP, 45s without an owner") })
+
+        let all = Timeline((own + [successor, death(of: "n2", at: 50), returned]).sorted { $0.atMs < $1.atMs })
+        let moves = all.rows().filter { $0.from != nil }
+        #expect(moves.map(\.to) == ["n2", "n1"] && moves.map(\.durationMs) == [300, 5_000])
+        #expect(moves.map(\.reason) == [.died, .died])
+    }
+
     @Test func termsOrderTheOwnersWhenClocksDisagree() {
         var arrivals = [event(.vipAcquired, "n1", at: 100), event(.vipAcquired, "n2", at: 40, on: "n2")]
         arrivals[1].term = 2

@@ -34,8 +34,8 @@ extension Timeline {
     }
 
     private static func acquisitions(_ events: [KeptEvent]) -> [Row] {
-        // Terms order the owners even if their clocks disagree.
-        let arrivals = events.filter { $0.kind == .vipAcquired }.sorted { ($0.term, $0.atMs) < ($1.term, $1.atMs) }
+        let arrivals = inOrder(events.filter { $0.kind == .vipAcquired })
+        let latestMs = Dictionary(events.map { ($0.node, $0.atMs) }, uniquingKeysWith: max)
         let ends = Dictionary(
             grouping: events.filter { $0.kind == .vipReleased || $0.kind == .nodeDown }, by: \.subject)
         return arrivals.indices.map { index in
@@ -61,8 +61,29 @@ extension Timeline {
             }
             let estimateMs = (departure?.atMs ?? lastSign.max()).map { max(0, arrival.atMs - $0) }
             let gapMs = arrival.former == from ? arrival.gapMs : estimateMs
-            return move(arrival, from: from, departure, guess: guess(arrival, from: from, previous), gapMs: gapMs)
+            // Other nodes may have served while this one was down. Their events tell once they are back.
+            let isGapUnknown =
+                arrival.reason == .forced && arrival.former != from
+                && latestMs.allSatisfy { $0.key == arrival.subject || $0.value < arrival.atMs }
+                && (ends[arrival.subject] ?? []).contains {
+                    $0.reason?.endsProcess == true && $0.atMs >= start && $0.atMs <= arrival.atMs
+                }
+            return move(
+                arrival, from: from, departure, guess: guess(arrival, from: from, previous), gapMs: gapMs,
+                isGapUnknown: isGapUnknown)
         }
+    }
+
+    /// Terms order the owners even if their clocks disagree. But a node that takes the VIP without a quorum may have
+    /// missed some terms, so it follows all owners that came before it by the clock.
+    private static func inOrder(_ arrivals: [KeptEvent]) -> [KeptEvent] {
+        var highestTerm: UInt64 = 0
+        var ordered = arrivals.sorted { $0.atMs < $1.atMs }
+        for index in ordered.indices {
+            highestTerm = max(highestTerm, ordered[index].term)
+            if ordered[index].reason == .forced { ordered[index].term = highestTerm }
+        }
+        return ordered.sorted { ($0.term, $0.atMs) < ($1.term, $1.atMs) }
     }
 
     /// An end that is dated before a tenure belongs to it, unless the node has started in between.
@@ -95,7 +116,7 @@ extension Timeline {
     }
 
     private static func move(
-        _ arrival: KeptEvent, from: String, _ departure: KeptEvent?, guess: Reason, gapMs: Int64?
+        _ arrival: KeptEvent, from: String, _ departure: KeptEvent?, guess: Reason, gapMs: Int64?, isGapUnknown: Bool
     ) -> Row {
         // A fence that reported the end of its main process shows that the machine kept running.
         let known = departure.flatMap { $0.reason == .died && guess == .killed ? nil : $0 }
@@ -103,7 +124,8 @@ extension Timeline {
         var why = "\(from) \(known?.text ?? reason.predicate)"
         if known == nil, reason == .unreachable { why += "; only \(from) can tell why" }
         if arrival.reason == .forced { why += "; \(arrival.subject) \(Reason.forced.predicate)" }
-        let gap = "\(gapMs.map(StatusText.age) ?? "some time") without an owner"
+        let length = gapMs.map { isGapUnknown ? "an unknown time (at most \(StatusText.age($0)))" : StatusText.age($0) }
+        let gap = "\(length ?? "some time") without an owner"
         // The former owner's reason is still on its way, or its version records none, as during an upgrade.
         let isUnexplainedHandover = known == nil && guess == .unknown
         let isPlanned = (reason.isPlanned || isUnexplainedHandover) && arrival.reason != .forced
