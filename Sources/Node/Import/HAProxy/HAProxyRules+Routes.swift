@@ -159,7 +159,9 @@ extension HAProxyRules {
         }
         let all = above.alternatives.map(\.conditions)
         if isStrict, all.contains(where: { !$0.pathEnds.isEmpty || !$0.pathPatterns.isEmpty }) {
-            slips.append("a path that matches only without its ;parameters, such as ;jsessionid=1, gets 400")
+            slips.append(
+                "a path that matches only without its ;parameters, such as ;jsessionid=1, takes this route too, "
+                    + "or gets 400 if that could bypass a backend's rules")
         }
         let key =
             choice.entry == nil
