@@ -138,6 +138,8 @@ enum ManualCommand {
             ("TRIAD_GOSSIP_KEY", "Overrides `gossip.keyFile`."),
             ("TRIAD_DATA", "Overrides `data`, the directory for the node's votes and the agreed state."),
             ("TRIAD_WORKERS", "Overrides `workers`, the number of threads that forward traffic."),
+            ("VISUAL", "The editor of `triad edit`. It may have arguments."),
+            ("EDITOR", "The same, if VISUAL isn't set. By default the first of `editor`, `nano`, `vim` and `vi`."),
             ("PAGER", "The command with which `triad manual` shows a page. By default `less`."),
         ]
     }

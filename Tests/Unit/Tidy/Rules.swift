@@ -76,6 +76,7 @@ enum Rules {
         "Sources/Node/Support/Processes/Subprocess.swift",  // child processes, the kill timer
         "Sources/Node/Support/Processes/SignalDescriptor.swift",  // signalfd's records
         "Sources/Node/Configuration/Reader/StoredProperty.swift",  // a property at its offset
+        "Sources/Node/Commands/Admin/Interruption.swift",  // a message for a signal handler
         "Sources/Node/DockerAgent/UnixSocket.swift",  // sockaddr_un
         "Sources/Node/DockerAgent/Traefik/YAMLDocument.swift",  // libyaml's structures
         "Sources/Node/DockerAgent/Relay/RelayedConnection.swift",  // one buffer for all connections

@@ -8,7 +8,7 @@ import Proxy
 
 package enum ChangeCommands {
     // In the order in which help lists them.
-    package static let daily = [show, ApplyCommands.apply, ApplyCommands.rollback]
+    package static let daily = [EditCommand.command, show, ApplyCommands.apply, ApplyCommands.rollback]
     package static let occasional = [
         diff, ApplyCommands.plan, ExplainCommand.command, HistoryCommand.command, confirm, cancel,
     ]
@@ -39,7 +39,8 @@ package enum ChangeCommands {
             let revision = try arguments.integer("N", in: numbers)
             let isEffective = arguments.has("effective")
             if isEffective, revision != nil { throw UsageError("--effective describes the servers in use now; omit N") }
-            guard let shown = try fetch(revision, isEffective: isEffective, "show", arguments) else { return 1 }
+            let cluster = try ClusterClient(arguments)
+            guard let shown = fetch(revision, isEffective: isEffective, "show", cluster) else { return 1 }
             Console.raw(Terminal.size == nil ? shown.text : Printable.lines(shown.text))
             printNotes(of: shown, "show")
             return 0
@@ -57,7 +58,7 @@ package enum ChangeCommands {
             do {
                 // The node shows its text without a byte-order mark.
                 let fresh = try SavedText.decode(Array(read(file).utf8))
-                guard let shown = try fetch(nil, "diff", arguments) else { return 1 }
+                guard let shown = fetch(nil, "diff", try ClusterClient(arguments)) else { return 1 }
                 defer { printNotes(of: shown, "diff") }
                 if shown.text == fresh { return 0 }
                 return try TextComparison.print(shown.text, named: "in use", with: fresh, named: name(file))
@@ -87,16 +88,15 @@ package enum ChangeCommands {
     }
 
     /// - Returns: nil if the request failed, and the reason was printed.
-    private static func fetch(
-        _ revision: Int?, isEffective: Bool = false, _ name: String, _ arguments: Arguments
-    ) throws(UsageError) -> AdminResponse? {
+    static func fetch(
+        _ revision: Int?, isEffective: Bool = false, _ name: String, _ cluster: ClusterClient
+    ) -> AdminResponse? {
         var writer = JSONWriter()
         writer.object { writer in
             if let revision { writer.field("revision", revision) }
             if isEffective { writer.field("effective", true) }
         }
         let request = AdminRequest.configuration(ChangeRequest(verb: .show, body: writer.bytes))
-        let cluster = try ClusterClient(arguments)
         do {
             let response = try AdminResponse(to: request, name, cluster)
             // Earlier versions refuse the field, or ignore it and send the plain file without `notes`.

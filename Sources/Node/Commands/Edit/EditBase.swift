@@ -1,0 +1,86 @@
+// EditBase: the cluster's current text, on which `triad edit` bases a draft, and the revision that goes with it.
+
+import Glibc
+import NodeAdminAPI
+import NodeHTTPClient
+import NodeRollout
+import NodeStatus
+import NodeSupport
+import ProxySystem
+
+struct EditBase {
+    /// A healthy cluster has no quorum during an election. A node lets a change wait as long.
+    private static let quorumGraceMs = 3_000
+
+    let text: String
+    /// What the operator should know before editing.
+    let notes: [String]
+    private let report: StatusReport
+
+    /// The last revision; 0 if there is none.
+    var revision: Int { report.revisions.last?.number ?? 0 }
+
+    /// nil: the node has refused to show the text, and the reason was printed.
+    /// - Throws: the reason why the cluster would accept no change now.
+    init?(_ cluster: ClusterClient, isEffective: Bool) throws {
+        // WHY the status first: if a revision arrives before the text is read, the outdated number stops the change.
+        let report = try Self.status(of: cluster)
+        let last = report.revisions.last?.number ?? 0
+        let differing = report.nodes.filter {
+            $0.alive && !$0.configDigest.isEmpty && $0.configDigest != report.state.configDigest
+        }
+        // This node lags behind, or has a manual edit that others lack.
+        let isAstray = last > 0 && report.revision != last && !differing.isEmpty
+        if isAstray, isEffective {
+            throw ChangeError(
+                description: "\(report.node) doesn't use revision \(last); use --effective on a node that does")
+        }
+        guard let shown = ChangeCommands.fetch(isAstray ? last : nil, isEffective: isEffective, "edit", cluster)
+        else { return nil }
+        try Self.requireChangeable(report)
+
+        var notes = shown.json["notes"].elements.compactMap(\.text)
+        if !differing.isEmpty {
+            let source = last > 0 ? "revision \(last)" : "the file of \(report.node)"
+            notes.append(
+                "the nodes use different configurations (see `triad status`), and you are editing \(source). "
+                    + "Manual edits stop the change, unless you repeat them in the draft or pass --overwrite")
+        } else if report.revision != last {
+            notes.append("you are editing the file that \(report.node) uses, which differs from revision \(last)")
+        }
+        self.text = shown.text
+        self.notes = notes
+        self.report = report
+    }
+
+    /// Who has changed what since an earlier base; empty if nothing has changed.
+    func changes(since earlier: EditBase) -> [String] {
+        let lines = report.revisions.filter { $0.number > earlier.revision }.map { revision in
+            let author = revision.from.isEmpty ? "" : " by \(revision.from)"
+            let note = revision.note.isEmpty ? "" : " (\(revision.note))"
+            let changed = revision.changed.isEmpty ? "" : ": \(revision.changed)"
+            return "revision \(revision.number)\(author) on \(revision.node)\(note)\(changed)"
+        }
+        return lines.isEmpty && text != earlier.text ? ["a reload or a command, without a new revision"] : lines
+    }
+
+    private static func status(of cluster: ClusterClient) throws(HTTPError) -> StatusReport {
+        let deadline = System.deadline(afterMs: quorumGraceMs)
+        while true {
+            let (report, _) = try StatusCommand.fetch(cluster, token: .always)
+            if report.quorum || System.bootNanoseconds() >= deadline { return report }
+            usleep(100_000)
+        }
+    }
+
+    private static func requireChangeable(_ report: StatusReport) throws(ChangeError) {
+        guard report.quorum else {
+            throw ChangeError(
+                description:
+                    "no change is possible now: \(report.node) has no quorum. See `triad status`, "
+                    + "or edit the file on each node and run `triad reload` there")
+        }
+        guard let change = report.change else { return }
+        throw ChangeError(description: "no change is possible now. \(change.text); \(change.commands)")
+    }
+}

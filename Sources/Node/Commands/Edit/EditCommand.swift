@@ -1,0 +1,151 @@
+// EditCommand: `triad edit`: opens the cluster's configuration in an editor, and applies the result as `triad apply` does.
+// A draft with unapplied edits is never removed.
+
+import NodeAdminAPI
+import NodeRollout
+import NodeSupport
+
+struct EditCommand {
+    static let command = Subcommand(
+        name: "edit", summary: "change the configuration of all nodes in your editor",
+        positionals: [.init(name: "DRAFT", required: false, values: .file)],
+        options: AdminCommands.options + ApplyCommands.revisionOptions + [
+            ApplyCommands.overwrite,
+            .flag("effective", "start from the file with the servers and weights that are in use"),
+            .flag(
+                "with-files",
+                "also send the files that the configuration names in the working directory, except for tokens and gossip keys"
+            ),
+        ] + ApplyCommands.safeguardOptions,
+        details: [
+            "Opens the current configuration in $VISUAL, $EDITOR or the system's editor. Then shows your changes, and applies",
+            "them as `triad apply` does, unless somebody else has changed the configuration meanwhile.",
+            "An edit that isn't applied is kept in $TMPDIR or /var/tmp. Pass that DRAFT to continue: the changes of others are",
+            "merged into it. The exit code is 0 if the edit was applied, or if you changed nothing.",
+        ],
+        run: { (arguments) throws(UsageError) in
+            let order = try ClientOrder(arguments, "edit")
+            do {
+                return try EditCommand(arguments: arguments, order: order, editor: Editor()).run()
+            } catch {
+                Console.error("triad edit: \(error)")
+                return 1
+            }
+        })
+
+    /// How one pass through the editor ends.
+    private enum Ending {
+        /// The cluster has the draft's text, so the draft can go.
+        case done(exitCode: Int32)
+        /// Another edit may help.
+        case refused
+        case stopped
+    }
+
+    private let arguments: Arguments
+    /// Without a text. Each pass sends a copy, so that consent covers only the plan that it was given for.
+    private let order: ClientOrder
+    private let editor: Editor
+
+    private func run() throws -> Int32 {
+        try order.requireSafeTransport()
+        let kept = try arguments["DRAFT"].map { try Draft(kept: $0) }
+        guard let base = try currentBase() else { return 1 }
+        let draft = try kept ?? Draft(text: base.text)
+        let advice = "triad edit: your draft is kept in \(draft.path)\nto continue, run: \(commandLine(for: draft))"
+        Interruption.printBeforeEnding(advice)
+        do {
+            if case .done(let exitCode) = try editUntilSettled(draft, from: base) {
+                draft.remove()
+                return exitCode
+            }
+        } catch {
+            Console.error("triad edit: \(error)")
+        }
+        if draft.isEdited { Console.error(advice) } else { draft.remove() }
+        return 1
+    }
+
+    private func editUntilSettled(_ draft: Draft, from first: EditBase) throws -> Ending {
+        var base = first
+        while true {
+            for note in base.notes { Console.error("triad edit: \(note)") }
+            try draft.rebase(on: base.text)
+            let ending = try edit(draft, from: base)
+            guard case .refused = ending, Console.canAsk, Console.ask("Edit again? [y/N] ") else { return ending }
+            guard let current = try currentBase() else { return .stopped }
+            base = current
+        }
+    }
+
+    private func edit(_ draft: Draft, from base: EditBase) throws -> Ending {
+        do {
+            defer { draft.makePrivate() }
+            try editor.open(draft.path)
+        }
+        var order = self.order
+        order.ifRevision = base.revision
+        let text: String
+        do {
+            text = try ChangeCommands.read(draft.path)
+            try order.attach(text, named: draft.path, at: Disk.absolute(Draft.name))
+        } catch {
+            Console.error("triad edit: \(error)")
+            return .refused
+        }
+        if !order.sentPaths.isEmpty {
+            Console.error("triad edit: files to send from this directory: \(order.sentPaths.listed(atMost: 20))")
+        }
+        if text != base.text {
+            _ = try TextComparison.print(base.text, named: "current", with: text, named: "edited")
+        } else if !wantsUnchangedText(order) {
+            Console.out("nothing changed: you made no edits")
+            return .done(exitCode: 0)
+        }
+        guard try isCurrent(base) else { return .stopped }
+        let ending = apply(&order)
+        // A revision may have arrived during the plan or its prompt.
+        if case .refused = ending, try !isCurrent(base) { return .stopped }
+        return ending
+    }
+
+    /// Prints who has changed what, if the configuration is no longer the same.
+    private func isCurrent(_ base: EditBase) throws -> Bool {
+        guard let changes = try currentBase()?.changes(since: base) else { return false }
+        if changes.isEmpty { return true }
+        Console.error("triad edit: not applied, because the configuration was changed meanwhile:")
+        for change in changes { Console.error("  \(change)") }
+        return false
+    }
+
+    private func apply(_ order: inout ClientOrder) -> Ending {
+        switch order.review() {
+        case .accepted: break
+        case .refused: return .refused
+        case .stopped: return .stopped
+        }
+        guard let response = order.send(.apply) else { return .stopped }
+        let exitCode = response.print()
+        let isStored = response.isOK || response.json["result"].text == ChangeOutcome.Result.agreed.rawValue
+        if isStored { return .done(exitCode: exitCode) }
+        return response.isRefusal ? .refused : .stopped
+    }
+
+    /// Some options have an effect without an edit. Leaving the editor must still be a way to back out.
+    private func wantsUnchangedText(_ order: ClientOrder) -> Bool {
+        guard arguments.has("effective") || arguments.has("overwrite") || !order.sentPaths.isEmpty else { return false }
+        return arguments.has("yes") || Console.canAsk && Console.ask("You made no edits. Apply anyway? [y/N] ")
+    }
+
+    private func currentBase() throws -> EditBase? {
+        try EditBase(order.cluster, isEffective: arguments.has("effective"))
+    }
+
+    /// This command as the operator typed it, with the draft.
+    private func commandLine(for draft: Draft) -> String {
+        // In a shell that sudo has started, the variable names that shell.
+        let sudo = (Environment.variable("SUDO_COMMAND") ?? "").contains(" edit") ? ["sudo"] : []
+        let words = sudo + CommandLine.arguments + (arguments["DRAFT"] == nil ? [draft.path] : [])
+        return words.map(\.shellWord).joined(separator: " ")
+    }
+}
