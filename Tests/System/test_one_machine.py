@@ -85,7 +85,7 @@ def turn_on_tls(node):
 def set_up_service(cluster):
     first = add_machine(cluster)
     start_application(first, 3000)
-    assert "triad join" not in first.sh("triad init --servers 127.0.0.1:3000").expect("triad apply", "triad invite")
+    assert "triad join" not in first.sh("triad init --servers 127.0.0.1:3000").expect("triad edit", "triad invite")
     first.sh("curl -I http://127.0.0.1/; triad status").expect("200 OK", "no redundancy")
     lengthen_lease(first, "etc/triad/triad.json5")
     first.sh("systemctl restart triad").expect()
@@ -97,7 +97,7 @@ def test_one_machine_grows_to_three_and_gets_tls(cluster):
     first = set_up_service(cluster)
     assert not cluster.client.get(f"http://{first.address}:8084/health")
     first.sh("test -e /var/lib/triad/log; test ! -e /etc/triad/data; triad reload; triad ban 203.0.113.7 --for 1h").expect()
-    first.triad("invite").expect("can't reach node n1 at 127.0.0.1", "triad apply", code=1)
+    first.triad("invite").expect("can't reach node n1 at 127.0.0.1", "triad edit", code=1)
     # The operator changes the node's address, and forgets the server's.
     first.sh(f"""triad show | sed 's/"127.0.0.1"/"{first.address}"/' | triad apply -""").expect()
     first.triad("invite").expect("servers of web at a loopback address")

@@ -75,9 +75,7 @@ package enum InitCommand {
                         Console.error("each machine with containers needs the agent: \(agent)")
                     } else if list("servers", arguments).isEmpty, !staysAlone(configuration) {
                         let missing = arguments.has("vip-only") ? "a check of your service" : "your servers"
-                        Console.error(
-                            "after the joins, run `triad show > new.json5`, add \(missing), and run `triad apply new.json5`"
-                        )
+                        Console.error("after the joins, add \(missing) with `triad edit`")
                     }
                     return try begin(folder, configuration, isRun: arguments.has("run"), runNode)
                 } catch {
@@ -208,7 +206,7 @@ package enum InitCommand {
         if !folder.isStandard { Console.error("commands need --url \(url) --token-file \(folder.path)/admin.token") }
         let lacksServers = configuration.docker == nil && configuration.backends.allSatisfy(\.servers.isEmpty)
         let task = lacksServers ? "add your servers" : "change the configuration"
-        Console.error("to \(task), run `triad show > new.json5`, edit that file, and run `triad apply new.json5`")
+        Console.error("to \(task), run `triad edit`")
         Console.error("to add machines later, run `triad invite`, which lists the steps")
     }
 

@@ -67,8 +67,7 @@ struct ProxyFile {
         let keygen = name == nil ? "" : "triad keygen > gossip.key; "
         return """
             // On this machine: \(keygen)triad run --config triad.json5
-            // As a service: run `triad init` and `triad show > new.json5`, copy frontends and backends into that file, and
-            // run `triad apply new.json5`.
+            // As a service: run `triad init` and `triad edit`, and copy frontends and backends from this file.
 
             """
     }

@@ -117,7 +117,9 @@ struct StatusTable {
     /// The table of revisions, newest first.
     func revisions(of report: StatusReport) -> [String] {
         let pending = change(report).map(line)
-        if report.revisions.isEmpty { return pending + ["no revision yet: `triad apply FILE` makes the first one"] }
+        if report.revisions.isEmpty {
+            return pending + ["no revision yet: `triad edit` or `triad apply` makes the first one"]
+        }
         let rows = report.revisions.reversed().map { revision in
             let isInUse = revision.number == report.revision
             let state = revision.isUnconfirmed ? "unconfirmed" : isInUse ? "in use" : ""

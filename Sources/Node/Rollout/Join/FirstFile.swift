@@ -113,7 +113,7 @@ package struct FirstFile {
         let vip = vip.map { "  vip: { address: \"\($0)\", interface: \"\(interface)\" },\n" } ?? ""
         return """
             // The configuration of all nodes of this cluster. `man triad.json5` explains every key.
-            //   triad apply FILE      gives all nodes a changed copy of it
+            //   triad edit            changes it on all nodes
             //   triad status          says what is wrong, and what helps
             {
               cluster: "web",

@@ -85,10 +85,10 @@ package struct JoinServer: Sendable {
     private static func stepsToGrow(_ node: Configuration.NodeEntry) -> String {
         """
         other machines can't reach node \(node.id) at \(node.address). To grow it into a cluster (cluster.md in the manual):
-          1. Run `triad show --effective > new.json5`.
-          2. In that file, replace \(node.address) and localhost with this machine's fixed address, in `nodes` and in `servers`.
+          1. Run `triad edit --effective`.
+          2. In the editor, replace \(node.address) and localhost with this machine's fixed address, in `nodes` and in `servers`.
           3. Add an unused address for clients, such as vip: { address: "10.0.0.100/24", interface: "eth0" }.
-          4. Run `triad apply new.json5`, and then `triad invite` again.
+          4. Save the file, leave the editor, and run `triad invite` again.
         """
     }
 
