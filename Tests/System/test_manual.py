@@ -39,14 +39,17 @@ def blocks(text: str) -> list[tuple[list[str], str, str]]:
 
 
 def tutorial_steps(has_public_names: bool) -> Iterator[tuple[list[str], str, str]]:
-    """The blocks of both pages. A reader without public names takes that section's detour after the first edit."""
+    """The blocks of both pages. A reader without public names replaces the first edit with that section's."""
     usual, detour = (DOCS / "quickstart.md").read_text().split("## Without public names")
     text = usual + (DOCS / "tutorial.md").read_text()
     if has_public_names:
         return iter(blocks(text))
     steps = blocks(text.replace("curl -sS", "curl -sS --insecure"))
-    edit = next(index for index, (_, script, _) in enumerate(steps) if script.startswith("// in "))
-    return iter(steps[: edit + 1] + blocks(detour) + steps[edit + 1 :])
+    keys_at = next(index for index, (_, script, _) in enumerate(steps) if script.startswith("// in "))
+    (names, commands, _), (_, keys, _) = blocks(detour)
+    steps[keys_at - 1] = (names, steps[keys_at - 1][1].replace("triad edit\n", commands), "")
+    steps[keys_at] = (names, steps[keys_at][1] + keys, "")
+    return iter(steps)
 
 
 def table_headings(output: str) -> set[tuple[str, ...]]:
@@ -62,6 +65,14 @@ def follow(machine: Machine, script: str, shown: str) -> str:
         wait(f"{expected} from {request}", lambda: RESPONSE.findall(machine.sh(request).out) == expected)
     assert table_headings(shown) <= table_headings(output), output
     return output
+
+
+def edit(machine: Machine, script: str, keys: str) -> None:
+    """Runs a block that ends with `triad edit`, and enters the keys."""
+    *preparation, command = script.splitlines()
+    machine.sh("\n".join(preparation)).expect()
+    (machine.root / "edited").write_text(merge(machine.triad("show").out, keys))
+    machine.sh(f"EDITOR='cp /edited' {command}").expect("is in use on")
 
 
 def publish_names(cluster, machines: dict[str, Machine]) -> str:
@@ -90,9 +101,8 @@ def test_the_quick_start_and_the_tutorial_lead_to_their_end(cluster, certificate
     steps = tutorial_steps(has_public_names)
     for names, script, shown in steps:
         for name in names:
-            if edited := re.match(r"// in (\S+)", script):
-                file = machines[name].root / edited[1]
-                file.write_text(merge(file.read_text(), script + test_ca))
+            if "triad edit" in script:
+                edit(machines[name], script, next(steps)[1] + test_ca)
                 continue
             if script.startswith("triad proxy"):
                 # The next block is for the other terminal, and Ctrl-C follows it.

@@ -163,8 +163,6 @@ def test_the_recipes_apply_to_a_cluster_that_init_made(cluster, save):
 
 
 def test_the_production_file_has_no_warnings(cluster, save):
-    page = DOCS / "production.md"
-    file = save(examples(page)[0])
+    file = save(examples(DOCS / "production.md")[0])
     (line,) = run(cluster.binary, "check", file).expect().splitlines()
-    summary = line.removeprefix(f"{file.parent}/").partition("; digest")[0]
-    assert summary in page.read_text()
+    assert ": ok: cluster web: 3 nodes, 1 VIP, 2 frontends, 2 backends, 4 servers" in line
