@@ -59,9 +59,12 @@ def test_64_vips_move_together(cluster):
 )
 def test_many_sites_are_applied_and_replicated(cluster, size):
     _, servers, routes, rules = size
-    nodes = cluster.start(
-        gossip=cluster.config["gossip"] | {"heartbeat": "100ms", "lease": "600ms", "electionTimeout": ["1s", "2s"]}
-    )
+    cluster.config["gossip"] |= {"heartbeat": "100ms", "lease": "600ms", "electionTimeout": ["1s", "2s"]}
+    if servers > 10_000:
+        # On shared cores, three such nodes starve their workers for seconds. Failed requests and a lost lease still count.
+        cluster.lengthen_lease()
+        cluster.config["leadership"] = {"fitnessHold": "10m"}
+    nodes = cluster.start()
     owner = cluster.owner()
     term = owner.status()["term"]
 
