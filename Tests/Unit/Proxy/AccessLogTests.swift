@@ -34,7 +34,7 @@ import Testing
 
     // MARK: lines
 
-    @Test("a request as JSON") func json() {
+    @Test("a request is logged as JSON") func json() {
         #expect(
             Self.line(.json)
                 == #"{"time":"2026-11-25T03:28:41.123Z","client":"192.0.2.7","port":51515,"frontend":"web","#
@@ -43,7 +43,7 @@ import Testing
                 + #""retries":0,"end":"--","cause":null,"host":null,"userAgent":null,"referer":null}"# + "\n")
     }
 
-    @Test("a request and a connection as haproxy writes them") func classic() {
+    @Test("requests and connections are logged in haproxy's format") func classic() {
         #expect(
             Self.line(.haproxy)
                 == "192.0.2.7:51515 [25/Nov/2026:03:28:41.123] web api/api_1 0/1/2/30/12345 200 305 - - ---- "
@@ -73,7 +73,7 @@ import Testing
         }
     }
 
-    @Test("whatever a client sent, a line is one line and its strings end where they end") func escaping() throws {
+    @Test("client input can't break a log line or escape from its strings") func escaping() throws {
         let hostile = "GET /\"},{\\\u{1}\n\u{7f}\u{e9}"
         let json = Self.line(.json, hostile)
         #expect(json.contains(#""target":"/\"},{\\\u0001\u000A\u007F\u00C3\u00A9""#))
@@ -92,7 +92,7 @@ import Testing
 
     // MARK: the ring
 
-    @Test("records come out as they went in, around the ring's end too; what doesn't fit is counted") func ring() {
+    @Test("records survive the ring's wraparound, and those that don't fit are counted") func ring() {
         let ring = LogRing(capacity: 8_192)
         var writer = ring.writer
         var text = [UInt8](repeating: 0, count: LogRecord.textBytesMax)
@@ -179,7 +179,8 @@ import Testing
         }
     }
 
-    @Test("lines reach the file, those of a sleeping thread too, and the last ones before a stop") func file() throws {
+    @Test("lines reach the file, including those of an idle thread and the last ones before a stop") func file() throws
+    {
         let rig = try Rig()
         try rig.start()
         for index in 0..<3 {
@@ -195,8 +196,7 @@ import Testing
         #expect(lines.enumerated().allSatisfy { $1.contains("\"target\":\"/\($0)\"") && $1.hasSuffix("}") })
     }
 
-    @Test("a renamed file gets what was logged before it is opened again, the new one the rest") func rotation() throws
-    {
+    @Test("on rotation, earlier lines go to the renamed file and later ones to the new file") func rotation() throws {
         let rig = try Rig()
         try rig.start()
         let before = 200
@@ -214,7 +214,7 @@ import Testing
         #expect((old + new).enumerated().allSatisfy { $1.contains("\"target\":\"/\($0)\"") })
     }
 
-    @Test("a pipe that nobody reads: the worker goes on, drops are counted, and told when it is read again") func pipe()
+    @Test("an unread pipe doesn't block the worker; drops are counted, and reported when reading resumes") func pipe()
         throws
     {
         let rig = try Rig()
@@ -245,7 +245,7 @@ import Testing
         #expect(rig.log.metrics.problem == nil)
     }
 
-    @Test("a log that can't be opened, or whose pipe stays full, keeps nobody from stopping") func stuck() throws {
+    @Test("a log that can't be opened, or whose pipe stays full, doesn't block shutdown") func stuck() throws {
         let rig = try Rig()
         try rig.start(.file(rig.directory + "/none/access.log"))
         rig.add("GET /")
@@ -267,7 +267,7 @@ import Testing
         #expect(total.written + total.dropped == 2_001)
     }
 
-    @Test("on a disk that other things need, the log pauses before that is full, and goes on by itself")
+    @Test("logging pauses before a shared disk is full, and resumes automatically")
     func sparing() throws {
         let rig = try Rig()
         // Only root can make a small disk.
@@ -288,7 +288,7 @@ import Testing
         #expect(rig.wait { $0.problem == nil }.problem == nil)
     }
 
-    @Test("a full disk: lines are lost whole and counted; with space they go on, after one that says how many")
+    @Test("on a full disk whole lines are dropped and counted; logging resumes with a line that gives the count")
     func full() throws {
         let rig = try Rig()
         // Only root can make a small disk.

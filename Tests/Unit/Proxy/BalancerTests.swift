@@ -52,7 +52,7 @@ extension Balancer {
         }
     }
 
-    @Test("the preferred server gets it while it can be chosen, and takes nobody's turn") func preferred() {
+    @Test("the preferred server is chosen while it is eligible, without using up another's turn") func preferred() {
         for balance in [Balance.roundRobin, .leastConnections, .random, .hash, .first] {
             var balancer = make([1, 1, 1], balance)
             func choose(_ tried: TriedServers = TriedServers(), nowMs: UInt64 = 0) -> Int? {
@@ -78,7 +78,7 @@ extension Balancer {
         }
     }
 
-    @Test("equal weights take turns, and nobody is left out when the set changes") func turns() {
+    @Test("equal weights take turns, and no server is skipped when the set changes") func turns() {
         var balancer = make([1, 1, 1])
         #expect(Set(choices(&balancer, 3)).count == 3)
         balancer.use([.init(slot: 10, key: 1), .init(slot: 12, key: 3)])
@@ -87,7 +87,7 @@ extension Balancer {
         #expect(choices(&balancer, 1) == "-")
     }
 
-    @Test("least connections, in proportion to weight, equals in turn") func leastConnections() {
+    @Test("least connections is proportional to weight, and ties take turns") func leastConnections() {
         var even = make([1, 1, 1], .leastConnections)
         #expect(Set(choices(&even, 3)).count == 3)
         var balancer = make([2, 1], .leastConnections)
@@ -102,7 +102,7 @@ extension Balancer {
         #expect(choices(&balancer, 1) == "b")
     }
 
-    @Test("a tried server isn't chosen again; when all were, none is") func tried() {
+    @Test("a tried server isn't chosen again, even when all have been tried") func tried() {
         for balance in [Balance.roundRobin, .leastConnections, .random, .hash, .first] {
             var balancer = make([1, 1, 1], balance)
             var tried = TriedServers()
@@ -159,7 +159,7 @@ extension Balancer {
         }
     }
 
-    @Test("one backup at a time: the first that can be used, and none while another server can be") func oneBackup() {
+    @Test("only the first usable backup is chosen, and only when no other server is usable") func oneBackup() {
         for balance in [Balance.roundRobin, .leastConnections, .random, .hash, .first] {
             var balancer = Balancer(balance)
             balancer.usesOneBackup = true
@@ -179,7 +179,7 @@ extension Balancer {
         }
     }
 
-    @Test("first takes the first that is open") func first() {
+    @Test("`first` chooses the first available server") func first() {
         var balancer = make([1, 256, 1], .first)
         #expect(choices(&balancer, 3) == "aaa")
         balancer.failed(10, nowMs: 0)
@@ -188,7 +188,7 @@ extension Balancer {
         #expect(choices(&balancer, 3) == "ccc")
     }
 
-    @Test("random draws by weight when nobody is busy, and leaves the busy alone") func random() {
+    @Test("random draws by weight when all servers are idle, and avoids busy ones") func random() {
         var idle = make([6, 3, 1], .random)
         let found = idle.next(10_000)
         // Two draws without putting back, the first of equals: the first one's distribution.
@@ -200,7 +200,7 @@ extension Balancer {
         #expect(busy.loads.max() ?? 99 <= 24)
     }
 
-    @Test("servers that stay keep their standing when others come, go or change") func standing() {
+    @Test("servers keep their balancing state when others are added, removed or changed") func standing() {
         var balancer = make([3, 1, 1, 1])
         balancer.failed(11, nowMs: 5)
         _ = balancer.next(17, nowMs: 5)
@@ -219,7 +219,7 @@ extension Balancer {
         #expect(balancer.next(11, nowMs: 5)[11] == 1)
     }
 
-    @Test("1,000 servers: shares to the request by weight, and evenly by load") func thousand() {
+    @Test("with 1,000 servers, shares are exact by weight and even by load") func thousand() {
         let weights = (0..<1_000).map { 1 + $0 % 5 }
         var balancer = Balancer(.roundRobin)
         balancer.use(weights.enumerated().map { Balancer.Server(slot: $0, key: UInt64($0), weight: $1) })
@@ -237,7 +237,7 @@ extension Balancer {
     }
 
     @Test(
-        "least connections agrees with a search through all, whatever happens (seeded)", arguments: [UInt64(1), 2, 3])
+        "least connections always agrees with a linear search (seeded)", arguments: [UInt64(1), 2, 3])
     func choosesTheLeastLoaded(seed: UInt64) {
         var state = seed
         func draw(_ bound: Int) -> Int {
@@ -278,13 +278,13 @@ extension Balancer {
         }
     }
 
-    @Test("turns go on after years at full load") func highTurns() {
+    @Test("round robin still works after years at full load") func highTurns() {
         var balancer = make([1, 256, 1])
         _ = balancer.shared.claimTurns(1 << 61, rotation: 0, backend: 0)
         for _ in 0..<3 { #expect(balancer.next(258) == [10: 1, 11: 256, 12: 1]) }
     }
 
-    @Test("the budget: some to begin with, a fifth per request, three per second") func budget() {
+    @Test("the retry budget has an initial balance, and gains a fifth per request and three per second") func budget() {
         func spend(_ budget: inout RetryBudget, _ nowMs: UInt64) -> Int {
             var count = 0
             while budget.spend(nowMs: nowMs) { count += 1 }
@@ -309,7 +309,7 @@ extension Balancer {
         return slots
     }
 
-    @Test("fires at the deadline, at most a tick late, never early, once") func precision() {
+    @Test("a timer fires once, never early and at most a tick late") func precision() {
         var wheel = TimerWheel(nowMs: 100_000)
         for slot in 0..<100 { wheel.set(slot, deadlineMs: 100_000 + UInt64(slot) * 37) }
         var at: [Int: UInt64] = [:]
@@ -326,7 +326,7 @@ extension Balancer {
         #expect(wheel.waitMs(nowMs: 104_000) == nil)
     }
 
-    @Test("a deadline moved later, earlier, beyond the horizon, or taken away") func moving() {
+    @Test("a deadline can be moved later, earlier or beyond the horizon, or be cleared") func moving() {
         var wheel = TimerWheel(nowMs: 50_000)
         wheel.set(1, deadlineMs: 50_100)
         wheel.set(1, deadlineMs: 51_000)
@@ -344,7 +344,7 @@ extension Balancer {
         #expect(fired(&wheel, 3_650_008) == [3])
     }
 
-    @Test("the wait is never longer than to the next deadline") func waiting() {
+    @Test("the wait never extends past the next deadline") func waiting() {
         var wheel = TimerWheel(nowMs: 1_000)
         #expect(wheel.waitMs(nowMs: 1_000) == nil)
         wheel.set(0, deadlineMs: 21_000)
@@ -356,7 +356,7 @@ extension Balancer {
         #expect(fired(&wheel, 2_504) == [1])
     }
 
-    @Test("a random life of timers fires each at its time (seeded)", arguments: [UInt64(1), 2, 3]) func random(
+    @Test("timers fire on time under random operations (seeded)", arguments: [UInt64(1), 2, 3]) func random(
         seed: UInt64
     ) {
         var state = seed
@@ -393,7 +393,7 @@ extension Balancer {
         }
     }
 
-    @Test("a slot's generation tells its element from the one before") func generations() {
+    @Test("a slot's generation distinguishes its element from the previous one") func generations() {
         var slab = Slab<Int>(capacity: 2)
         let first = slab.insert(1)
         let second = slab.insert(2)
@@ -405,7 +405,7 @@ extension Balancer {
         #expect(!slab.isCurrent(first, generation) && slab[first] == 3 && slab.count == 2)
     }
 
-    @Test("an idle client costs at most 256 bytes beside the kernel's") func idleCost() {
+    @Test("an idle client costs at most 256 bytes outside the kernel") func idleCost() {
         // The slab adds two numbers, the wheel an entry of 24 bytes.
         let bytes = MemoryLayout<Connection>.stride + 8 + 24
         #expect(bytes <= 256, "\(bytes)")

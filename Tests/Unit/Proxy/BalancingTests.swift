@@ -52,7 +52,7 @@ import Testing
         #expect(try compare(.source) { ("/\($0)", "") }.count == 1)
     }
 
-    @Test("the query is no part of the path's key, a header's name is read in any case, a key may be missing")
+    @Test("the path key excludes the query, header names are case-insensitive, and a key may be missing")
     func keys() throws {
         let servers = try Self.servers(4)
         let uri = try Self.hashing(Self.routes(servers), .uri)
@@ -79,7 +79,7 @@ import Testing
         }
     }
 
-    @Test("a TCP connection goes by its client's address") func tcp() throws {
+    @Test("a TCP connection is hashed by its client's address") func tcp() throws {
         let servers = try (0..<4).map { number in
             try TestServer { wire, _, _ in try wire.send("s\(number)\n") }
         }
@@ -118,7 +118,8 @@ import Testing
         #expect(back == owner)
     }
 
-    @Test("a backup serves when nobody else can, also a request that failed on the others") func backup() throws {
+    @Test("a backup serves when no other server can, including requests that failed on the others") func backup() throws
+    {
         let spare = try TestServer.saying("spare")
         let good = try TestServer.saying("good")
         var backup = spare.route

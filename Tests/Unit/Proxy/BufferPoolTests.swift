@@ -13,7 +13,7 @@ import Testing
         for buffer in taken { pool.release(buffer) }
     }
 
-    @Test func whatIsUsedStays() {
+    @Test func trimmingKeepsRecentlyUsedBuffers() {
         let pool = BufferPool(smallBytes: 4_096, smallMax: 1_000)
         use(1_000, of: pool)
         #expect(pool.withMemory == 1_000)

@@ -80,7 +80,7 @@ import Testing
         }
     }
 
-    @Test("leaves nothing behind", arguments: [UInt64(1), 2]) func chaos(seed: UInt64) throws {
+    @Test("random client and server failures leak nothing", arguments: [UInt64(1), 2]) func chaos(seed: UInt64) throws {
         let servers = try (0..<3).map { index in
             try TestServer { wire, number, _ in
                 var random = Random(state: seed &* 1_000_003 &+ UInt64(index * 100_000 + number))

@@ -12,7 +12,7 @@ import Testing
             backends: [BackendSettings(name: "api")])
     }
 
-    @Test("a port in use is refused with its number, and free again after stop") func ports() throws {
+    @Test("the error for a port in use names it, and stop releases the port") func ports() throws {
         #expect(try DataPlane(settings(port: 0)).ports != [0])
         let port = try freePort()
         let first = try DataPlane(settings(port: port))
@@ -25,7 +25,7 @@ import Testing
         #expect(eventually { (try? DataPlane(settings(port: port)))?.ports == [port] })
     }
 
-    @Test("metrics are known for every server of a table, also after it left") func metrics() throws {
+    @Test("metrics exist for every server of a table, even after its removal") func metrics() throws {
         let plane = try DataPlane(settings(port: 0))
         let address = try #require(SocketAddress("127.0.0.1:9"))
         plane.publish(
@@ -43,7 +43,7 @@ import Testing
         #expect(plane.metrics.servers.keys.sorted() == ["api/a", "api/b"])
     }
 
-    @Test("every address of both families, an address that isn't here, and one that is") func addresses() throws {
+    @Test("listening on the wildcard of both families, a non-local address and a local one") func addresses() throws {
         let server = try TestServer.answering { request in
             let peer = request["x-forwarded-for"].first ?? ""
             return "HTTP/1.1 200 OK\r\nContent-Length: \(peer.utf8.count)\r\n\r\n\(peer)"

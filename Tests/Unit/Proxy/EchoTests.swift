@@ -45,7 +45,7 @@ import Testing
     }
 
     /// Every byte that tells an answer from others: type, code, identifier, sequence number and token.
-    @Test func whatIsNoAnswerToItIsNotTaken() {
+    @Test func packetsOtherThanTheMatchingReplyAreIgnored() {
         let echo = echo()
         let answer = answer(echo)
         for position in answer.indices where position != 2 && position != 3 {

@@ -32,7 +32,8 @@ import Testing
         #expect(plane.plane.drainSuspicions().map(\.id) == [])
     }
 
-    @Test("a server that closes before its response: repeated elsewhere if idempotent, else 502") func closing() throws
+    @Test("if a server closes before responding, idempotent requests are retried and others get 502") func closing()
+        throws
     {
         let good = try TestServer.saying("good")
         let bad = try TestServer { wire, _, log in log.record(try wire.readMessage()) }
@@ -64,7 +65,7 @@ import Testing
         #expect(good.requests.map(\.text) == ["hello", "hello"])
     }
 
-    @Test("a server that dies within its response: the client sees it cut, not whole, at once")
+    @Test("if a server dies mid-response, the client immediately sees a truncated response")
     func dyingWithin() throws {
         for head in ["Content-Length: 10", "Transfer-Encoding: chunked"] {
             let server = try TestServer { wire, _, _ in
@@ -79,7 +80,7 @@ import Testing
         }
     }
 
-    @Test("a reset within a response that ends with its connection reaches the client as a reset")
+    @Test("a reset during a close-delimited response reaches the client as a reset")
     func resetUntilClose()
         throws
     {
@@ -122,7 +123,7 @@ import Testing
         #expect(server.requests.count == 2)
     }
 
-    @Test("a server whose host answers nothing: the connect timeout, then another server, or the same one until 504")
+    @Test("an unresponsive host hits the connect timeout; another server is tried, or the same one until 504")
     func blackHole() throws {
         // A full backlog drops SYNs, as a dead host does.
         let listener = socket(AF_INET, Int32(SOCK_STREAM.rawValue), 0)
@@ -158,7 +159,7 @@ import Testing
         #expect(try wire.readMessage().text == "ok")
     }
 
-    @Test("no usable server: 503 that says when to come back; then all is well again") func noServer() throws {
+    @Test("without a usable server clients get 503 with Retry-After, until a server recovers") func noServer() throws {
         let server = try TestServer.saying("hello")
         let plane = try TestPlane([])
         let wire = try plane.connect()
@@ -186,7 +187,7 @@ import Testing
         #expect(plane.plane.metrics[.retries] == 2)
     }
 
-    @Test("a pooled connection that the server closed meanwhile costs nothing") func stale() throws {
+    @Test("a pooled connection that the server has closed doesn't fail a request") func stale() throws {
         let server = try TestServer { wire, _, log in
             log.record(try wire.readMessage())
             try wire.send(Self.ok)
@@ -204,7 +205,7 @@ import Testing
         #expect(plane.plane.drainSuspicions().map(\.id) == [])
     }
 
-    @Test("a pooled connection that closes as the request reaches it: repeated on a fresh one") func staleInFlight()
+    @Test("a request is retried on a fresh connection if the pooled one closes as it arrives") func staleInFlight()
         throws
     {
         let server = try TestServer { wire, number, log in
@@ -263,7 +264,7 @@ import Testing
         #expect(plane.metrics { $0.servers[id]?[.connections] == 0 }.servers[id]?[.connections] == 0)
     }
 
-    @Test("a client that goes away takes its request to the server along") func clientGone() throws {
+    @Test("a client's disconnect aborts its request to the server") func clientGone() throws {
         let ended = Mutex(0)
         let server = try TestServer { wire, _, log in
             log.record(try wire.readHead())

@@ -16,11 +16,17 @@ import Testing
         }
     }
 
-    @Test("in one piece", arguments: cases) func whole(_ item: FixtureCase) { run(item, .whole) }
+    @Test("fixtures pass when read in one piece", arguments: cases) func whole(_ item: FixtureCase) {
+        run(item, .whole)
+    }
 
-    @Test("byte by byte", arguments: cases) func singleBytes(_ item: FixtureCase) { run(item, .singleBytes) }
+    @Test("fixtures pass when read byte by byte", arguments: cases) func singleBytes(_ item: FixtureCase) {
+        run(item, .singleBytes)
+    }
 
-    @Test("divided anywhere", arguments: cases.filter(\.isDivided)) func divided(_ item: FixtureCase) throws {
+    @Test("fixtures pass when split at any position", arguments: cases.filter(\.isDivided)) func divided(
+        _ item: FixtureCase
+    ) throws {
         guard case .clientSends(let bytes) = try #require(item.steps.first) else {
             Issue.record("\(item): begins with what the client sends, or can't be divided")
             return
@@ -28,7 +34,7 @@ import Testing
         for position in 1..<bytes.count { run(item, .at(position)) }
     }
 
-    @Test("all are read, and no title stands twice in a file") func complete() throws {
+    @Test("all fixtures are loaded, and titles are unique within a file") func complete() throws {
         for file in FixtureScript.files {
             let cases = try FixtureScript.cases(of: file)
             #expect(!cases.isEmpty && Set(cases.map(\.title)).count == cases.count, "\(file)")

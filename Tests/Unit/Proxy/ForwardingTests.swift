@@ -102,7 +102,7 @@ import Testing
         #expect(head.status == 200 && got == body)
     }
 
-    @Test("messages that arrive in two parts, divided anywhere, are the same messages") func divisions() throws {
+    @Test("a message is forwarded identically wherever it is split in two") func divisions() throws {
         let request = "PUT / HTTP/1.1\r\nHost: a\r\nTransfer-Encoding: chunked\r\n\r\n3;x\r\nabc\r\n0\r\nT: v\r\n\r\n"
         let response =
             "HTTP/1.1 200 OK\r\nServer: s\r\nTransfer-Encoding: chunked\r\n\r\n5;e\r\nhello\r\n0\r\nT: v\r\n\r\n"

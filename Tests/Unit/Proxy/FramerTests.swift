@@ -18,7 +18,7 @@ import Testing
     }
 
     @Test(
-        "chunked bodies end where they end, however they arrive (RFC 9112, 7.1)",
+        "the end of a chunked body is found however the body is split (RFC 9112, 7.1)",
         arguments: [
             "0\r\n\r\n", "5\r\nhello\r\n0\r\n\r\n", "1\r\na\r\n2\r\nbc\r\n000\r\n\r\n", "A\r\n0123456789\r\n0\r\n\r\n",
             "a;x\r\n0123456789\r\n0;y=\"z\"\r\n\r\n", "1 ;x\r\na\r\n0\r\n\r\n", "1\r\na\r\n0\r\nT: v\r\nU:\r\n\r\n",
@@ -29,7 +29,7 @@ import Testing
     }
 
     @Test(
-        "a request's trailers don't say what only a head may (RFC 9110, 6.5.1)",
+        "a request's trailers can't carry header-only fields (RFC 9110, 6.5.1)",
         arguments: ["Content-Length: 2", "transfer-encoding: chunked", "HOST: a", "A: b\r\nX-Forwarded-For: c"])
     func trailers(text: String) {
         var framer = BodyFramer.chunked
@@ -37,13 +37,13 @@ import Testing
         for step in 1...8 { #expect(end(framer, "2\r\nok\r\n0\r\n\(text)\r\n\r\n", step: step) == nil) }
     }
 
-    @Test("a length counts bytes; none left is done") func length() {
+    @Test("a body with a length ends after that many bytes") func length() {
         for step in 1...8 { #expect(end(.length(5), "helloGET", step: step) == 5) }
         #expect(BodyFramer.length(0).isDone)
         #expect(end(.length(9), "hello", step: 2) == nil)
     }
 
-    @Test("until close never ends") func untilClose() {
+    @Test("a close-delimited body never ends by itself") func untilClose() {
         #expect(end(.untilClose, String(repeating: "a", count: 100), step: 7) == nil)
     }
 
@@ -61,7 +61,7 @@ import Testing
         return framer.isDone && at == bytes.count ? String(decoding: content, as: UTF8.self) : nil
     }
 
-    @Test("pieces tell content from framing") func pieces() {
+    @Test("pieces distinguish content from framing") func pieces() {
         #expect(content("3;x\r\nabc\r\n2\r\nde\r\n0\r\nT: v\r\n\r\n") == "abcde")
     }
 
@@ -117,7 +117,7 @@ import Testing
         #expect(content(forwarded(.looselyChunked, many, step: 4_000)) == String(repeating: "a", count: 1_000))
     }
 
-    @Test("limits on extensions and trailers, and content that makes up for them") func limits() {
+    @Test("extensions and trailers are limited, and content offsets the overhead") func limits() {
         func text(_ count: UInt32) -> String { String(repeating: "a", count: Int(count)) }
         #expect(end(.chunked, "1;\(text(BodyFramer.needlessBytesMax))\r\na\r\n0\r\n\r\n", step: 100) == nil)
         let trailers = text(BodyFramer.chunked.trailerBytesMax)
@@ -157,7 +157,7 @@ import Testing
         #expect(String(decoding: written, as: UTF8.self) == address.host)
     }
 
-    @Test("a writer stops at its buffer's end and says so") func overflow() {
+    @Test("a writer stops at the end of its buffer and reports the overflow") func overflow() {
         let pool = BufferPool(smallBytes: 4_096, smallMax: 1)
         let buffer = pool.acquire()
         var writer = HeadWriter(pool, buffer, at: 4_090)

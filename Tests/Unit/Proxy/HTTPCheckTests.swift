@@ -62,7 +62,7 @@ import Testing
         CheckContent(Array(text.utf8), nowNs: now, before: before)
     }
 
-    @Test func whoIsAloneDiffers() {
+    @Test func aBodyThatDiffersFromTheMajorityIsReported() {
         let (one, two, odd) = (content("a", at: 1), content("a", at: 2), content("b", at: 3))
         #expect(two.difference(from: [one]) == nil)
         let again = content("b", at: 11, before: odd)

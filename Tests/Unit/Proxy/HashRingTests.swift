@@ -49,7 +49,7 @@ import Testing
         #expect(parts.min() ?? 0 > 0.2 && parts.max() ?? 9 < 2.2, "\(parts.min() ?? 0), \(parts.max() ?? 0)")
     }
 
-    @Test("a server that goes takes only its own keys along, and gets them back", arguments: [5, 200]) func moves(
+    @Test("removing a server moves only its own keys, which return when it does", arguments: [5, 200]) func moves(
         count: Int
     ) {
         var all = servers(count)
@@ -88,7 +88,7 @@ import Testing
         #expect(balancer.choose(nowMs: 0, tried: TriedServers(), key: hot) != owner)
     }
 
-    @Test("without a bound a key stays with its server, whatever that has to do") func noBound() {
+    @Test("without a bound a key stays with its server regardless of load") func noBound() {
         var balancer = Balancer(.hash)
         balancer.boundPercent = 0
         balancer.use(servers(10))
@@ -99,7 +99,7 @@ import Testing
         }
     }
 
-    @Test("without a key it is round robin's turn; a retry goes to the next on the ring, the same on every node")
+    @Test("requests without a key use round robin; a retry goes to the ring's next server, the same on every node")
     func otherwise() {
         var balancer = Balancer(.hash)
         balancer.use(servers(4))
@@ -116,7 +116,7 @@ import Testing
         #expect(balancer.choose(nowMs: 260, tried: TriedServers(), key: key(9)) == chain[0])
     }
 
-    @Test("limits: 4,096 servers of the largest weight; none; one") func limits() {
+    @Test("the ring works with 4,096 servers of the largest weight, with none and with one") func limits() {
         var ring = HashRing()
         ring.update([])
         #expect(ring.count == 0)
@@ -127,7 +127,7 @@ import Testing
         #expect(Set((0..<200_000).map { ring.slot(ring.position(of: UInt64($0))) }).count == 4_096)
     }
 
-    @Test("cookies are found whatever stands around them") func cookies() {
+    @Test("cookies are found regardless of the surrounding text") func cookies() {
         func pairs(_ text: String) -> [String] {
             let bytes = Array(text.utf8)
             var found: [String] = []

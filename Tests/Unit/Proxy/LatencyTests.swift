@@ -16,7 +16,7 @@ import Testing
         #expect(LatencyMetrics.bucket(us: 0) == 0 && LatencyMetrics.bucket(us: .max) == bounds.count)
     }
 
-    @Test func whatIsWrittenIsRead() {
+    @Test func recordedLatenciesAreReadBack() {
         let counters = Counters()
         let writer = counters.writer
         for us in [50, 90, 700, 20_000_000] as [UInt64] { writer.answered(slot: 3, status: 200, us: us) }

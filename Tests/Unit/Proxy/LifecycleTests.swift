@@ -9,7 +9,7 @@ import Testing
 @Suite("Lifecycle") struct LifecycleTests {
     private static let get = "GET / HTTP/1.1\r\nHost: a\r\n\r\n"
 
-    @Test("a request head that takes too long gets 408; silence gets silence") func slowHead() throws {
+    @Test("a slow request head gets 408, and a client that sends nothing gets no response") func slowHead() throws {
         let server = try TestServer.saying("hello")
         let plane = try TestPlane([server.route]) { $0.timeouts.requestMs = 150 }
         let wire = try plane.connect()
@@ -54,7 +54,8 @@ import Testing
         #expect(plane.metrics { $0[.connections] == 0 }[.connections] == 0)
     }
 
-    @Test("a client that stops sending its body gets 408, and the server isn't told it was all") func stalledBody()
+    @Test("a client that stops sending its body gets 408, and the server doesn't see a complete body")
+    func stalledBody()
         throws
     {
         let server = try TestServer { wire, _, log in log.record(try wire.readMessage()) }
@@ -66,7 +67,7 @@ import Testing
         #expect(server.requests.isEmpty)
     }
 
-    @Test("a client that stops taking its response is cut off") func stalledReader() throws {
+    @Test("a client that stops reading its response is disconnected") func stalledReader() throws {
         let server = try TestServer { wire, _, _ in
             _ = try wire.readMessage()
             try wire.send("HTTP/1.1 200 OK\r\nContent-Length: 100000000\r\n\r\n")
@@ -80,7 +81,7 @@ import Testing
         #expect(metrics[.aborted] == 1 && metrics[.connections] == 0 && metrics[.inFlight] == 0)
     }
 
-    @Test("draining: responses say close, idle connections end when told, requests in flight are answered")
+    @Test("while draining, responses say close, idle connections close on demand, and active requests finish")
     func draining() throws {
         let latch = Mutex(false)
         let server = try TestServer { wire, _, log in
@@ -116,7 +117,8 @@ import Testing
         #expect(try plane.get()["connection"] == [])
     }
 
-    @Test("who outlasts a drain is told, if it came by an address that goes") func abandoned() throws {
+    @Test("connections that outlast a drain are aborted only if their local address is removed") func abandoned() throws
+    {
         let server = try TestServer { wire, _, log in
             log.record(try wire.readMessage())
             try wire.send("HTTP/1.1 200 OK\r\n\r\nhalf of what there is")

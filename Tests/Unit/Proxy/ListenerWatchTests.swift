@@ -34,7 +34,7 @@ import Testing
         try #require(poll(&entry, 1, Int32(waitMsMax)) == 1)
     }
 
-    @Test("clients that nobody looks at count as ignored from the second look on") func ignored() throws {
+    @Test("waiting clients count as ignored after two inspections without an accept attempt") func ignored() throws {
         var watch = ListenerWatch()
         let client = try connect()
         defer { System.close(client) }
@@ -51,7 +51,7 @@ import Testing
         #expect(inspect(&watch, acceptAttempts: 6) == [], "nobody waits")
     }
 
-    @Test("a listener that was shut down listens again, and what it accepts is whole") func closed() throws {
+    @Test("a listener that was shut down listens again and accepts working connections") func closed() throws {
         var watch = ListenerWatch()
         #expect(shutdown(socket.descriptor, Int32(SHUT_RDWR)) == 0)
         #expect(inspect(&watch, acceptAttempts: 1) == [.closed])

@@ -43,7 +43,7 @@ import Testing
         return bytes
     }
 
-    @Test("heads", arguments: [UInt64(1), 2, 3, 4]) func heads(seed: UInt64) {
+    @Test("randomly damaged heads are parsed safely", arguments: [UInt64(1), 2, 3, 4]) func heads(seed: UInt64) {
         var random = Random(state: seed)
         let pool = BufferPool(smallBytes: 4_096, smallMax: 3)
         let (buffer, target, names) = (pool.acquire(), pool.acquire(), pool.acquire())
@@ -104,7 +104,7 @@ import Testing
         #expect(accepted > 200)
     }
 
-    @Test("chunked bodies: a division never changes the outcome", arguments: [UInt64(5), 6, 7]) func bodies(
+    @Test("splitting a chunked body never changes the outcome", arguments: [UInt64(5), 6, 7]) func bodies(
         seed: UInt64
     ) {
         var random = Random(state: seed)

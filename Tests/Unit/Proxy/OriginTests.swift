@@ -31,7 +31,7 @@ import Testing
         if text.contains(":") { #expect(Self.parse("[\(text)]:8080") == expected, "\(text)") }
     }
 
-    @Test("ports and brackets belong to it; mapped addresses are IPv4") func forms() {
+    @Test("addresses may have ports and brackets, and mapped addresses are IPv4") func forms() {
         #expect(Self.parse("1.2.3.4:80") == Self.address("1.2.3.4"))
         #expect(Self.parse("[::1]") == Self.address("::1"))
         #expect(Self.parse("::ffff:1.2.3.4") == Self.address("1.2.3.4"))
@@ -41,7 +41,7 @@ import Testing
     }
 
     @Test(
-        "a network has the addresses of its prefix",
+        "a network contains the addresses with its prefix",
         arguments: [
             ("10.0.0.0", 8, "10.255.0.1", true), ("10.0.0.0", 8, "11.0.0.1", false), ("10.1.2.3", 16, "10.1.9.9", true),
             ("1.2.3.4", 32, "1.2.3.4", true), ("1.2.3.4", 32, "1.2.3.5", false), ("0.0.0.0", 0, "9.9.9.9", true),
@@ -58,7 +58,7 @@ import Testing
     private static func isTrusted(_ address: SocketAddress) -> Bool { address.high >> 56 == 10 }
 
     @Test(
-        "the client is the rightmost address of X-Forwarded-For that isn't trusted; 0.0.0.0: nobody can read it",
+        "the client is the rightmost untrusted address of X-Forwarded-For, or 0.0.0.0 if that is invalid",
         arguments: [
             (["1.1.1.1"], "1.1.1.1"), (["1.1.1.1, 10.0.0.1"], "1.1.1.1"), (["1.1.1.1, 2.2.2.2, 10.0.0.1"], "2.2.2.2"),
             (["1.1.1.1", "2.2.2.2", "10.0.0.1, 10.0.0.2"], "2.2.2.2"), (["10.0.0.1, 10.0.0.2"], "10.0.0.1"),
@@ -76,7 +76,7 @@ import Testing
     }
 
     @Test(
-        "and that of Forwarded (RFC 7239, 4)",
+        "the client is the rightmost untrusted address of Forwarded (RFC 7239, 4)",
         arguments: [
             (["for=1.1.1.1"], "1.1.1.1"), (["For=\"1.1.1.1:80\";proto=https;by=10.0.0.9"], "1.1.1.1"),
             (["proto=http;FOR = \"[2001:db8::1]:4711\", for=10.0.0.1"], "2001:db8::1"),
@@ -112,7 +112,7 @@ import Testing
     }
 
     @Test(
-        "dates are as the C library writes them",
+        "dates are formatted as by the C library",
         arguments: [
             0, 784_111_777, 951_782_399, 951_782_400, 951_868_800, 1_709_164_800, 1_709_251_199, 4_107_542_400,
             4_102_444_799, 1_735_689_599, 1_735_689_600, 253_402_300_799,

@@ -14,7 +14,7 @@ import Testing
         try TestServer.answering { _ in "HTTP/1.1 \(status()) Told\r\nContent-Length: 0\r\n\r\n" }
     }
 
-    @Test("a server that answers 500 again and again is set aside, told of once, and used again when it answers well")
+    @Test("a server that keeps returning 500 is ejected, reported once, and used again when it recovers")
     func statuses() throws {
         let status = Mutex(500)
         let (bad, good) = (try Self.telling { status.withLock { $0 } }, try Self.telling { 200 })
@@ -45,7 +45,7 @@ import Testing
         #expect(!plane.plane.drainSuspicions().contains { $0.isOutlier })
     }
 
-    @Test("statuses are no errors unless it is said so, and without outlier nobody counts") func off() throws {
+    @Test("statuses count as errors only if configured, and nothing is counted without outlier") func off() throws {
         for outlier in [nil, OutlierSettings(errors: 2)] {
             let (bad, good) = (try Self.telling { 500 }, try Self.telling { 200 })
             let plane = try TestPlane([bad.route, good.route]) { $0.backends[0].outlier = outlier }
@@ -58,7 +58,7 @@ import Testing
         }
     }
 
-    @Test("a server that takes requests and breaks its connections is set aside, though it accepts") func breaks()
+    @Test("a server that accepts connections but breaks them after the request is ejected") func breaks()
         throws
     {
         let bad = try TestServer { wire, _, log in log.record(try wire.readMessage()) }
@@ -85,7 +85,7 @@ import Testing
 
     // MARK: retries
 
-    @Test("a backend's own limits on retries: none for a request, and none beyond the budget") func retries() throws {
+    @Test("a backend's own retry count and retry budget override the global ones") func retries() throws {
         let dead = TestServer.route(port: closedPort())
         let good = try Self.telling { 200 }
         let never = try TestPlane([dead, good.route]) { $0.backends[0].retries.max = 0 }
@@ -142,7 +142,7 @@ import Testing
         }
     }
 
-    @Test("a chunked body is kept as far as one buffer goes, as without the key") func chunked() throws {
+    @Test("a chunked body is kept for replay only up to one buffer, as by default") func chunked() throws {
         let (breaking, counting) = try Self.pair()
         let plane = try TestPlane([breaking.route]) { $0.backends[0].replayBytesMax = 64 << 10 }
         let wire = try plane.connect()

@@ -5,7 +5,7 @@ import Testing
 @testable import Proxy
 
 @Suite("Bytes and numbers from outside") struct OutsideTests {
-    @Test("past the end there is nothing") func bytes() {
+    @Test("out-of-range reads return zero, nil or an empty slice") func bytes() {
         let bytes: [UInt8] = [7, 8, 9]
         let span = bytes.span
         #expect([-1, 0, 2, 3, .min, .max].map { span[$0] } == [0, 7, 9, 0, 0, 0])
@@ -14,7 +14,7 @@ import Testing
         #expect(bytes.part(-2, count: 1) == [7] && bytes.part(0, count: -1).isEmpty)
     }
 
-    @Test("a result that doesn't fit is the limit") func numbers() {
+    @Test("arithmetic saturates on overflow") func numbers() {
         let sums = [Int8.max +| 1, .min +| -1, 2 +| 3, .min -| 1, .max -| -1, 3 -| 4]
         #expect(sums == [.max, .min, 5, .min, .max, -1])
         let products = [Int8.max *| 2, .max *| -2, .min *| -1, .min *| 2, 6 *| 7]

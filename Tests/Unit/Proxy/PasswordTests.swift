@@ -30,7 +30,7 @@ import Testing
 
     private func basic(_ text: String) -> String { "Basic \(Base64.encode(Array(text.utf8)))" }
 
-    @Test("who has a password goes on, others are asked for one") func rule() throws {
+    @Test("a client with a valid password passes, and others are challenged") func rule() throws {
         let server = try TestServer.saying("served")
         let plane = try plane(server)
         let wire = try plane.connect()
@@ -51,7 +51,7 @@ import Testing
         #expect(server.requests.map { $0["x-seen"] }.allSatisfy { $0 == ["yes"] })
     }
 
-    @Test("a request that waits holds up nobody, and nothing of it is lost") func waiting() throws {
+    @Test("a request that waits for its password check blocks no others and loses no data") func waiting() throws {
         let server = try TestServer.answering {
             "HTTP/1.1 200 OK\r\nContent-Length: \($0.body.count)\r\n\r\n\($0.text)"
         }
@@ -70,7 +70,7 @@ import Testing
         }
     }
 
-    @Test("who guesses waits behind their own guesses") func turns() {
+    @Test("password checks are queued per client") func turns() {
         var turns = PasswordTurns<String>()
         let ann = Array("ann".utf8)
         for guess in 0..<PasswordTurns<String>.waitingMax {
@@ -86,14 +86,14 @@ import Testing
         #expect(turns.add("later", source: 1, user: ann) == nil && turns.next() == "later" && turns.next() == nil)
     }
 
-    @Test("a user is one by the bytes of the name") func spelling() {
+    @Test("user names are compared byte by byte") func spelling() {
         let users = UserList(realm: "a", hashes: ["jos\u{e9}": Self.hash])
         func admits(_ text: String) -> Bool { users.admits(Array(Base64.encode(Array(text.utf8)).utf8)) }
         #expect(admits("jos\u{e9}:secret") && !admits("jose\u{301}:secret"))
     }
 
     @Test(
-        "as `openssl passwd -apr1` makes them",
+        "hashes from `openssl passwd -apr1` are verified",
         arguments: [
             ("myPassword", "$apr1$r31.....$HqJZimcKQFAMYayBlzkrA/"), ("", "$apr1$ab$S8K6Sgp3W8c9Jb6LxgywZ."),
             (

@@ -24,7 +24,7 @@ import Testing
         Array("HTTP/1.1 200 OK\r\nContent-Length: \(content.count)\r\n\r\n".utf8) + content
     }
 
-    @Test("both connections go on behind one, also when the next request is there already") func keepAlive() throws {
+    @Test("both connections are reused after a piped response, even with a pipelined request") func keepAlive() throws {
         let server = try server(Self.byLength)
         let plane = try TestPlane([server.route])
         let wire = try plane.connect()
@@ -55,7 +55,7 @@ import Testing
         #expect(server.connections == 1)
     }
 
-    @Test("a server that dies within one leaves a client that knows") func serverDies() throws {
+    @Test("the client notices if the server dies during a piped response") func serverDies() throws {
         let server = try TestServer { wire, _, _ in
             _ = try wire.readMessage()
             try wire.send(Array(Self.byLength([UInt8](repeating: 7, count: Self.size)).prefix(400_000)))

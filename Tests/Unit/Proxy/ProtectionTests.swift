@@ -24,7 +24,7 @@ import Testing
 
     // MARK: limits per source
 
-    @Test("connections beyond a source's limit are closed at once; those it has go on, and each end makes room")
+    @Test("connections beyond a source's limit are closed at once; existing ones continue, and each close frees a slot")
     func connections() throws {
         let server = try TestServer.saying("good")
         let plane = try limited(server, workers: 2) { $0.connections = 2 }
@@ -46,7 +46,7 @@ import Testing
         #expect(try plane.get().status == 200)
     }
 
-    @Test("requests beyond a source's rate get 429 that says when to come back, on a connection that stays")
+    @Test("requests beyond a source's rate get 429 with Retry-After, and the connection stays open")
     func requestRate() throws {
         let server = try TestServer.saying("good")
         let plane = try limited(server) { $0.requestRate = SourceRate(events: 3, seconds: 3_600, burst: 3) }
@@ -66,7 +66,7 @@ import Testing
         #expect(metrics[.sourceRequestRate] == 3 && metrics[.responses4] == 3 && metrics[.inFlight] == 0)
     }
 
-    @Test("a trusted proxy's clients are counted one by one") func forwardedSources() throws {
+    @Test("a trusted proxy's clients are counted separately") func forwardedSources() throws {
         let server = try TestServer.saying("good")
         let plane = try limited(server) {
             $0.requestRate = SourceRate(events: 1, seconds: 3_600, burst: 1)
@@ -80,7 +80,7 @@ import Testing
         }
     }
 
-    @Test("connections opened too fast are closed; who is exempt is under no limit") func rateAndExemption() throws {
+    @Test("connections opened too fast are closed, and exempt sources have no limit") func rateAndExemption() throws {
         let server = try TestServer.saying("good")
         func change(_ limits: inout SourceLimits) {
             limits.connectionRate = SourceRate(events: 2, seconds: 3_600, burst: 2)
@@ -149,7 +149,7 @@ import Testing
         }
     }
 
-    @Test("a body that comes in drops is cut off with 408, however often a drop comes") func slowBody() throws {
+    @Test("a trickled body gets 408, however often bytes arrive") func slowBody() throws {
         let server = try TestServer { wire, _, _ in _ = try wire.readToEnd() }
         let plane = try TestPlane([server.route]) { settings in
             settings.timeouts.clientMs = ProxyTimeouts().clientMs
@@ -197,7 +197,7 @@ import Testing
         #expect(isSteady)
     }
 
-    @Test("a client that hardly reads its response is cut off; one that reads slowly but enough gets all of it")
+    @Test("a client that reads below the minimum rate is disconnected; one above it gets the whole response")
     func slowReader() throws {
         let length = 4 << 20
         let server = try TestServer.answering { _ in
@@ -229,7 +229,7 @@ import Testing
         #expect(isSteady)
     }
 
-    @Test("a head in drops gets 408 after the time for heads, however often a drop comes") func slowHead() throws {
+    @Test("a trickled head gets 408 after the head timeout, however often bytes arrive") func slowHead() throws {
         let server = try TestServer.saying("good")
         let plane = try TestPlane([server.route]) { $0.timeouts.requestMs = 200 }
         let wire = try plane.connect()

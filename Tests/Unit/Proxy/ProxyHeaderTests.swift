@@ -48,7 +48,7 @@ import Testing
         for count in 0..<end { #expect(parse(Array(text.utf8.prefix(count))) == "more") }
     }
 
-    @Test("the longest line of version 1 is one byte shorter than one that is too long") func textLength() {
+    @Test("a version 1 line may have 107 bytes, but not 108") func textLength() {
         let longest = "PROXY UNKNOWN " + String(repeating: "x", count: 91) + "\r\n"
         #expect(longest.utf8.count == 107)
         #expect(parse(longest) == "107: nobody")
@@ -127,7 +127,7 @@ import Testing
         #expect(parse(binary(text)) == "malformed")
     }
 
-    @Test("no bytes are read beyond what is there, whatever they are") func anything() {
+    @Test("the parser never reads past the end of any input") func anything() {
         var state: UInt64 = 42
         func random(_ below: Int) -> Int {
             state = state &* 6_364_136_223_846_793_005 &+ 1_442_695_040_888_963_407
@@ -159,7 +159,7 @@ import Testing
         }
     }
 
-    @Test("what is written is what the other side reads") func writing() throws {
+    @Test("a written header is parsed back unchanged") func writing() throws {
         let line = try written(.v1, from: "1.2.3.4:56324", to: "10.0.0.1:80")
         #expect(String(decoding: line, as: UTF8.self) == "PROXY TCP4 1.2.3.4 10.0.0.1 56324 80\r\n")
         #expect(
@@ -180,12 +180,12 @@ import Testing
         }
     }
 
-    @Test("our own connections speak for nobody") func greetings() {
+    @Test("headers of the proxy's own connections name no client") func greetings() {
         #expect(parse(ProxyVersion.v1.ownGreeting) == "15: nobody")
         #expect(parse(ProxyVersion.v2.ownGreeting) == "16: nobody")
     }
 
-    @Test("networks contain what their prefix says") func networks() throws {
+    @Test("a network contains the addresses with its prefix") func networks() throws {
         let cases = [
             ("10.0.0.0", 8, "10.255.1.2", true), ("10.0.0.0", 8, "11.0.0.0", false), ("0.0.0.0", 0, "9.9.9.9", true),
             ("0.0.0.0", 0, "::1", false), ("1.2.3.4", 32, "1.2.3.4", true), ("1.2.3.4", 32, "1.2.3.5", false),

@@ -32,7 +32,7 @@ import Testing
             + [0x20, 0, 5, tlsFlags, 0, 0, 0, 0]
     }
 
-    @Test("whose client came over TLS is announced so: by the header, a trusted proxy, or the frontend's setting")
+    @Test("the forwarded scheme is https if the PROXY header, a trusted proxy or the frontend's setting says so")
     func scheme() throws {
         let server = try TestServer.saying("ok")
         func scheme(
@@ -85,7 +85,7 @@ import Testing
         #expect(server.requests.last?["x-forwarded-for"] == ["192.0.2.8"])
     }
 
-    @Test("from where it is expected, a connection without one is closed and counted") func required() throws {
+    @Test("a connection that lacks a required PROXY header is closed and counted") func required() throws {
         let server = try TestServer.saying("ok")
         for mode in [FrontendSettings.Mode.http, .tcp] {
             let plane = try plane(server, mode, accepts: Self.loopback) { $0.timeouts.requestMs = 200 }
@@ -106,7 +106,9 @@ import Testing
         #expect(server.connections == 0)
     }
 
-    @Test("from elsewhere it is no request to HTTP, and data to TCP") func unexpected() throws {
+    @Test("a PROXY header from an untrusted source gets 400 in HTTP mode, and is data in TCP mode") func unexpected()
+        throws
+    {
         let header = "PROXY TCP4 192.0.2.7 10.0.0.1 5000 80\r\n"
         let server = try TestServer { wire, _, _ in try wire.send("got " + wire.readLine()) }
         let http = try plane(server, .http, accepts: Self.elsewhere)
@@ -120,7 +122,8 @@ import Testing
         #expect(try String(decoding: other.readToEnd(), as: UTF8.self) == "got " + header.dropLast())
     }
 
-    @Test("TCP: the header is taken off, and another put on", arguments: [nil, ProxyVersion.v1, .v2, .v2WithTLS])
+    @Test(
+        "TCP: the incoming header is removed and a new one is sent", arguments: [nil, ProxyVersion.v1, .v2, .v2WithTLS])
     func passedOn(_ version: ProxyVersion?) throws {
         let server = try TestServer { wire, _, _ in try wire.send(wire.readToEnd()) }
         let plane = try plane(server, .tcp, accepts: Self.loopback, sends: version)
@@ -142,7 +145,8 @@ import Testing
         #expect(try wire.readToEnd() == expected + Array("data".utf8))
     }
 
-    @Test("a server that gets headers gets the connection's addresses, before the client says a word") func addresses()
+    @Test("a server gets the PROXY header with the connection's addresses before the client sends data")
+    func addresses()
         throws
     {
         let server = try TestServer { wire, _, _ in try wire.send("you are " + wire.readLine()) }
@@ -154,7 +158,7 @@ import Testing
                 == "you are PROXY TCP4 127.0.0.1 127.0.0.1 \(port) \(plane.port)")
     }
 
-    @Test("HTTP: each connection to such a server begins with a header and serves one client once") func toHTTP() throws
+    @Test("HTTP: each connection to a PROXY protocol server begins with a header and isn't reused") func toHTTP() throws
     {
         let server = try TestServer { wire, _, log in
             let header = try wire.readLine()

@@ -98,7 +98,7 @@ final class Valve: Sendable {
         #expect(try wires.map { try $0.readMessage().status } == [200, 200])
     }
 
-    @Test("the limit is that of all workers together, and a place freed in one is taken in another") func workers()
+    @Test("the limit is shared by all workers, and a slot freed in one is usable in another") func workers()
         throws
     {
         let valve = Valve()
@@ -121,7 +121,7 @@ final class Valve: Sendable {
         #expect(plane.metrics { $0[.inFlight] == 0 }.backends["api"]?[.queueTimeouts] == 0)
     }
 
-    @Test("who waits for too long gets 503 that says when to come back, on a connection that stays") func timeout()
+    @Test("a request that is queued too long gets 503 with Retry-After, and the connection stays open") func timeout()
         throws
     {
         let valve = Valve()
@@ -145,7 +145,7 @@ final class Valve: Sendable {
         #expect(server.requests.map(Self.path) == ["/1", "/4"])
     }
 
-    @Test("a full queue answers 503 at once, and so does a queue of none") func full() throws {
+    @Test("a full queue returns 503 at once, as does a queue of size zero") func full() throws {
         for queueMax in [0, 1] {
             let valve = Valve()
             let server = try Self.holding(valve)
@@ -168,7 +168,7 @@ final class Valve: Sendable {
         }
     }
 
-    @Test("a client that breaks or ends its connection leaves the queue to those who stay")
+    @Test("a client that resets or closes its connection leaves the queue")
     func leaving() throws {
         let valve = Valve()
         let server = try Self.holding(valve)
@@ -199,7 +199,7 @@ final class Valve: Sendable {
         #expect(plane.metrics { $0[.inFlight] == 0 && $0[.connections] == 2 }[.connections] == 2)
     }
 
-    @Test("connections of a TCP frontend wait with what they sent; beyond the queue, or after its time, they end")
+    @Test("TCP connections are queued with their data, and closed if the queue is full or times out")
     func streams() throws {
         let server = try TestServer { wire, _, log in
             let text = String(decoding: try wire.readToEnd(), as: UTF8.self)
@@ -237,7 +237,7 @@ final class Valve: Sendable {
         #expect(throws: WireFailure.ended) { try refused.read(1) }
     }
 
-    @Test("a request whose server can't be connected to waits for the other one, which is full") func retry() throws {
+    @Test("after a failed connect, a request queues for the other server, which is full") func retry() throws {
         let valve = Valve()
         let server = try Self.holding(valve)
         let plane = try TestPlane([Self.limited(server, to: 1), TestServer.route(port: closedPort())])
@@ -249,7 +249,7 @@ final class Valve: Sendable {
         #expect(valve.mostInside == 1)
     }
 
-    @Test("a limit that comes counts what is under way; one that goes lets everybody pass") func reload() throws {
+    @Test("a new limit counts active requests, and removing the limit releases the queue") func reload() throws {
         let valve = Valve()
         let server = try Self.holding(valve)
         let plane = try TestPlane([server.route], workers: 2)
@@ -272,7 +272,7 @@ final class Valve: Sendable {
         #expect(try plane.get().text == "ok")
     }
 
-    @Test("when the servers are gone, who waits is told so") func gone() throws {
+    @Test("queued requests get 503 when no server is left") func gone() throws {
         let valve = Valve()
         let server = try Self.holding(valve)
         let plane = try TestPlane([Self.limited(server, to: 1)])
@@ -289,7 +289,7 @@ final class Valve: Sendable {
 
     // MARK: frontends
 
-    @Test("a frontend with all its clients accepts no more; the next waits in the kernel, and gets in when one goes")
+    @Test("a full frontend stops accepting; the next client waits in the backlog until one leaves")
     func frontend() throws {
         let server = try TestServer.saying("ok")
         let plane = try TestPlane([server.route], workers: 2) {
@@ -328,7 +328,7 @@ final class Valve: Sendable {
         #expect(calm.frontends["http"]?[.paused] == 0 && calm.frontends["http"]?[.pauses] ?? 0 > 0)
     }
 
-    @Test("a frontend's limit that comes counts the clients that are there; one that goes lets the others in")
+    @Test("a new frontend limit counts existing clients, and removing it admits the waiting ones")
     func frontendReload() throws {
         let server = try TestServer.saying("ok")
         var settings: ProxySettings?
@@ -360,7 +360,7 @@ final class Valve: Sendable {
 }
 
 @Suite("Concurrency limits") struct ConcurrencyLimitsTests {
-    @Test("no more places are given than there are, whoever asks") func limit() throws {
+    @Test("no more slots are granted than the limit allows") func limit() throws {
         let table = ConcurrencyTable(workers: 2)
         let limits = table.limits
         let counts = Mutex((given: 0, most: 0))
@@ -384,7 +384,7 @@ final class Valve: Sendable {
         withExtendedLifetime(table) {}
     }
 
-    @Test("the worker whose first one has waited for longest is first in line") func lines() {
+    @Test("the worker with the longest-waiting request is served first") func lines() {
         let table = ConcurrencyTable(workers: 3)
         let limits = table.limits
         #expect(!limits.isAwaited(.backend(7)) && limits.first(.backend(7)) == nil)
@@ -419,7 +419,7 @@ final class Valve: Sendable {
             forward.map(\.index) == expected.map(\.slot) && backward.reversed().map(\.index) == expected.map(\.slot))
     }
 
-    @Test("who waits keeps its turn, whoever leaves before it") func table() {
+    @Test("a queued request keeps its position when others leave") func table() {
         var waiting = WaitingRequests()
         for _ in 0..<2 { waiting.addQueue() }
         for (slot, sinceUs) in [(4, 4), (1, 6), (9, 6), (2, 7)] {

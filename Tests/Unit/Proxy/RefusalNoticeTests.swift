@@ -15,7 +15,7 @@ import Testing
         return taken.first
     }
 
-    @Test("a refused request is told of once, with the rule, the client and what it asked for") func request() throws {
+    @Test("a refused request is reported once, with the rule, the client and the request") func request() throws {
         let server = try TestServer.saying("a")
         let plane = try TestPlane([server.route])
         for _ in 0..<20 {
@@ -47,7 +47,7 @@ import Testing
         #expect(notice.requestText == "G\\x00\\xc8")
     }
 
-    @Test("every rule has its text, a status and a place in a second's set") func rules() {
+    @Test("every refusal has a unique text, an error status and a bit in a 64-bit set") func rules() {
         let all = Refusal.allCases
         #expect(Set(all.map(\.text)).count == all.count && all.count <= 64)
         #expect(all.allSatisfy { [400, 413, 414, 421, 431, 500, 501, 505].contains($0.status) })
@@ -66,7 +66,7 @@ import Testing
         return try wire.readMessage()
     }
 
-    @Test("an answer that comes before the upload's end reaches a client that sends everything first")
+    @Test("an early response reaches a client that finishes its upload before reading")
     func early() throws {
         let server = try TestServer { wire, _, _ in
             _ = try wire.readHead()
@@ -77,13 +77,15 @@ import Testing
         #expect(try upload(plane, bytes: 4 << 20).status == 401)
     }
 
-    @Test("so does our own") func ownAnswer() throws {
+    @Test("the proxy's own early response reaches a client that finishes its upload before reading") func ownAnswer()
+        throws
+    {
         let server = try TestServer.saying("a")
         let plane = try TestPlane([server.route]) { $0.limits.requestBodyBytesMax = 1 << 20 }
         #expect(try upload(plane, bytes: 4 << 20).status == 413)
     }
 
-    @Test("what is let in can be served: descriptors are divided") func descriptors() {
+    @Test("the descriptor budget leaves enough to serve the accepted clients") func descriptors() {
         for (limit, workers) in [(256, 1), (1_024, 2), (4_096, 4), (20_000, 2), (1 << 20, 2)] {
             let budget = DescriptorBudget(descriptors: limit, workers: workers)
             let used = workers * (budget.connections + 2 * budget.pipes)

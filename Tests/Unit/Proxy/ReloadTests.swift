@@ -49,7 +49,7 @@ import Testing
         return try wire.readMessage().text
     }
 
-    @Test("a frontend that is added answers, one that stays keeps its connections") func adding() throws {
+    @Test("an added frontend serves, and an unchanged one keeps its connections") func adding() throws {
         let (one, two) = (try TestServer.saying("one"), try TestServer.saying("two"))
         let (plane, port) = try Self.start(Self.table(1, [("api", one)]))
         defer { plane.stop() }
@@ -67,8 +67,7 @@ import Testing
         #expect(response.text == "one" && response["connection"] == [])
     }
 
-    @Test("a frontend's new name and backend hold from the next request of its open connections") func changing() throws
-    {
+    @Test("a frontend's new name and backend apply from the next request on open connections") func changing() throws {
         let (one, two) = (try TestServer.saying("one"), try TestServer.saying("two"))
         let (plane, port) = try Self.start(Self.table(1, [("api", one)]))
         defer { plane.stop() }
@@ -84,7 +83,7 @@ import Testing
         #expect(try kept.readMessage().text == "two")
     }
 
-    @Test("a table that speaks of backends the settings don't have counts for the others only") func generations()
+    @Test("a server table applies only to the backends that the settings contain") func generations()
         throws
     {
         let (one, two) = (try TestServer.saying("one"), try TestServer.saying("two"))
@@ -98,7 +97,7 @@ import Testing
         #expect(try eventually { try Self.ask(port) == "two" })
     }
 
-    @Test("a removed frontend: what is in flight ends well, idle clients are let go, the port is free") func removing()
+    @Test("a removed frontend finishes active requests, closes idle clients and releases its port") func removing()
         throws
     {
         let latch = Mutex(false)
@@ -138,7 +137,7 @@ import Testing
         #expect(eventually { plane.metrics[.connections] == 0 })
     }
 
-    @Test("a frontend that was removed and comes back has lost nobody") func comingBack() throws {
+    @Test("a frontend that is removed and added again loses no clients") func comingBack() throws {
         let server = try TestServer.saying("hello")
         let (plane, port) = try Self.start(Self.table(1, [("api", server)]))
         defer { plane.stop() }
@@ -155,7 +154,7 @@ import Testing
         #expect(try kept.readMessage().text == "hello")
     }
 
-    @Test("a port in use changes nothing, and is named") func taken() throws {
+    @Test("a reload to a port in use changes nothing, and the error names the port") func taken() throws {
         let (one, two) = (try TestServer.saying("one"), try TestServer.saying("two"))
         let (plane, port) = try Self.start(Self.table(1, [("api", one)]))
         defer { plane.stop() }
@@ -169,7 +168,7 @@ import Testing
         #expect(plane.ports == [port])
     }
 
-    @Test("timeouts and limits hold for connections that are open") func timeouts() throws {
+    @Test("new timeouts and limits apply to open connections") func timeouts() throws {
         let server = try TestServer.saying("hello")
         let (plane, port) = try Self.start(Self.table(1, [("api", server)]))
         defer { plane.stop() }
@@ -196,7 +195,7 @@ import Testing
         #expect(another.isClosed())
     }
 
-    @Test("a lower limit of connections lets those that are open go on, a higher one lets more in") func connections()
+    @Test("a lower connection limit keeps open connections, and a higher one admits more") func connections()
         throws
     {
         let server = try TestServer.saying("hello")

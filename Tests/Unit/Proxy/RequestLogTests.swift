@@ -45,7 +45,7 @@ private final class LogFile {
 }
 
 @Suite("Access log of requests") struct RequestLogTests {
-    @Test("each request of a connection has its line, with what it moved and who answered") func requests() throws {
+    @Test("each request of a connection is logged with its byte counts and its server") func requests() throws {
         let file = try LogFile()
         let server = try TestServer.answering { request in
             "HTTP/1.1 201 Created\r\nContent-Length: \(request.body.count)\r\n\r\n" + request.text
@@ -72,7 +72,7 @@ private final class LogFile {
         #expect(body == (lines[0]["bytesOut"] as? Int).map { $0 + 5 })
     }
 
-    @Test("what ends before its response is said with how far it was and whose doing it was") func failures() throws {
+    @Test("an aborted request is logged with its phase and the side that ended it") func failures() throws {
         let file = try LogFile()
         let silent = try TestServer { wire, _, log in
             log.record(try wire.readHead())
@@ -126,7 +126,9 @@ private final class LogFile {
         #expect(lines.allSatisfy { $0["end"] as? String == "--" })
     }
 
-    @Test("a TCP connection has one line when it ends, with its bytes and its end") func connections() throws {
+    @Test("a TCP connection is logged once when it ends, with its bytes and termination cause") func connections()
+        throws
+    {
         let file = try LogFile()
         let server = try TestServer { wire, number, _ in
             _ = try wire.read(5)

@@ -36,7 +36,7 @@ import Testing
 
     /// A target, and what a client gets for it where `/admin` is closed; 400: servers read it in several ways.
     @Test(
-        "nobody gets past a rule by writing the path otherwise",
+        "another spelling of a path can't bypass a rule",
         arguments: [
             ("/admin", 403), ("/admin/", 403), ("/admin/users?x", 403), ("/admin?x=/y", 403), ("/administrator", 200),
             ("/", 200), ("/a?/admin", 200), ("/%61dmin", 403), ("/%61%64min/x", 403), ("/ADMIN", 403), ("//admin", 403),
@@ -61,7 +61,7 @@ import Testing
         #expect(try plane.get(target).status == status)
     }
 
-    @Test("a whole path is closed with a slash behind it, too") func exactPaths() throws {
+    @Test("an exact path rule also matches with a trailing slash") func exactPaths() throws {
         let server = try TestServer.saying("served")
         let plane = try TestPlane([server.route]) {
             $0.frontends[0].requestRules = [
@@ -76,7 +76,7 @@ import Testing
         }
     }
 
-    @Test("the strictest reading counts, for exceptions and ends, too") func readings() throws {
+    @Test("the strictest interpretation of a path applies, also to exceptions and suffixes") func readings() throws {
         let server = try TestServer.saying("served")
         let plane = try TestPlane([server.route]) {
             $0.frontends[0].requestRules = [
@@ -102,7 +102,7 @@ import Testing
         }
     }
 
-    @Test("without a rule that looks at paths they go on as they come") func unlooked() throws {
+    @Test("paths are forwarded unchanged if no rule inspects them") func unlooked() throws {
         let server = try TestServer.saying("served")
         let plane = try TestPlane([server.route]) {
             $0.frontends[0].requestRules = [
@@ -115,7 +115,8 @@ import Testing
         }
     }
 
-    @Test("names of fields are compared as programs read them, and trailers can't say what rules do") func names()
+    @Test("field names are compared as applications read them, and trailers can't set fields that rules set")
+    func names()
         throws
     {
         let server = try TestServer.saying("served")
@@ -221,7 +222,7 @@ import Testing
     }
 
     @Test(
-        "the server gets the path that rules say",
+        "the server gets the path as rewritten by the rules",
         arguments: [
             ("/api", "", "/api/users?x", "/users?x"), ("/api", "", "/api", "/"), ("/api", "", "/api?x", "/?x"),
             ("/api", "", "/apis", "/apis"), ("/api", "", "/api//evil", "/evil"), ("/api", "", "/%61pi/x%20y", "/x%20y"),
@@ -237,7 +238,7 @@ import Testing
         #expect(server.requests.first?.startLine == "GET \(expected) HTTP/1.1")
     }
 
-    @Test("what is left of a path doesn't lead out of it") func climbing() throws {
+    @Test("a path can't escape from a stripped prefix") func climbing() throws {
         let server = try TestServer.saying("x")
         let plane = try TestPlane([server.route]) {
             $0.frontends[0].requestRules = [Self.rule { $0.path = PathChange(from: "/api") }]
@@ -248,7 +249,7 @@ import Testing
         #expect(server.requests.isEmpty)
     }
 
-    @Test("each rule that fits changes headers, in their order; only what is said changes") func fields() throws {
+    @Test("matching rules change headers in order, and leave other headers alone") func fields() throws {
         let server = try TestServer.answering { _ in
             "HTTP/1.1 200 OK\r\nX-Old: 1\r\nX-Kept: 2\r\nContent-Length: 1\r\n\r\nx"
         }
@@ -302,7 +303,7 @@ import Testing
         #expect(names.filter { request[$0].isEmpty } == removed)
     }
 
-    @Test("the first decision counts, and what follows still changes headers") func order() throws {
+    @Test("the first decision wins, and later rules still change headers") func order() throws {
         let server = try TestServer.saying("served")
         let plane = try TestPlane([server.route]) {
             $0.frontends[0].requestRules = [

@@ -68,7 +68,7 @@ import Testing
         #expect(table.backend(bytes.span, head, of: 0..<table.count) == one.rule)
     }
 
-    @Test("one connection's requests go where each belongs, and settings that change count from the next one on")
+    @Test("each request of a connection is routed separately, and new settings apply from the next request")
     func connection() throws {
         let servers = try ["web", "api", "files"].map { try TestServer.saying($0) }
         let port = try freePort()

@@ -16,7 +16,7 @@ private struct Draws {
 
 @Suite("Changes of one server") struct ServerChangesTests {
     @Test(
-        "the balancer goes on as if it had been told of all servers (seeded)",
+        "incremental updates balance like a full update (seeded)",
         arguments: [Balance.roundRobin, .leastConnections, .random, .first])
     func reweigh(balance: Balance) {
         var draws = Draws(state: 7)
@@ -52,7 +52,7 @@ private struct Draws {
         #expect(one.shareSum == updated.shareSum)
     }
 
-    @Test("one that came up starts slowly also when it is told by itself") func slowStart() {
+    @Test("slow start also applies after an incremental update") func slowStart() {
         var balancer = Balancer(.roundRobin)
         balancer.setSlowStart(ms: 10_000)
         balancer.use([.init(slot: 1, key: 1), .init(slot: 2, key: 2)], nowMs: 0, wallMs: 50_000)
@@ -62,7 +62,7 @@ private struct Draws {
         #expect(balancer.next(100, nowMs: 20_000)[2, default: 0] >= 49)
     }
 
-    @Test("a server that comes, goes or changes sides isn't told by itself") func comingAndGoing() {
+    @Test("adding or removing a server, or changing its backup role, needs a full update") func comingAndGoing() {
         var balancer = Balancer(.roundRobin)
         balancer.use([.init(slot: 1, key: 1), .init(slot: 2, key: 2, isUsable: false), .init(slot: 3, key: 3)])
         #expect(balancer.reweigh(.init(slot: 2, key: 2), nowMs: 0, wallMs: 0) == false)
@@ -77,7 +77,7 @@ private struct Draws {
         #expect(ring.reweigh(.init(slot: 1, key: 1, weight: 2), nowMs: 0, wallMs: 0) == false)
     }
 
-    @Test("a table is told as changes only if it names the same servers in the same order") func registry() throws {
+    @Test("a table is sent as changes only if it names the same servers in the same order") func registry() throws {
         let address = try #require(SocketAddress("10.0.0.1:80"))
         func table(_ version: UInt64, _ names: [String], weight: Int = 1) -> ServerTable {
             let routes = names.map { ServerEntry(id: $0, address: address, weight: $0 == "api/b" ? weight : 1) }
@@ -102,7 +102,7 @@ private struct Draws {
         }
     }
 
-    @Test("mail that wasn't taken holds the last change of each server, and a table takes their place") func mail()
+    @Test("unread mail keeps the last change of each server, and a full table replaces the changes") func mail()
         throws
     {
         let address = try #require(SocketAddress("10.0.0.1:80"))
@@ -121,7 +121,8 @@ private struct Draws {
         #expect(mail.servers == [] && mail.changes.isEmpty)
     }
 
-    @Test("an address, a weight, a backup, a drain: each holds at once, told by itself or with all", arguments: [1, 2])
+    @Test(
+        "address, weight, backup and drain changes apply at once, in incremental and full updates", arguments: [1, 2])
     func atOnce(workers: Int) throws {
         let servers = try (0..<4).map { try TestServer.saying("s\($0)") }
         var routes = servers.prefix(3).enumerated().map { number, server in
@@ -160,7 +161,8 @@ private struct Draws {
 }
 
 @Suite("Deadline queue") struct DeadlineQueueTests {
-    @Test("the first is always the earliest, whatever is set, moved or taken out (seeded)") func order() {
+    @Test("the queue's first deadline is always the earliest, after any insertion, move or removal (seeded)")
+    func order() {
         var draws = Draws(state: 3)
         var queue = DeadlineQueue()
         var model: [Int: UInt64] = [:]

@@ -33,7 +33,7 @@ import Testing
     }
 
     @Test(
-        "a connection that a server signed in serves its client only, and ends with it",
+        "an authenticated server connection serves only its client, and closes with it",
         arguments: ["NTLM", "Negotiate", "Basic realm=\"a\", Negotiate"])
     func signedIn(scheme: String) throws {
         let server = try Self.signingIn(scheme)
@@ -56,7 +56,7 @@ import Testing
         #expect(try ask(plane.connect()).status == 401)
     }
 
-    @Test("clients without a request give up their descriptors for those that have one, and nobody is refused")
+    @Test("idle clients give up their descriptors to active ones, and no client is refused")
     func descriptors() throws {
         let server = try TestServer { wire, _, _ in
             while true {
@@ -78,7 +78,7 @@ import Testing
         #expect(plane.metrics { $0[.idle] < 9 }[.idle] < 9)
     }
 
-    @Test("credentials that come without a challenge sign in a connection, too") func preemptive() throws {
+    @Test("credentials sent without a challenge also bind a connection to its client") func preemptive() throws {
         let server = try Self.signingIn("Negotiate")
         let plane = try TestPlane([server.route])
         let (alice, stranger) = (try plane.connect(), try plane.connect())
@@ -88,7 +88,7 @@ import Testing
         #expect(try stranger.readMessage().status == 401)
     }
 
-    @Test("with reuse never each client has connections of its own, and keeps the server that it signed in at")
+    @Test("with reuse never, each client has its own connections and stays with the server that authenticated it")
     func neverReused() throws {
         let servers = try ["a", "b"].map { try TestServer.saying($0) }
         let plane = try TestPlane(servers.map(\.route)) { $0.backends[0].reuse = .never }
@@ -102,7 +102,9 @@ import Testing
         #expect(servers.reduce(0) { $0 + $1.connections } == 3)
     }
 
-    @Test("an idle connection ends before the server ends it: its own word, or the setting", arguments: [true, false])
+    @Test(
+        "an idle server connection closes before the server's Keep-Alive timeout, or the configured one",
+        arguments: [true, false])
     func idle(isAnnounced: Bool) throws {
         let hint = isAnnounced ? "Keep-Alive: max=9, timeout=1\r\n" : ""
         let server = try TestServer.answering { _ in Self.answer("ok", hint) }
@@ -116,7 +118,7 @@ import Testing
         }
     }
 
-    @Test("a server that is found down: its unanswered GET goes elsewhere, with or without onDown reset")
+    @Test("when a server goes down, its unanswered GET is retried elsewhere, with or without onDown reset")
     func down() throws {
         let silent = try TestServer { wire, _, log in
             while true { log.record(try wire.readMessage()) }
@@ -162,7 +164,7 @@ import Testing
         }
     }
 
-    @Test("with abortOnClose a request under way goes with its client; without, its answer may be waited for")
+    @Test("with abortOnClose a client's close aborts its request; without it, the request continues")
     func leaving() throws {
         for aborts in [false, true] {
             let server = try TestServer { wire, _, log in
@@ -184,7 +186,7 @@ import Testing
         }
     }
 
-    @Test("frontends and backends have times of their own") func timeouts() throws {
+    @Test("frontends and backends have their own timeouts") func timeouts() throws {
         let silent = try TestServer { wire, _, _ in _ = try wire.readToEnd() }
         let plane = try TestPlane([silent.route]) {
             var short = $0.timeouts

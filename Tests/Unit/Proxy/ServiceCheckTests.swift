@@ -144,7 +144,7 @@ import Testing
         }
     }
 
-    @Test("TLS begins where the protocol has it begin") func tls() {
+    @Test("TLS starts at the point that each protocol specifies") func tls() {
         var check = ServiceCheck(.postgresql)
         check.database = "app"
         let (sent, end) = talk(check, isSecure: true, [[0x53], [0x52, 0, 0, 0, 8, 0, 0, 0, 5]])
@@ -157,7 +157,7 @@ import Testing
         #expect(isIn == .passed("MySQL answers"))
     }
 
-    @Test("an answer that doesn't end is failed", arguments: ServiceCheck.Service.allCases.filter { $0 != .tls })
+    @Test("an endless response fails the check", arguments: ServiceCheck.Service.allCases.filter { $0 != .tls })
     func endless(service: ServiceCheck.Service) {
         var check = ServiceCheck(service)
         check.receive = "PONG"

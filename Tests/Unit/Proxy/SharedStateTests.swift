@@ -32,7 +32,7 @@ import Testing
         func end() { state.withLock { $0.connections = 0 } }
     }
 
-    @Test("a slot isn't given away while a worker may yet accept a client of its frontend") func slots() throws {
+    @Test("a slot isn't reused while a worker may still accept a client of its frontend") func slots() throws {
         let address = SocketAddress(high: 0x7f00_0001 << 32, low: 0, port: 0, isIPv6: false)
         var settings = ProxySettings(
             frontends: (0..<ProxyLimits.frontendsMax).map {

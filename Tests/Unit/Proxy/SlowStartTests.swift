@@ -23,7 +23,7 @@ import Testing
         return Double(found[2, default: 0]) / Double(found[1, default: 1])
     }
 
-    @Test("a tenth at first, the whole at the end, never less than before", arguments: [Balance.roundRobin, .random])
+    @Test("the weight ramps monotonically from a tenth to full", arguments: [Balance.roundRobin, .random])
     func ramp(balance: Balance) {
         var balancer = make(balance, upForMs: 0)
         var last = 0.0
@@ -42,7 +42,7 @@ import Testing
         #expect(balancer.loads == [100, 10])
     }
 
-    @Test("whoever learns of it later goes on where the others are") func laterNode() {
+    @Test("a node that learns of a slow start later joins the ramp at the same point") func laterNode() {
         var balancer = make(upForMs: 5_000)
         #expect(abs(share(&balancer, nowMs: 5_000) - 0.55) < 0.03)
         #expect(abs(share(&balancer, nowMs: 10_000) - 1) < 0.01)
@@ -54,7 +54,7 @@ import Testing
         #expect(abs(share(&behind, nowMs: 15_001) - 1) < 0.01)
     }
 
-    @Test("tables in between change nothing; going down and coming up begins anew") func tables() {
+    @Test("table updates don't affect the ramp, but going down and up restarts it") func tables() {
         var balancer = make(upForMs: 0)
         func use(_ nowMs: UInt64, _ wallMs: Int64, isUp: Bool = true, since: Int64 = Self.upMs) {
             balancer.use(
@@ -72,7 +72,7 @@ import Testing
         #expect(abs(share(&balancer, nowMs: 9_000) - 0.1) < 0.03)
     }
 
-    @Test("without a span, or without a known time, the whole weight at once; a new span holds at once") func spans() {
+    @Test("without a duration or a start time the full weight applies at once, as does a new duration") func spans() {
         var balancer = make(upForMs: 0)
         balancer.setSlowStart(ms: 0)
         let servers: [Balancer.Server] = [

@@ -33,7 +33,7 @@ import Testing
         #expect(SourceHash().hash(1, 2, 3) != SourceHash().hash(1, 2, 3))
     }
 
-    @Test("a rate admits its burst, then one an interval") func rate() {
+    @Test("a rate admits its burst, then one event per interval") func rate() {
         let rate = SourceRate(events: 10, seconds: 1, burst: 3)
         var paid: UInt64 = 0
         var now = 100 * Self.second
@@ -52,7 +52,7 @@ import Testing
         #expect(rate.admit(paidUntilNs: paid, nowNs: now) == nil)
     }
 
-    @Test("what a slower limit noted doesn't outlast it") func changedRate() {
+    @Test("debt from a slower rate limit doesn't outlast that limit") func changedRate() {
         let slow = SourceRate(events: 1, seconds: 3_600, burst: 10)
         let fast = SourceRate(events: 10, seconds: 1, burst: 1)
         let now = Self.second
@@ -80,7 +80,9 @@ import Testing
         #expect(counts.connections(77) == 0 && counts.connections(78) == 1)
     }
 
-    @Test("who is slow to take a place over spoils nothing of who took it meanwhile") func lateSettling() throws {
+    @Test("a slow claim of a slot doesn't corrupt the counts of a source that took it meanwhile") func lateSettling()
+        throws
+    {
         let table = SourceTable(sources: 8)
         let counts = table.counts
         let rate = SourceRate(events: 1, seconds: 1, burst: 1)
@@ -100,7 +102,7 @@ import Testing
         #expect(counts.connections(quick) == 0)
     }
 
-    @Test("a connection that began before its place was settled is counted all the same") func earlyCounting() throws {
+    @Test("a connection opened before its slot was initialized is still counted") func earlyCounting() throws {
         let table = SourceTable(sources: 8)
         let counts = table.counts
         let source = UInt64(20) << 32
@@ -113,7 +115,7 @@ import Testing
         _ = try open(counts, source, max: 1)
     }
 
-    @Test("a full set forgets who was active longest ago, never a source with connections") func eviction() throws {
+    @Test("a full set evicts the least recently active source, but never one with connections") func eviction() throws {
         let table = SourceTable(sources: 8)
         let counts = table.counts
         let rate = SourceRate(events: 1, seconds: 1, burst: 1)
@@ -130,7 +132,7 @@ import Testing
         #expect(counts.open(1 << 32, max: 1, nowNs: now) == .refused)
     }
 
-    @Test("a flood of sources: memory stays, nobody else is refused, who is over the limit stays so") func flood() {
+    @Test("a flood of sources doesn't grow memory, refuse other clients or reset an exceeded limit") func flood() {
         let table = SourceTable(sources: 1_024)
         let counts = table.counts
         let hash = SourceHash(key0: 3, key1: 4)
@@ -189,7 +191,8 @@ import Testing
         }
     }
 
-    @Test("patience: at the minimum rate for ever, below it for the span and what was moved") func minimumRate() {
+    @Test("a transfer at the minimum rate never times out; a slower one gets the span plus credit for its bytes")
+    func minimumRate() {
         func lasts(bytes: Int, everyMs: UInt64) -> UInt64 {
             var minimumRate = MinimumRate(spanMs: 1_000)
             var now: UInt64 = 5_000_000_000

@@ -62,7 +62,7 @@ private let releases = Atomic(0)
         return status
     }
 
-    @Test("the rest of a head that came while nobody looked came in time") func head() throws {
+    @Test("the rest of a head that arrives during a stall doesn't time out") func head() throws {
         let server = try TestServer.saying("hello")
         let plane = try plane(server) { $0.requestMs = Self.timeoutMs }
         var accepted = 0
@@ -75,7 +75,7 @@ private let releases = Atomic(0)
         #expect(status == 200)
     }
 
-    @Test("and so did a server's answer") func answer() throws {
+    @Test("a response that arrives during a stall doesn't time out") func answer() throws {
         let latch = Atomic(0)
         let server = try TestServer { wire, number, log in
             log.record(try wire.readMessage())
@@ -91,7 +91,7 @@ private let releases = Atomic(0)
         #expect(status == 200)
     }
 
-    @Test("all that was ready before is taken first, in however many waits, and no deadline is put off for ever")
+    @Test("ready events are handled before timeouts, over any number of polls, and no deadline is deferred forever")
     func seen() {
         var seen = SeenTime(nowMs: 100)
         #expect(seen.ms == 100)

@@ -43,15 +43,15 @@ import Testing
     }
 
     @Test(
-        "what isn't a value",
+        "malformed values are rejected",
         arguments: [
             "", "A", "AAECAwQFBgf7__79_Pv6-", "AAECAwQFBgf7__79_Pv6-QA", "AAECAwQFBgf7//79/Pv6+Q",
             "AAECAwQFBgf7__79_Pv6=Q", "AAECAwQFBgf7__79_Pv6-R", "AAECAwQFBgf7__79_Pv6 Q", "AAECAwQFBgf7__79_Pv6-\u{e9}",
         ]) func malformed(_ text: String)
     { #expect(Self.value(text) == nil) }
 
-    @Test("a value means its server, another nonce another value, and no change of it means any server") func meaning()
-    {
+    @Test("a value identifies its server and varies with the nonce, and an altered value identifies none")
+    func meaning() {
         let table = Self.table([Self.key(1)])
         var seen: Set<String> = []
         for server in 0..<5 {
@@ -72,7 +72,7 @@ import Testing
         #expect(table.value(for: 100, nonce: 1).sealed != table.value(for: 100, nonce: 2).sealed)
     }
 
-    @Test("through the three rounds of a change of the key every node reads what any other one makes") func rotation() {
+    @Test("in all three rounds of a key rotation, every node reads the cookies of every other") func rotation() {
         let (old, new) = (Self.key(1), Self.key(200))
         let rounds = [[old], [old, new], [new, old], [new]]
         for (before, after) in zip(rounds, rounds.dropFirst()) {
@@ -128,7 +128,7 @@ import Testing
     }
 
     @Test(
-        "our pairs leave a request, the rest stays byte for byte, and so do lines without them",
+        "only the sticky cookie is removed from a request; all other bytes are unchanged",
         arguments: [
             ("Cookie: srv=x\r\n", ""), ("Cookie: srv\r\n", ""), ("Cookie: srv=\"x\" ; srv=y;\r\n", ""),
             ("cookie:  a=1;  b = \"2\";c;; d==\r\n", "cookie:  a=1;  b = \"2\";c;; d==\r\n"),
@@ -172,7 +172,7 @@ import Testing
         return (text.replacing(name, with: "NAME"), writer.at - bytes.count)
     }
 
-    @Test("Set-Cookie, and who may keep the response") func setting() throws {
+    @Test("Set-Cookie is added, and caching of the response is restricted") func setting() throws {
         let cookie = "Set-Cookie: NAME=AAAAAAAAAAD__________w; Path=/; HttpOnly; SameSite=Lax"
         let plain = try Self.response("Upgrade: x\r\nContent-Length: 0\r\n").0
         #expect(plain.contains("\r\n\(cookie)\r\nCache-Control: private\r\n"))
@@ -188,7 +188,7 @@ import Testing
         #expect(growth <= Rewrite.responseGrowthMax && growth > Rewrite.responseGrowthMax - 40)
     }
 
-    @Test("a server's own cookie of this name is left out, its others stay") func serversCookie() throws {
+    @Test("a server's own cookie of the same name is removed, and its others are kept") func serversCookie() throws {
         let name = String(repeating: "n", count: StickCookie.nameBytesMax)
         let text = try Self.response(
             "Set-Cookie: a=1; Path=/\r\nset-cookie: \(name) = 2; Path=/\r\nSet-Cookie: \(name)x=3\r\nX: \(name)=4\r\n"

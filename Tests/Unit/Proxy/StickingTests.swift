@@ -62,7 +62,7 @@ private final class Visitor {
     }
 
     @Test(
-        "who has a cookie stays where it was, on every node, and those who have none are balanced as ever",
+        "a client with a cookie keeps its server on every node, and others are balanced normally",
         arguments: [Balance.roundRobin, .leastConnections, .random, .hash, .first]) func stays(_ balance: Balance)
         throws
     {
@@ -88,7 +88,7 @@ private final class Visitor {
         #expect(requests.filter { $0["Cookie"] == ["x=1"] }.count == 4 * 7)
     }
 
-    @Test("a cookie that says nothing is replaced; of two the one that counts is taken") func unusable() throws {
+    @Test("an invalid cookie is replaced, and of two cookies the valid one is used") func unusable() throws {
         let servers = try (0..<4).map { try Self.server($0) }
         let plane = try Self.plane(Self.routes(servers))
         let good = Visitor(plane)
@@ -108,7 +108,7 @@ private final class Visitor {
         }
     }
 
-    @Test("drained, down or removed, with no weight, or a backup that isn't needed: balanced anew, with a new cookie")
+    @Test("a drained, down, removed, zero-weight or unneeded backup server loses its clients, who get a new cookie")
     func unavailable() throws {
         let servers = try (0..<3).map { try Self.server($0) }
         let routes = Self.routes(servers)
@@ -144,7 +144,7 @@ private final class Visitor {
         return String(decoding: (0..<StickValue.characters).map(value.character), as: UTF8.self)
     }
 
-    @Test("after a retry the client has the cookie of who answered") func retries() throws {
+    @Test("after a retry the cookie names the server that responded") func retries() throws {
         let broken = try TestServer { wire, _, _ in _ = try wire.readMessage() }
         let good = try Self.server(1)
         for first in [TestServer.route(port: closedPort()), broken.route] {
@@ -452,7 +452,8 @@ private final class Visitor {
         withExtendedLifetime(held) {}
     }
 
-    @Test("1.0 clients, HEAD, 304, and what comes before an answer; nothing with answers of our own") func kinds()
+    @Test("cookies work with HTTP/1.0, HEAD, 304 and interim responses; the proxy's own responses set none")
+    func kinds()
         throws
     {
         let server = try TestServer.answering { request in
@@ -512,7 +513,7 @@ private final class Visitor {
         #expect(server.requests.last?["Cookie"] == ["y=2"])
     }
 
-    @Test("requests that come together on one connection each go to their own server") func pipelined() throws {
+    @Test("pipelined requests each go to their own server") func pipelined() throws {
         let servers = try (0..<3).map { try Self.server($0) }
         let plane = try Self.plane(Self.routes(servers))
         let wire = try plane.connect()
@@ -525,7 +526,7 @@ private final class Visitor {
         }
     }
 
-    @Test("a reload turns it on and off, and takes keys through their change without losing anybody") func reload()
+    @Test("a reload enables and disables stickiness, and rotates keys without moving any client") func reload()
         throws
     {
         let servers = try (0..<3).map { try Self.server($0) }

@@ -85,7 +85,7 @@ extension Wire {
         #expect(after.servers[server.route.id]?[.sessions] == 0 && after.servers[server.route.id]?[.connections] == 0)
     }
 
-    @Test("a client that ends its side still gets all that the server says") func clientEndsFirst() throws {
+    @Test("a client that half-closes still gets all of the server's data") func clientEndsFirst() throws {
         let server = try TestServer { wire, _, _ in
             let all = try wire.readToEnd()
             try wire.send("got \(all.count)")
@@ -99,7 +99,7 @@ extension Wire {
         #expect(wire.rest() == "got 300000 and more|ended")
     }
 
-    @Test("a server that ends its side still gets all that the client says") func serverEndsFirst() throws {
+    @Test("a server that half-closes still gets all of the client's data") func serverEndsFirst() throws {
         let sight = Sight()
         let server = try TestServer { wire, _, _ in
             try wire.send("bye")
@@ -115,7 +115,7 @@ extension Wire {
         #expect(plane.metrics { $0[.connections] == 0 }[.connections] == 0)
     }
 
-    @Test("an end that came with the connection itself is passed on") func endBeforeConnection() throws {
+    @Test("a half-close that arrives before the server is connected is forwarded") func endBeforeConnection() throws {
         let server = try TestServer { wire, _, _ in try wire.send("got \(wire.readToEnd().count)") }
         let plane = try plane([server.route])
         for count in [0, 10] {
@@ -126,7 +126,7 @@ extension Wire {
         }
     }
 
-    @Test("a server's reset reaches the client behind what the server said before") func serverResets() throws {
+    @Test("a server's reset reaches the client after the data that preceded it") func serverResets() throws {
         let server = try TestServer { wire, _, _ in
             _ = try wire.read(2)
             try wire.send("sorry")
@@ -140,7 +140,7 @@ extension Wire {
         #expect(metrics[.errors] == 1 && metrics[.aborted] == 0 && metrics.servers[server.route.id]?[.errors] == 1)
     }
 
-    @Test("a client's reset reaches the server behind what the client said before") func clientResets() throws {
+    @Test("a client's reset reaches the server after the data that preceded it") func clientResets() throws {
         let sight = Sight()
         let server = try TestServer { wire, _, _ in
             try wire.send("hello")
@@ -158,7 +158,8 @@ extension Wire {
         #expect(metrics[.aborted] == 1 && metrics[.errors] == 0)
     }
 
-    @Test("a client that doesn't read holds its server up, and misses nothing") func backpressure() throws {
+    @Test("a client that doesn't read applies backpressure to its server, and loses no data") func backpressure() throws
+    {
         let sent = Atomic(0)
         let size = 32 << 20
         let server = try TestServer { wire, _, _ in
@@ -224,7 +225,7 @@ extension Wire {
         #expect(metrics[.bytesIn] == 100 << 20 && metrics[.bytesOut] == 100 << 20 && metrics[.aborted] == 0)
     }
 
-    @Test("a server that can't be connected to is passed over; without one the client's connection ends") func retry()
+    @Test("an unreachable server is skipped, and the client is disconnected if none is left") func retry()
         throws
     {
         let server = try TestServer { wire, _, _ in try wire.send("served") }
@@ -247,7 +248,7 @@ extension Wire {
         #expect(isDrained)
     }
 
-    @Test("a connection on which nothing moves is reset on both sides") func idle() throws {
+    @Test("an idle connection is reset on both sides") func idle() throws {
         // Until a word got through before: on a busy machine it may come too late.
         let hasReported = try eventually {
             let sight = Sight()
@@ -262,7 +263,7 @@ extension Wire {
         #expect(hasReported)
     }
 
-    @Test("half-closed ones have a time of their own") func halfClosedTime() throws {
+    @Test("half-closed connections have their own timeout") func halfClosedTime() throws {
         let (over, sight) = (Sight(), Sight())
         let server = try TestServer { wire, _, _ in
             _ = try wire.readToEnd()

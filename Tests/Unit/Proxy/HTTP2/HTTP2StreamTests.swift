@@ -124,7 +124,8 @@ import Testing
         #expect(block.contains("grpc-status"))
     }
 
-    @Test("a server's trailers get through behind a length, too", arguments: ["trailer", "content-type"])
+    @Test(
+        "a server's trailers are forwarded even if the response has a length", arguments: ["trailer", "content-type"])
     func trailersBehindALength(name: String) throws {
         let peer = FramePeer(isServer: false)
         let stream = try #require(peer.session.open())
@@ -167,7 +168,7 @@ import Testing
         #expect(peer.session.streamCount == 0 && peer.faults == [] && peer.session.fault == nil)
     }
 
-    @Test("what follows a whole response has an end: by trailers, a reset, a mistake, or because it is too much")
+    @Test("after a complete response, a request ends by trailers, a reset, an error or excess data")
     func forgottenRequests() {
         let ends: [(TestFrame, Int)] = [
             (.headers(1, [("x-sum", "1")], ends: true), 0), (.reset(1, 8), 0), (.window(1, 0), 1),

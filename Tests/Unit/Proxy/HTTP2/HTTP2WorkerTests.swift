@@ -13,7 +13,7 @@ import Testing
         }
     }
 
-    @Test("a head that is too long is refused as over HTTP/1.1, and the other streams go on") func longHeads() throws {
+    @Test("an oversized head is refused as in HTTP/1.1, and the other streams continue") func longHeads() throws {
         let server = try TestServer.saying("ok")
         let plane = try plane(server)
         let heads = [
@@ -63,7 +63,7 @@ import Testing
         #expect(try plane.get().status == 200)
     }
 
-    @Test("a body that is shorter than its length gets 400, and no server takes it for whole") func shortBody() throws {
+    @Test("a body shorter than its length gets 400, and no server receives it as complete") func shortBody() throws {
         let server = try TestServer { wire, _, log in log.record(try wire.readMessage()) }
         let plane = try plane(server)
         let client = try HTTP2Wire(plane.connect())
@@ -77,7 +77,7 @@ import Testing
         #expect(server.requests.isEmpty)
     }
 
-    @Test("a client that reads slowly gets the end of its answer, though it has no request any more") func slowReader()
+    @Test("a slow client gets the end of its response although it has no active request") func slowReader()
         throws
     {
         let server = try TestServer.saying(String(repeating: "x", count: 60_000))

@@ -74,7 +74,7 @@ import Testing
         }
     }
 
-    @Test func whatIsNoHello() throws {
+    @Test func invalidHellosYieldNoName() throws {
         for text in ["GET / HTTP/1.1\r\n", "SSH-2.0-x\r\n", "\u{16}\u{2}\0\0\u{1}"] {
             #expect(Self.read(Array(text.utf8), byteByByte: true) == .name([]), "\(text)")
         }

@@ -18,14 +18,14 @@ import Testing
         #expect(addresses.contains("IP Address:192.0.2.7, IP Address:2001:DB8:0:0:0:0:0:7"), "\(addresses)")
     }
 
-    @Test("authorities ask for an address by the name of its reverse lookup (RFC 8738, 6)") func addresses() {
+    @Test("CAs validate an IP address by its reverse lookup name (RFC 8738, 6)") func addresses() {
         #expect(TLSChallenges.serverName(of: "192.0.2.7") == "7.2.0.192.in-addr.arpa")
         #expect(TLSChallenges.serverName(of: "2001:db8::7").hasPrefix("7.0.0.0.0.0"))
         #expect(TLSChallenges.serverName(of: "2001:db8::7").hasSuffix(".8.b.d.0.1.0.0.2.ip6.arpa"))
         #expect(TLSChallenges.serverName(of: "shop.example") == "shop.example")
     }
 
-    @Test("a key is the same after it was kept") func kept() throws {
+    @Test("a key is unchanged after it is saved and loaded") func kept() throws {
         let key = try SigningKey()
         let again = try #require(SigningKey(key.bytes))
         #expect(again.coordinates.x == key.coordinates.x && again.coordinates.y == key.coordinates.y)
@@ -40,7 +40,7 @@ import Testing
         #expect(DER.numbers(ofSignature: [0x30, 6, 2, 9, 5], size: 2) == nil)
     }
 
-    @Test("an authority gets its proof, and clients the site's certificate") func challenge() throws {
+    @Test("a CA gets the challenge certificate, and clients get the site's") func challenge() throws {
         let challenges = TLSChallenges()
         let proof = try SigningKey().challenge(for: "shop.example", digest: [UInt8](repeating: 0xab, count: 32))
         challenges.replace(["shop.example": proof])
@@ -64,7 +64,7 @@ import Testing
         #expect(text.contains("1.3.6.1.5.5.7.1.31: critical") || text.contains("acmeIdentifier: critical"), "\(text)")
     }
 
-    @Test("what a certificate is called where its renewal is asked for (RFC 9773, 4.1)") func renewalID() throws {
+    @Test("a certificate's renewal identifier follows RFC 9773, 4.1") func renewalID() throws {
         let files = try ScratchFiles()
         let made = try files.run(
             """
@@ -79,7 +79,7 @@ import Testing
         #expect(try TLSCertificate("again", pem: Array(certificate.pem.utf8)) == certificate)
     }
 
-    @Test("what was sealed opens with the same key and context alone") func sealed() throws {
+    @Test("sealed data opens only with the same key and context") func sealed() throws {
         let key = [UInt8](repeating: 3, count: SealedBytes.keyBytes)
         let sealed = try #require(SealedBytes.seal(Array("secret".utf8), key: key, context: [1]))
         #expect(SealedBytes.open(sealed, key: key, context: [1]) == Array("secret".utf8))

@@ -94,7 +94,9 @@ import Testing
         #expect(try curl(plane, "URL/3000000 | wc -c").contains("3000004"))
     }
 
-    @Test("servers learn who showed a certificate, and nobody can pretend") func clientCertificates() throws {
+    @Test("servers learn the identity in a client certificate, and clients can't forge it") func clientCertificates()
+        throws
+    {
         let server = try TestServer.answering { request in
             let text = (request["x-client-cert-subject"] + request["x-client-cert-fingerprint"]).joined(separator: " ")
             return "HTTP/1.1 200 OK\r\nContent-Length: \(text.utf8.count)\r\n\r\n\(text)"

@@ -79,7 +79,7 @@ extension TLSSession {
         #expect(strict.shake().server == .failed(.unknownName))
     }
 
-    @Test("a server's own name is asked for, and its certificate must have it") func ownName() throws {
+    @Test("a server's own name is sent as SNI, and its certificate must match") func ownName() throws {
         let server = try TLSPair.server()
         for (names, isGood) in [
             (ServerNames(host: "blog.example"), true), (ServerNames(host: "other.example"), false),

@@ -91,7 +91,7 @@ import Testing
         }
     }
 
-    @Test func whatOpenSSLIsRefused() throws {
+    @Test func unknownNamesOldVersionsAndWeakCiphersAreRefused() throws {
         #expect(try openssl("", name: "other.example").contains("unrecognized name"))
         #expect(try openssl("-tls1_1 -cipher DEFAULT@SECLEVEL=0").contains("alert protocol version"))
         for cipher in ["ECDHE-ECDSA-AES128-SHA256", "AES128-GCM-SHA256", "DHE-RSA-AES128-GCM-SHA256"]

@@ -47,7 +47,7 @@ import Testing
         #expect(resumed.frontends["http"]?[.newTLS13] == 1 && resumed.frontends["http"]?[.resumedTLS13] == 1)
     }
 
-    @Test("a server is known by its address where no name is given") func addresses() throws {
+    @Test("a server without a name is verified by its address") func addresses() throws {
         let server = try TestServer.saying("ok")
         let back = try Self.secure(server)
         let tls = try Self.client(name: nil)
@@ -81,7 +81,7 @@ import Testing
         for _ in 0..<4 { #expect(try both.get().text == "ok") }
     }
 
-    @Test("a PROXY header stands before TLS, on both sides", arguments: [ProxyVersion.v1, .v2])
+    @Test("a PROXY header precedes TLS, on both sides", arguments: [ProxyVersion.v1, .v2])
     func headers(version: ProxyVersion) throws {
         let server = try TestServer.saying("ok")
         var tls = TLSServerSettings(certificates: [try TestCertificates.shared().shop])
@@ -179,7 +179,7 @@ import Testing
         ).output
     }
 
-    @Test("TLS passes through to the backend of its name, and ends here where it is told to", .needs("curl"))
+    @Test("TLS is passed through to a backend by SNI, or terminated where configured", .needs("curl"))
     func names() throws {
         let certificates = try TestCertificates.shared()
         let (shop, blog) = (try TestServer.saying("shop"), try TestServer.saying("blog"))
