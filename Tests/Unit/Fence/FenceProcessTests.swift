@@ -173,7 +173,7 @@ struct FenceProcessTests {
         #expect(bench.awaits { $0.has(.vanished(FenceBench.vip)) }, "\(bench.record)")
     }
 
-    @Test func whatSomebodyRemovesComesBack() throws {
+    @Test func anExternallyRemovedVIPIsRestored() throws {
         let bench = try holding()
         defer { bench.close() }
         var back: [Double] = []
@@ -208,7 +208,7 @@ struct FenceProcessTests {
         #expect(bench.isUp() && !bench.isUp(second) && !bench.has(.vanished(FenceBench.vip)), "\(bench.record)")
     }
 
-    @Test func whatAnEarlierLifeLeftIsSwept() throws {
+    @Test func leftoverVIPsAreRemoved() throws {
         let bench = try bench(
             before: "ip addr add \(FenceBench.vip)/32 dev eth0; ip addr add \(FenceBench.vip)/24 dev far0")
         defer { bench.close() }

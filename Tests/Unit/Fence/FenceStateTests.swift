@@ -137,7 +137,7 @@ extension [FenceState.Effect] {
         #expect(stage.localClients == "left")
     }
 
-    @Test func whoRemovesTheVIPAllTheTimeIsOneProblem() {
+    @Test func repeatedVIPRemovalsAreReportedAsOneProblem() {
         var stage = Stage()
         var reports: [FenceAnswer] = []
         // 33 times a second, for half a minute.

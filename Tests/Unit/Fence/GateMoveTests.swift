@@ -113,7 +113,7 @@ struct GateMoveTests {
         for connection in old + new { Glibc.close(connection) }
     }
 
-    @Test func whatBeganHereEarlierStaysHereWhenTheVIPComesBack() throws {
+    @Test func connectionsStayOnTheirNodeWhenTheVIPReturns() throws {
         let bench = try bench()
         defer { bench.close() }
         let (a, b) = (bench.nodes[0], bench.nodes[1])
@@ -402,7 +402,7 @@ struct GateMoveTests {
     }
 
     /// Its `nft` hangs, and somebody else removes the table: what it keeps must not answer beside the new owner.
-    @Test func whoYieldsIsSilentWithoutItsTable() throws {
+    @Test func aYieldingNodeDoesNotClaimTheVIPIfItsTableIsDeleted() throws {
         let bench = try bench()
         defer { bench.close() }
         let (a, b) = (bench.nodes[0], bench.nodes[1])

@@ -137,7 +137,7 @@ private struct GateStage {
     }
 
     /// Kernels before 5.16 have no such hook, and a gate all the same.
-    @Test func whatCannotBeNotedIsNoFailureAndNotTriedAgain() {
+    @Test func unsupportedCloseTrackingIsNeitherReportedNorRetried() {
         var stage = GateStage()
         stage.nftWorks = false
         stage.tell(.gate(.disturbed))
@@ -211,7 +211,7 @@ private struct GateStage {
         #expect(stage.reports == [.dropped(order: 1, term: 1, cause: .expired)])
     }
 
-    @Test func whoYieldsIsSilentAndKeepsTheAddress() {
+    @Test func aYieldingNodeKeepsTheAddressWithoutAnnouncingIt() {
         var stage = GateStage()
         stage.hold(untilMs: 1150)
         stage.forget()
@@ -255,7 +255,7 @@ private struct GateStage {
         #expect(stage.effects.contains(.gate(.findFlows(lastingOnly: true))))
     }
 
-    @Test func whoOwnsAgainForwardsWithOneLine() {
+    @Test func aReturningOwnerEnablesForwardingWithOneLine() {
         var stage = GateStage()
         stage.hold(untilMs: 1150)
         stage.parts = 3
@@ -311,7 +311,7 @@ private struct GateStage {
         #expect(stage.reports == [dropped])
     }
 
-    @Test func whatIsToBeForwardedIsBeforeTheGateOpens() {
+    @Test func forwardingIsSetUpBeforeTheGateOpens() {
         var stage = GateStage()
         stage.parts = 2
         stage.forget()
@@ -347,7 +347,7 @@ private struct GateStage {
         #expect(stage.lines == [.forward(to: route), .keep], "not when nothing goes there any more")
     }
 
-    @Test func whatBeginsWhileItHoldsIsRememberedFirst() {
+    @Test func anOwnerRecordsItsFlowsBeforeItForwards() {
         var stage = GateStage()
         stage.hold(untilMs: 1150)
         stage.forget()
@@ -418,7 +418,7 @@ private struct GateStage {
     }
 
     /// Behind no gate its address would answer beside the new owner's, for as long as `nft` fails.
-    @Test func whoYieldsKeepsNoAddressWithoutATable() {
+    @Test func aYieldingNodeKeepsNoAddressWithoutATable() {
         var stage = GateStage()
         stage.hold(untilMs: 1150)
         stage.yield()

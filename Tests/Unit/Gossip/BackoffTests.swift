@@ -38,7 +38,7 @@ extension ClusterWorld {
         #expect(world.violation == nil)
     }
 
-    @Test("a new cluster has nothing but slow disks", arguments: [3, 5])
+    @Test("a new cluster starts although all disks are slow", arguments: [3, 5])
     func allAreSlow(_ members: Int) {
         for seed in 1...8 {
             var settings = ClusterSettings()
@@ -50,7 +50,7 @@ extension ClusterWorld {
         }
     }
 
-    @Test("in a planned move to a slow disk the old owner serves until that has the vote", arguments: 1...4)
+    @Test("in a planned move to a slow disk, the old owner serves until the vote is stored", arguments: 1...4)
     func movesToSlowDisk(_ seed: UInt64) throws {
         let world = ClusterWorld.settled(seed: seed, .allGated)
         let leader = try world.someLeader()
@@ -64,7 +64,7 @@ extension ClusterWorld {
         #expect(world.violation == nil)
     }
 
-    @Test("a planned move comes to its end on slow disks", arguments: 1...4)
+    @Test("a planned move completes on slow disks", arguments: 1...4)
     func movesOnSlowDisks(_ seed: UInt64) throws {
         let world = ClusterWorld.settled(seed: seed, .allGated)
         for node in world.nodes.indices { world.slowDown(node, toMs: 400) }
@@ -74,7 +74,7 @@ extension ClusterWorld {
         #expect(world.violation == nil)
     }
 
-    @Test("a disk that hangs holds up nobody who doesn't need it, and the rest only until it is back")
+    @Test("a hung disk blocks only elections that need its vote, and only until it recovers")
     func diskHangs() throws {
         let world = ClusterWorld.settled(seed: 2, .fenced(.trust))
         let leader = try world.someLeader()
@@ -142,7 +142,7 @@ extension ClusterWorld {
         #expect(world.violation == nil)
     }
 
-    @Test("where only witnesses are left one leads without the VIP, until another node is back")
+    @Test("if only witnesses remain, one leads without the VIP until another node returns")
     func onlyWitnessesAreLeft() throws {
         let world = ClusterWorld(seed: 5, Self.withWitness([false, false, true, true, true]))
         #expect(world.run(atMost: .seconds(4)) { $0.hasConverged })
@@ -158,7 +158,7 @@ extension ClusterWorld {
         #expect(world.violation == nil)
     }
 
-    @Test("nobody can send the VIP to a witness") func refusesWitness() throws {
+    @Test("a move of the VIP to a witness is refused") func refusesWitness() throws {
         let world = ClusterWorld(seed: 1, Self.withWitness([false, false, true]))
         #expect(world.run(atMost: .seconds(4)) { $0.hasConverged })
         let leader = try world.someLeader()
@@ -211,7 +211,8 @@ extension ClusterWorld {
         #expect(world.violation == nil)
     }
 
-    @Test("it leads where no other can, and moves on when one is back") func offLinkIsBetterThanNone() {
+    @Test("a node off the VIP's link leads as a last resort, and hands over when another returns")
+    func offLinkIsBetterThanNone() {
         let world = ClusterWorld(seed: 4, .allGated)
         for node in [1, 2] { world.step(node, .vipLink(isHere: false)) }
         world.allAnswerClients()

@@ -115,7 +115,7 @@ extension ClusterSettings {
     }
 
     @Test(arguments: [true, false])
-    func whoHearsALeaderNeitherVotesNorMovesOn(_ isPreVote: Bool) throws {
+    func aNodeWithALiveLeaderNeitherVotesNorChangesTerm(_ isPreVote: Bool) throws {
         let world = ClusterWorld.settled()
         let leader = try world.someLeader()
         let term = world.term(leader)
@@ -135,7 +135,7 @@ extension ClusterSettings {
         #expect(world.leader == leader && peersOf3.allSatisfy { world.term($0) == term })
     }
 
-    @Test func whoJustStartedKeepsThePromiseItMayHaveForgotten() throws {
+    @Test func aRestartedNodeWithholdsVotesUntilAnyPromiseHasExpired() throws {
         let world = ClusterWorld.settled()
         let leader = try world.someLeader()
         let term = world.term(leader)
@@ -290,7 +290,7 @@ extension ClusterSettings {
         #expect(world.answers.contains { $0.request == request && $0.outcome == .done }, "changes wait, and go on")
     }
 
-    @Test func whatIsSeenDuringAHandOverThatFailsIsJudgedAfterwards() throws {
+    @Test func healthObservedDuringAFailedHandoverIsAgreedAfterwards() throws {
         let world = ClusterWorld.settled()
         let leader = try world.someLeader()
         let target = (leader + 1) % 3
@@ -342,7 +342,7 @@ extension ClusterSettings {
         #expect(world.leader == leader)
     }
 
-    @Test func whoResignsLetsGoAndTellsTheOthers() throws {
+    @Test func aResigningLeaderReleasesTheVIPForAQuickTakeover() throws {
         let world = ClusterWorld.settled()
         let leader = try world.someLeader()
         let askedAt = world.now

@@ -144,7 +144,7 @@ extension ClusterWorld {
         #expect(world.leader == leader && world.term(leader) == term)
     }
 
-    @Test func whoCameToLeadForItsFitnessStaysForAWhile() throws {
+    @Test func fitnessHandoversAreRateLimited() throws {
         let world = ClusterWorld.settled()
         world.allFit()
         func lose(_ node: Int) {
@@ -392,7 +392,7 @@ extension ClusterWorld {
 }
 
 @Suite("An empty disk") struct ClusterEmptyDiskTests {
-    @Test func whoLostItsDiskDoesNotVoteBeforeItHasEverything() throws {
+    @Test func aNodeThatLostItsDiskDoesNotVoteUntilItHasCaughtUp() throws {
         let world = ClusterWorld.settled()
         let leader = try world.someLeader()
         let (lagging, lost) = ((leader + 1) % 3, (leader + 2) % 3)

@@ -87,7 +87,7 @@ import Testing
         #expect([leader, other].allSatisfy { world.nodes[$0].member?.condition.reach == 2 })
     }
 
-    @Test func whatANodeSawBeforeItsRestartCountsNoMore() throws {
+    @Test func observationsFromBeforeARestartAreDiscarded() throws {
         let world = allUp()
         let leader = try world.someLeader()
         let back = (leader + 1) % 3

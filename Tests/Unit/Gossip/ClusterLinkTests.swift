@@ -47,7 +47,7 @@ extension ClusterWorld {
         #expect(world.violation == nil)
     }
 
-    @Test(arguments: 1...10) func whoHasNoLinkIsNotElected(_ seed: UInt64) throws {
+    @Test(arguments: 1...10) func aNodeWithoutALinkIsNotElected(_ seed: UInt64) throws {
         let world = ClusterWorld.settled(seed: seed, .allGated)
         let leader = try world.someLeader()
         let (cutOff, able) = ((leader + 1) % 3, (leader + 2) % 3)

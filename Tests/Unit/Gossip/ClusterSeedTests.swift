@@ -13,7 +13,7 @@ import Testing
     static let batch = 12
     static let seconds = 4
 
-    @Test("promises hold in every life", arguments: 0..<(runs / batch))
+    @Test("invariants hold in every simulated run", arguments: 0..<(runs / batch))
     func promisesHold(_ number: Int) {
         for seed in (number * Self.batch)..<((number + 1) * Self.batch) {
             live(seed: UInt64(seed), members: [3, 3, 3, 3, 1, 5, 3, 3][seed % 8], seconds: Self.seconds)
@@ -21,51 +21,51 @@ import Testing
     }
 
     /// Found among thousands: a vote within a promise; a fence that started again and was not told to forward.
-    @Test("lives that failed once", arguments: [(seed: 2651, seconds: 10), (1661, 20)])
+    @Test("seeds that once failed pass", arguments: [(seed: 2651, seconds: 10), (1661, 20)])
     func holdsNow(_ seed: UInt64, _ seconds: Int) { live(seed: seed, members: 5, seconds: seconds) }
 
     /// Voters waited for a candidate that couldn't be elected any more: its disk was empty, or it heard nobody.
     @Test(
-        "lives on slow disks that failed once",
+        "seeds that once failed on slow disks pass",
         arguments: [(seed: 2499, members: 3, seconds: 30), (15, 5, 20), (2533, 3, 30)])
     func holdsNowOnSlowDisks(_ seed: UInt64, _ members: Int, _ seconds: Int) {
         live(seed: seed, members: members, seconds: seconds, hasSlowDisks: true)
     }
 
-    @Test("a node whose file doesn't name the leader doesn't keep the members from being agreed on")
+    @Test("membership is agreed although one node's file doesn't name the leader")
     func holdsNowWithFiles() { live(seed: 508, members: 5, seconds: 10, hasSlowDisks: true, hasFiles: true) }
 
-    @Test("a candidate doesn't wait for disks when it lacks the vote of one that remembers")
+    @Test("a candidate doesn't wait for disks if it lacks the vote of a node with intact state")
     func holdsNowWithForgetfulVoters() { live(seed: 224, members: 5, seconds: 5, hasSlowDisks: true, hasFiles: true) }
 
-    @Test("who has got later entries from a peer takes none from a deposed leader")
+    @Test("a node that got later entries from a peer accepts none from a deposed leader")
     func holdsNowAfterCatchingUp() { live(seed: 919, members: 5, seconds: 5, hasFiles: true) }
 
-    @Test("who can't hear the leader catches up as fast as peers can send")
+    @Test("a node that can't hear the leader catches up as fast as peers can send")
     func holdsNowWithALongLog() { live(seed: 99, members: 3, seconds: 5, isMixed: true, hasFiles: true) }
 
     @Test(
-        "a cluster goes on whose first term was cut short before files changed",
+        "a cluster makes progress if its first term was cut short before files changed",
         arguments: [(5689, 5), (5089, 7), (7539, 7)])
     func holdsNowAfterAShortFirstTerm(_ seed: UInt64, _ members: Int) {
         live(seed: seed, members: members, seconds: 5, hasFiles: true)
     }
 
-    @Test("promises hold while nodes of two wire versions work side by side", arguments: 0..<4, [false, true])
+    @Test("invariants hold while nodes of two wire versions run side by side", arguments: 0..<4, [false, true])
     func mixedVersions(_ number: Int, hasFiles: Bool) {
         for seed in (number * 8)..<((number + 1) * 8) {
             live(seed: UInt64(seed), members: 3, seconds: Self.seconds, isMixed: true, hasFiles: hasFiles)
         }
     }
 
-    @Test("promises hold while members, addresses and timings change", arguments: 0..<8)
+    @Test("invariants hold while members, addresses and timings change", arguments: 0..<8)
     func changingFiles(_ number: Int) {
         for seed in (number * 8)..<((number + 1) * 8) {
             live(seed: UInt64(seed), members: [3, 5, 1, 3][seed % 4], seconds: Self.seconds, hasFiles: true)
         }
     }
 
-    @Test("a disk takes the VIP from nobody who can't be replaced", arguments: 0..<8)
+    @Test("a failing disk doesn't take the VIP from an owner that can't be replaced", arguments: 0..<8)
     func badDisks(_ number: Int) {
         for seed in (number * 4)..<((number + 1) * 4) {
             live(seed: UInt64(seed), members: [3, 5, 3, 1][seed % 4], seconds: Self.seconds, hasBadDisks: true)
@@ -83,7 +83,7 @@ import Testing
         #expect(switches.contains { $0 > (number == 0 ? 0 : 1) }, "the runs tested no switch")
     }
 
-    @Test("checks that fail, flap and hang break no promise", arguments: 0..<4)
+    @Test("invariants hold while leadership checks fail, flap and hang", arguments: 0..<4)
     func leadershipChecks(_ number: Int) {
         for seed in (number * 5)..<((number + 1) * 5) {
             live(
@@ -115,7 +115,7 @@ import Testing
         return end.switches
     }
 
-    @Test("the same seed gives the same trace, another one another") func deterministic() {
+    @Test("the same seed gives the same trace, and another seed a different one") func deterministic() {
         func trace(_ seed: UInt64) -> UInt64 { ClusterRun(seed: seed, seconds: Self.seconds).run().trace }
         let first = trace(5)
         #expect(trace(5) == first)
@@ -125,7 +125,7 @@ import Testing
     }
 
     @Test(
-        "what is broken on purpose is found",
+        "deliberately injected bugs are detected",
         arguments: [
             Breakage.leaseBeyondElection, .voteBeforeSync, .countsUnsynced, .barrierIgnored, .answersForgotten,
             .releaseWithoutDrop, .doneBeforeCommit, .keepsConflicts, .localApply, .verdictOfOne, .gateOutlivesLease,
@@ -137,7 +137,7 @@ import Testing
         #expect(BreakageSearch(breakage).run(runsMax: 200) != nil)
     }
 
-    @Test("of a life that fails, the shrinker leaves what is needed") func shrinks() {
+    @Test("the shrinker reduces a failing run to the necessary steps") func shrinks() {
         var simulation = ClusterRun(seed: 3, seconds: Self.seconds)
         simulation.settings.breakage = .gateOutlivesLease
         simulation.settings.fencing = .gate

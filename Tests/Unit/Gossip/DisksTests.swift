@@ -19,7 +19,7 @@ extension ClusterWorld {
 }
 
 @Suite("Bad disks") struct BadDiskTests {
-    @Test("a leader whose disk is full hands over to one that can be elected, and gives no votes", arguments: 1...4)
+    @Test("a leader with a full disk hands over to an electable node, and grants no votes", arguments: 1...4)
     func leaderHandsOver(_ seed: UInt64) throws {
         let world = ClusterWorld.settled(seed: seed, .allGated)
         let leader = try world.someLeader()
@@ -37,7 +37,9 @@ extension ClusterWorld {
         #expect(world.violation == nil)
     }
 
-    @Test("with all disks full the owner stays, verdicts go on, and only changes are refused", arguments: [1, 3, 5])
+    @Test(
+        "with all disks full the owner stays, health is still agreed, and only changes are refused",
+        arguments: [1, 3, 5])
     func ownerStays(_ members: Int) throws {
         var settings = ClusterSettings()
         settings.members = members
@@ -65,7 +67,7 @@ extension ClusterWorld {
         #expect(world.hasConverged && world.ownership.count == changes && world.violation == nil)
     }
 
-    @Test("who asked in vain for a change hears of the disk that fails") func namesTheDisk() throws {
+    @Test("the error for an unacknowledged change names the failing disk") func namesTheDisk() throws {
         let world = ClusterWorld.settled(seed: 4, .allGated)
         let leader = try world.someLeader()
         let (failing, asked) = ((leader + 1) % 3, (leader + 2) % 3)
@@ -77,7 +79,7 @@ extension ClusterWorld {
         #expect(reason.contains("n\(failing)"), "\(reason)")
     }
 
-    @Test("the owner is back after a cut, though no disk takes a vote") func outlastsACut() throws {
+    @Test("the owner returns after a partition, although no disk can store a vote") func outlastsACut() throws {
         let world = ClusterWorld.settled(seed: 5, .allGated)
         let leader = try world.someLeader()
         world.fill([0, 1, 2])
@@ -95,7 +97,7 @@ extension ClusterWorld {
         #expect(world.violation == nil)
     }
 
-    @Test("members of earlier versions read the summary of one that can't write as a follower's")
+    @Test("earlier versions read the summary of a node that can't write as a follower's")
     func summaryIsReadable() {
         var summary = Summary(
             term: 2, role: .follower, leader: nil, owner: nil, applied: 0, configuration: 1, sections: [],
@@ -110,7 +112,7 @@ extension ClusterWorld {
 
 @Suite("Lives and losses") struct LossesTests {
     /// - Parameter laggardRuns: it has last heard of the others when they remembered.
-    @Test("when most disks are lost, what any other one has is kept", arguments: [false, true])
+    @Test("when most disks are lost, the state on any remaining disk is kept", arguments: [false, true])
     func mostDisksAreLost(laggardRuns: Bool) throws {
         var settings = ClusterSettings()
         settings.members = 5
@@ -138,7 +140,7 @@ extension ClusterWorld {
         #expect(world.violation == nil)
     }
 
-    @Test("who has forgotten a life has no vote until it is up to date") func forgets() throws {
+    @Test("a node that lost the state of an earlier run doesn't vote until it is up to date") func forgets() throws {
         let world = ClusterWorld.settled(seed: 3, .allGated)
         let leader = try world.someLeader()
         let (forgetful, other) = ((leader + 1) % 3, (leader + 2) % 3)
@@ -158,7 +160,7 @@ extension ClusterWorld {
         #expect(world.violation == nil)
     }
 
-    @Test("a preferred member that keeps going away gets the lead back later each time") func crashLoop() throws {
+    @Test("a preferred member that keeps crashing regains leadership later each time") func crashLoop() throws {
         var settings = ClusterSettings.allGated
         settings.leadership.priorities = [0, 0, 5]
         let world = ClusterWorld.settled(seed: 3, settings)
@@ -176,7 +178,7 @@ extension ClusterWorld {
         #expect(world.violation == nil)
     }
 
-    @Test("trials double, have an end, and are forgotten") func trials() {
+    @Test("the hold-down doubles, is capped and expires") func trials() {
         var losses = Losses(memory: .seconds(100))
         func at(_ seconds: Int) -> Instant { Instant(nanoseconds: 0).advanced(by: .seconds(seconds)) }
         func holdDown(_ seconds: Int) -> Duration {

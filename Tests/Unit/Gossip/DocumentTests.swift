@@ -18,7 +18,7 @@ import Testing
         DocumentPiece.pieces(of: bytes, name: "site", upload: upload).map { .stage($0) }
     }
 
-    @Test("nothing of one is seen before all of it is there") func whole() throws {
+    @Test("a staged document is invisible until published") func whole() throws {
         var table = BackendTable()
         #expect(apply(staged(text, upload: 7), to: &table) == [.done, .done, .done])
         #expect(table.documents["site"] == nil && table.wireVersion == 4)
@@ -30,7 +30,7 @@ import Testing
         #expect(table == BackendTable() && table.wireVersion == 1)
     }
 
-    @Test("a writer who has seen another revision is refused") func twoWriters() {
+    @Test("a write based on another revision is refused") func twoWriters() {
         var table = BackendTable()
         _ = apply(staged(text, upload: 1) + [.publish(document: "site", upload: 1, replacing: 0)], to: &table)
         // The second began before the first was done, and has seen nothing.
@@ -59,7 +59,7 @@ import Testing
         #expect(apply(staged([1], upload: 1), to: &table) == [.refused(why)])
     }
 
-    @Test("a follower writes one, and all nodes have it after a restart") func agreed() throws {
+    @Test("a document written through a follower is on all nodes after a restart") func agreed() throws {
         let world = ClusterWorld.settled()
         world.reportVersions()
         let leader = try world.someLeader()

@@ -160,7 +160,7 @@ private func acquainted(bootA: UInt64 = 100, bootB: UInt64 = 200) -> (a: Envelop
         #expect(b.drops(.oldBoot) == 2)
     }
 
-    @Test("a node that has forgotten a later life goes on under a boot later still") func forgottenLife() {
+    @Test("a node whose boot number went backwards continues with a higher one") func forgottenLife() {
         var (a, b) = acquainted()
         _ = b.open(a.seal([1], to: members[1]))
         // a comes back with an empty disk and a clock that is behind: b refuses it, and goes on naming the life that it knows.
@@ -179,7 +179,7 @@ private func acquainted(bootA: UInt64 = 100, bootB: UInt64 = 200) -> (a: Envelop
         #expect(behind.open(recording) == .hello(from: members[1], boot: 200))
     }
 
-    @Test("of two processes that run as one node, the earlier one hears what members tell the other") func rivals() {
+    @Test("the earlier of two processes with one node id sees what members send to the later") func rivals() {
         var (a, b) = acquainted()
         _ = a.open(b.seal([1], to: members[0]))
         var later = envelope(0, boot: 150)
@@ -254,7 +254,7 @@ private func acquainted(bootA: UInt64 = 100, bootB: UInt64 = 200) -> (a: Envelop
     }
 
     /// A recording is refused by its header alone; only what could be fresh is worth hashing.
-    @Test func whatIsStaleIsNotHashed() {
+    @Test func staleDatagramsAreDroppedBeforeTheMACCheck() {
         var (a, b) = acquainted()
         func forged(_ datagram: [UInt8]) -> [UInt8] { datagram.dropLast() + [datagram[datagram.count - 1] ^ 1] }
         let early = a.seal([1], to: members[1])

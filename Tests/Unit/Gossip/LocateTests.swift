@@ -28,7 +28,7 @@ import Testing
         #expect(table[server]?.origin == .operator && table[server]?.address == "10.0.0.3:80")
     }
 
-    @Test("what no name leads to any more leaves nothing behind") func leavesNothing() throws {
+    @Test("a server that no name resolves to any more leaves no state") func leavesNothing() throws {
         var table = BackendTable()
         apply(.locate(server, address: "10.0.0.1:80"), to: &table)
         #expect(table.wireVersion == 3 && table[server]?.origin == .name)
@@ -37,7 +37,7 @@ import Testing
         #expect(table == BackendTable() && table.wireVersion == 1)
     }
 
-    @Test("all nodes have it, in one entry, and after a restart") func agreed() throws {
+    @Test("a resolved address reaches all nodes in one entry, and survives a restart") func agreed() throws {
         let world = ClusterWorld.settled()
         world.reportVersions()
         let leader = try world.someLeader()

@@ -19,7 +19,7 @@ private let (n1, n2) = (MemberID(1), MemberID(2))
         return taken
     }
 
-    @Test("what speaks of a write leaves when that is durable, the latest for each member") func withholds() {
+    @Test("a message waits until its write is durable, and only the latest per member is sent") func withholds() {
         var outbox = Outbox()
         let first = outbox.persist([.vote(term: 2, votedFor: "n1")])
         outbox.send(.released(term: 1), to: n1, after: first)
@@ -35,7 +35,7 @@ private let (n1, n2) = (MemberID(1), MemberID(2))
         #expect(effects(&outbox) == [.send(.released(term: 4), to: n2)])
     }
 
-    @Test("what waits for a disk that failed is never said") func failedDisk() {
+    @Test("a message that waits for a failed write is never sent") func failedDisk() {
         var outbox = Outbox()
         let ticket = outbox.persist([.vote(term: 2, votedFor: "n1")])
         outbox.send(.released(term: 1), to: n1, after: ticket)
@@ -46,7 +46,7 @@ private let (n1, n2) = (MemberID(1), MemberID(2))
 
     // MARK: FenceOrders
 
-    @Test("only a report that has seen the last order ends a hold") func staleReport() {
+    @Test("only a report that acknowledges the last order ends a hold") func staleReport() {
         var fence = FenceOrders()
         let first = fence.hold(until: at(150))
         #expect(fence.held() == true)
@@ -58,7 +58,7 @@ private let (n1, n2) = (MemberID(1), MemberID(2))
         #expect(fence.isIdle)
     }
 
-    @Test("a hold that was refused isn't asked for again, and its address is missed all the same") func refused() {
+    @Test("a refused hold isn't requested again, and its address is still reported missing") func refused() {
         var fence = FenceOrders()
         for turn in 0..<40 {
             let end = at(150 + turn * 100)
@@ -74,7 +74,7 @@ private let (n1, n2) = (MemberID(1), MemberID(2))
         #expect(fence.refusedEnd == nil)
     }
 
-    @Test("an address that doesn't come is missed at the same pace, but not while the lead moves") func missing() {
+    @Test("a missing address is reported at a fixed interval, except during a handover") func missing() {
         var fence = FenceOrders()
         func isMissing(_ now: Int, isMoving: Bool = false) -> Bool {
             fence.isAddressMissing(for: .seconds(3), isMoving: isMoving, now: at(now))
@@ -93,7 +93,7 @@ private let (n1, n2) = (MemberID(1), MemberID(2))
     private let holdTimes = Preemption.HoldTimes(
         fitness: .milliseconds(1500), priority: .seconds(10), hasHoldDown: true)
 
-    @Test("a follower must have been fitter all the time, and preferred for longer") func preempts() {
+    @Test("preemption needs a follower to be continuously fitter, or preferred for longer") func preempts() {
         var preemption = Preemption()
         func step(_ now: Int, fitter: Bool = false, preferred: Bool = false) -> Preemption.Reason? {
             preemption.step(hasFitter: fitter, hasPreferred: preferred, holdTimes: holdTimes, now: at(now))
@@ -108,7 +108,7 @@ private let (n1, n2) = (MemberID(1), MemberID(2))
         #expect(step(15_000, preferred: true) == .priority)
     }
 
-    @Test("who came to lead for its fitness stays, unless it is of no use to clients") func holdsDown() {
+    @Test("a leader elected for its fitness stays for the hold-down, unless it can't serve clients") func holdsDown() {
         var preemption = Preemption()
         preemption.begin(holdDownUntil: at(10_000))
         var useless = holdTimes
@@ -123,7 +123,7 @@ private let (n1, n2) = (MemberID(1), MemberID(2))
 
     // MARK: ElectionTimer
 
-    @Test("it makes way for another one's campaign once, and never campaigns earlier for it") func makesWay() {
+    @Test("the election timer yields to another candidate once, and yielding never shortens it") func makesWay() {
         var timer = ElectionTimer(seed: 1, timing: .standard, now: at(0))
         #expect(timer.endsAt >= at(200) && timer.endsAt < at(300))
         let drawn = timer.endsAt
@@ -136,7 +136,7 @@ private let (n1, n2) = (MemberID(1), MemberID(2))
         #expect(timer.endsAt == at(1500))
     }
 
-    @Test("better members get their time from the first moment on, and anew after each leader") func defers() {
+    @Test("deferring to better members starts at the first query, and restarts after each leader") func defers() {
         var timer = ElectionTimer(seed: 1, timing: .standard, now: at(0))
         func isDeferring(_ now: Int) -> Bool { timer.isDeferring(for: .seconds(2), now: at(now)) }
         #expect(isDeferring(0) && isDeferring(1999))
@@ -147,8 +147,7 @@ private let (n1, n2) = (MemberID(1), MemberID(2))
 
     // MARK: PeerFlows
 
-    @Test("a leader lost without a word is expected to have connections until it has had time to say so") func expects()
-    {
+    @Test("a lost leader is assumed to have connections until it has had time to report them") func expects() {
         var flows = PeerFlows()
         flows.leads(in: 5)
         #expect(flows.mayHaveMore(than: 4) && !flows.mayHaveMore(than: 5), "this member has led since")

@@ -82,7 +82,7 @@ private final class Pair {
     /// The voter has 60 more of term 1, and the end makes it newer: about ten datagrams in all.
     private static let voter = shared + entries(41...100, term: 1) + entries(101...101, term: 3)
 
-    @Test(arguments: [0, 100, 300] as [UInt64]) func whatMakesItNewerMayBeDatagramsAway(_ loss: UInt64) {
+    @Test(arguments: [0, 100, 300] as [UInt64]) func aNewerLogIsAdoptedAcrossSeveralDatagrams(_ loss: UInt64) {
         let pair = Pair(candidate: Self.candidate, voter: Self.voter)
         pair.loss = loss
         #expect(
@@ -95,7 +95,7 @@ private final class Pair {
     }
 
     /// Until the end of what is offered is newer, its log stays: it may be all that holds a committed entry.
-    @Test func whatIsNotNewerIsNotTaken() {
+    @Test func anOfferIsNotAdoptedUntilItIsNewer() {
         let pair = Pair(candidate: Self.candidate, voter: Self.voter)
         #expect(pair.run(atMost: .seconds(1)) { $0.members[Pair.candidate].role == .preCandidate })
         func offer(_ range: Range<Int>) {
@@ -133,7 +133,7 @@ private final class Pair {
 
     /// Entry 41 of term 1 was committed by the leader of term 4. A log in which the leader of term 3 put another one there
     /// ends with a later term than this one knows of; what follows there can't be hung onto the committed entry.
-    @Test func whatDiffersFromSomethingCommittedIsNotFollowed() {
+    @Test func anOfferThatConflictsWithACommittedEntryIsIgnored() {
         let mine = Self.shared + Self.entries(41...41, term: 1)
         let other = Self.shared + Self.entries(41...43, term: 3)
         let pair = Pair(candidate: mine, voter: other)
@@ -152,7 +152,7 @@ private final class Pair {
     }
 
     /// Nobody's log gets that long before it is committed.
-    @Test func whatIsKeptHasALimit() {
+    @Test func bufferedOfferEntriesAreLimited() {
         let last = UInt64(Limits.offeredEntriesMax) + 200
         let voter = Self.shared + Self.entries(41...last, term: 1) + Self.entries(last + 1...last + 1, term: 3)
         let pair = Pair(candidate: Self.candidate, voter: voter)

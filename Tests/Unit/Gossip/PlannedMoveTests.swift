@@ -24,7 +24,7 @@ private let (n0, n1, n2) = (MemberID(0), MemberID(1), MemberID(2))
 
     // MARK: Handing over
 
-    @Test("a target that doesn't take over in time has failed, and its leader leads on") func fails() {
+    @Test("a move fails if the target doesn't take over in time, and the leader stays") func fails() {
         var move = leading()
         move.want(isAutomatic: true)
         #expect(move.deadline == at(300))
@@ -35,7 +35,7 @@ private let (n0, n1, n2) = (MemberID(0), MemberID(1), MemberID(2))
         #expect(move.tick(isProgressing: false, now: at(900)) == nil, "it fails once")
     }
 
-    @Test("a target whose disk writes gets more time, again and again") func waits() {
+    @Test("the deadline is extended for as long as the target's disk makes progress") func waits() {
         var move = leading()
         #expect(move.tick(isProgressing: true, now: at(300)) == nil)
         #expect(move.handover?.target == n1 && move.deadline == at(600))
@@ -43,7 +43,7 @@ private let (n0, n1, n2) = (MemberID(0), MemberID(1), MemberID(2))
         #expect(move.tick(isProgressing: false, now: at(900)) == n1)
     }
 
-    @Test("whoever leads next has nothing to hold against the target that failed") func forgets() {
+    @Test("a new election clears the failed target") func forgets() {
         var move = leading()
         _ = move.tick(isProgressing: false, now: at(300))
         #expect(move.elected() == nil)
@@ -60,7 +60,7 @@ private let (n0, n1, n2) = (MemberID(0), MemberID(1), MemberID(2))
         #expect(!move.keepsFlows(of: 6, isHolding: true), "it was another term's move")
     }
 
-    @Test("who resigns keeps nothing") func resigns() {
+    @Test("a leader that resigns keeps no connections") func resigns() {
         var move = leading()
         move.resign()
         move.cancelTransfer()
@@ -70,7 +70,7 @@ private let (n0, n1, n2) = (MemberID(0), MemberID(1), MemberID(2))
 
     // MARK: Taking over
 
-    @Test("what the old owner said comes with the lead, and ends with the campaign") func takesOver() {
+    @Test("the old owner's transfer applies on election, and is dropped if the campaign fails") func takesOver() {
         var move = PlannedMove()
         move.takeOver(transfer())
         #expect(move.isTakingOver)
@@ -83,7 +83,7 @@ private let (n0, n1, n2) = (MemberID(0), MemberID(1), MemberID(2))
         #expect(move.elected() == nil, "it campaigned in vain, and was elected later")
     }
 
-    @Test("the old owner knows more of who drains than the last summaries") func knowsWhoDrains() {
+    @Test("the old owner's list of draining nodes supplements the last summaries") func knowsWhoDrains() {
         let reported = transfer(drained: [0, 0, 3])
         #expect(reported.drainedTerm(of: n0, known: 0) == 4, "the old owner itself")
         #expect(reported.drainedTerm(of: n2, known: 0) == 3)
@@ -94,7 +94,8 @@ private let (n0, n1, n2) = (MemberID(0), MemberID(1), MemberID(2))
 
     // MARK: Connections
 
-    @Test("kept connections drain, then packets are passed on until all have heard, then the VIP goes") func drains() {
+    @Test("kept connections drain, then packets are forwarded until all nodes know, then the VIP is removed")
+    func drains() {
         var move = leading()
         move.cancelTransfer()
         move.strand(for: .seconds(3))
@@ -111,7 +112,7 @@ private let (n0, n1, n2) = (MemberID(0), MemberID(1), MemberID(2))
         #expect(move.endDrain(now: at(1400)) == false)
     }
 
-    @Test("who owns the VIP again owns what it drained; to be elected isn't enough") func ownsAgain() {
+    @Test("draining ends when the node owns the VIP again, not when it is elected") func ownsAgain() {
         var move = leading()
         move.cancelTransfer()
         move.relinquish(keeping: 4)
@@ -122,7 +123,7 @@ private let (n0, n1, n2) = (MemberID(0), MemberID(1), MemberID(2))
         #expect(!move.keepsFlows)
     }
 
-    @Test("a leader that nobody asked to go is stranded for a while after its last lease") func strands() {
+    @Test("a leader deposed without a handover is stranded for a while after its last lease") func strands() {
         var move = PlannedMove()
         move.strand(for: .seconds(3))
         #expect(!move.isStranded, "it never had the VIP")
@@ -135,7 +136,7 @@ private let (n0, n1, n2) = (MemberID(0), MemberID(1), MemberID(2))
         #expect(!move.isStranded)
     }
 
-    @Test("a successor that can't pass packets on ends what is stranded, not what drains") func abandons() {
+    @Test("a successor that can't forward packets ends stranded connections, but not draining ones") func abandons() {
         var move = PlannedMove()
         move.own(until: at(150))
         move.strand(for: .seconds(3))

@@ -98,7 +98,7 @@ private final class Voter {
         #expect(voter.votes(for: 3, term: 3))
     }
 
-    @Test func whatAnotherLetGoDoesntFreeItFromTheOneBefore() {
+    @Test func aReleaseByOneLeaderKeepsThePromiseToAnEarlierOne() {
         let voter = Voter()
         #expect(voter.answers(leader: 1, term: 1))
         voter.pass(.milliseconds(50))

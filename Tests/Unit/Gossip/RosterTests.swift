@@ -70,7 +70,7 @@ import Testing
             "what it knows may be old: it hears its file's, too")
     }
 
-    @Test func whoeverGetsASeatHasAskedForNothingYet() {
+    @Test func aNewMemberInheritsNoRequestHistory() {
         var table = BackendTable()
         let server = ServerID(backend: "api", server: "a")
         func apply(_ command: Command, _ index: UInt64, by request: RequestID? = nil) {

@@ -14,7 +14,7 @@ import Testing
         }
     }
 
-    @Test("a drain, maintenance and a weight wait for a server that the file drops and names again")
+    @Test("drain, maintenance and weight persist when the file drops a server and adds it again")
     func outlivesTheFile() throws {
         let world = ClusterWorld.settled()
         let servers = world.settings.servers
@@ -43,7 +43,7 @@ import Testing
         }
     }
 
-    @Test("an operator's server stays drained when the file begins or ceases to name it") func outlivesTheFilesWord() {
+    @Test("an operator's server stays drained when the file adds or drops it") func outlivesTheFilesWord() {
         let server = ServerID(backend: "api", server: "extra")
         var table = BackendTable()
         apply([.add(server, address: "10.0.0.9:80"), .setAdmin(server, .drain)], to: &table)
@@ -53,7 +53,7 @@ import Testing
         }
     }
 
-    @Test("a server that an operator removes and adds is a new one") func beginsAnew() {
+    @Test("a server that an operator removes and adds again starts with fresh state") func beginsAnew() {
         let server = ServerID(backend: "api", server: "extra")
         var table = BackendTable()
         apply(
@@ -64,7 +64,7 @@ import Testing
         #expect(table[server]?.admin == .ready && table[server]?.address == "10.0.0.10:80")
     }
 
-    @Test("the origin follows from what is stored since the first version") func derived() throws {
+    @Test("a server's origin is derived from fields that the first version already stored") func derived() throws {
         let (named, extra) = (ServerID(backend: "api", server: "a"), ServerID(backend: "api", server: "b"))
         var table = BackendTable()
         apply([.setAdmin(named, .drain), .add(extra, address: "10.0.0.9:80")], to: &table)

@@ -73,7 +73,7 @@ import Testing
     }
 
     @Test(arguments: ["dance", "deliver", "fsync n9", "run until leader", "observe n1 api up", "advance soon"])
-    func whatMakesNoSenseFails(_ command: String) throws {
+    func invalidCommandsFail(_ command: String) throws {
         #expect(throws: TranscriptFailure.self) {
             try Self.render(TranscriptScript("# x\n> nodes 3\n> \(command)"), of: "x")
         }

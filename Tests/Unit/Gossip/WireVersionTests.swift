@@ -65,7 +65,7 @@ private func want(_ desired: Int) -> Event {
         #expect(world.hasConverged && world.violation == nil)
     }
 
-    @Test func whatIsNotDecidedAnyMoreLeavesNothingOnDisk() throws {
+    @Test func aWithdrawnScalingDecisionLeavesNothingOnDisk() throws {
         let world = ClusterWorld.settled()
         // Otherwise the log would record the membership permanently.
         world.restart(0, as: 3)
