@@ -37,7 +37,7 @@ import Testing
     }
 
     @Test(
-        "a line with a word that isn't understood is never needless",
+        "a line with an unknown word is never classified as needless",
         arguments: [("FALSE ODER TRUE", ["answer: 403"]), ("FALSE { rand(2) 1 }", [])])
     func unknownWords(condition: String, expected: [String]) throws {
         let result = try convert(site("http-request deny if \(condition)"))
@@ -108,7 +108,7 @@ import Testing
         #expect(try "\(outcome(result, "http-request deny"))".contains("?a=1?debug=…"))
     }
 
-    @Test("a backend that no route leads to keeps its guards") func unreachedBackend() throws {
+    @Test("a backend without a route keeps its guards") func unreachedBackend() throws {
         let result = try convert(site("", a: "http-request deny if { path_beg /a/ }"))
         #expect(try rules(result, ofBackends: true) == [#"path: "/a/", answer: 403"#])
         let tcp = try convert(site("", a: "mode tcp\n  tcp-request content reject if { src 10.0.0.1 }"))
@@ -148,7 +148,7 @@ import Testing
     }
 
     @Test(
-        "a rewrite that can't be converted keeps the client's value from the servers",
+        "a rewrite that can't be converted hides the client's value from the servers",
         arguments: [
             ("http-request replace-header X-Role .* guest", #"removeRequestHeaders: ["X-Role"]"#),
             ("http-request replace-value X-Role a b if METH_PUT", #"method: "PUT", removeRequestHeaders: ["X-Role"]"#),
@@ -168,7 +168,7 @@ import Testing
         #expect(result.text?.contains("DECIDE: line 5") == true)
     }
 
-    @Test("a backend's rules stand once, in the backend") func ofBackends() throws {
+    @Test("a backend's rules appear once, in the backend") func ofBackends() throws {
         let routes = "bind :81\n  use_backend a if { path_beg /a/ } !{ src 10.0.0.0/8 }"
         let result = try convert(site(routes, a: "http-request deny if METH_PUT", b: "http-request del-header X-User"))
         #expect(try rules(result).allSatisfy { !$0.contains("PUT") && !$0.contains("X-User") })
@@ -191,7 +191,7 @@ import Testing
             try rules(result, ofBackends: true) == Array(repeating: #"removeRequestHeaders: ["X-User"]"#, count: 70))
     }
 
-    @Test("a backend's rules see what the frontend has changed, if it does so exactly") func earlierChanges() throws {
+    @Test("a backend's rules see the frontend's changes, if those are converted exactly") func earlierChanges() throws {
         let line = "http-request deny if { hdr(x-a) -m found }"
         let seen = try convert(site("http-request del-header X-A", b: line))
         #expect(try rules(seen, ofBackends: true) == [#"header: { "x-a": true }, answer: 403"#])

@@ -47,7 +47,7 @@ import Testing
     }
 
     @Test(
-        "the key for the last node is a comment with its reason, and valid without the slashes",
+        "the key for the last node is commented out with a reason, and is valid when uncommented",
         arguments: ["", "preempt_delay 30", "track_interface { eth1 }"])
     func lastNode(line: String) throws {
         let instance = "vrrp_instance a {\n interface eth0\n \(line)\n virtual_ipaddress { 10.0.0.100 }\n}"
@@ -115,7 +115,7 @@ import Testing
         }
         """
 
-    @Test("a word or statement that nobody knows is named, in whatever block it stands") func everyWord() throws {
+    @Test("an unknown word or statement is reported in any block") func everyWord() throws {
         let lines = Self.whole.split(separator: "\n").map(String.init)
         func lost(_ lines: [String]) throws -> Set<Int> {
             let result = try convert(backend("server a 10.0.1.1:80"), lines.joined(separator: "\n"))

@@ -124,7 +124,7 @@ import Testing
     }
 
     @Test(
-        "haproxy never finds what these look for",
+        "conditions that never match in haproxy are needless",
         arguments: [
             "path,lower /Admin", "path,upper -m beg /admin", "path -f odd.lst",
             "dst_port 443",
@@ -137,7 +137,7 @@ import Testing
     }
 
     @Test(
-        "what looks at something else than rules can is closed",
+        "a denial with an unsupported condition denies all requests",
         arguments: [
             "hdr(x-a,2) 1", "url_param(a,;) 1", "url_beg http://", "HTTP_URL_ABS",
             "str(a),strcmp(txn.b) eq 0", "path,lower,base64 L2E=", "dst_port -m beg 8", "ssl_fc -m found",
@@ -235,7 +235,7 @@ import Testing
         #expect(switched.mode == .http && switched.requestRules.isEmpty)
     }
 
-    @Test("what servers say is looked at by nobody") func answers() throws {
+    @Test("a rule that inspects TCP responses is lost, and rejects all connections") func answers() throws {
         let text = routing("mode tcp", backend: "tcp-response content reject if { res.len 0 }")
             .replacing("mode http", with: "mode tcp").replacing("default_backend d", with: "default_backend b")
         let result = try convert(text)
@@ -244,7 +244,7 @@ import Testing
     }
 
     @Test(
-        "what refuses clients refuses all that it may have been for",
+        "an inexact denial covers every request that the original might match",
         arguments: [
             ("http-request deny if { path_reg ^/a.%20 }", #"path: "/a*", answer: 403"#),
             ("http-request deny if { path_len gt 9 }", "answer: 403"),
@@ -278,7 +278,7 @@ import Testing
     }
 
     @Test(
-        "other rules are left out and named",
+        "other rules are omitted and reported",
         arguments: [
             "http-request set-header Content-Length 0", "use_backend a if { path_len 4 }",
             "use_backend gone if { path /a }", "http-request disable-l7-retry",
@@ -290,7 +290,7 @@ import Testing
     }
 
     @Test(
-        "a header that servers believe is taken off clients' requests", arguments: ["", " if { ssl_c_s_dn -m found }"])
+        "a header that servers trust is removed from clients' requests", arguments: ["", " if { ssl_c_s_dn -m found }"])
     func believedHeaders(condition: String) throws {
         let result = try convert(routing("http-request set-header X-User %[ssl_c_s_dn(cn)]\(condition)"))
         #expect(try rules(result) == [#"removeRequestHeaders: ["X-User"]"#])
@@ -319,7 +319,7 @@ import Testing
         #expect(try fate(without, "use_backend a") == "lost" && fate(without, "use_backend %[") == "lost")
     }
 
-    @Test("names that TLS asks for choose TCP backends; rules reject connections") func connections()
+    @Test("SNI names select TCP backends, and rules reject connections") func connections()
         throws
     {
         let lines = "tcp-request content accept if { req_ssl_hello_type 1 }\n  use_backend a if { req.ssl_sni -i x.y }"
@@ -336,7 +336,7 @@ import Testing
         #expect(try rules(unnamed) == ["reject: true"] && fate(unnamed, "tcp-request") == "lost")
     }
 
-    @Test("before it reads the PROXY header, haproxy asks for the proxy's own address") func earlyRules() throws {
+    @Test("rules that run before the PROXY header is read match the proxy's own address") func earlyRules() throws {
         let text = routing("tcp-request connection reject unless { src 10.1.0.0/16 }")
         #expect(try rules(try convert(text)) == [#"unless: { from: ["10.1.0.0/16"] }, answer: 403"#])
         let behind = text.replacing("bind :80", with: "bind :80 accept-proxy")
@@ -359,7 +359,7 @@ import Testing
         #expect(result.text?.contains(#"{ users: "staff.htpasswd", realm: "Staff" },  // DECIDE"#) == true)
     }
 
-    @Test("a line whose effect is gone isn't listed as converted") func goneEffects() throws {
+    @Test("a line that loses its effect isn't listed as converted") func goneEffects() throws {
         let result = try convert(
             routing("acl key hdr(x-key,2) a\n  use_backend a if key", backend: "server p 10.0.1.9"))
         #expect(try fate(result, "acl key") == "needless" && fate(result, "use_backend a") == "lost")
@@ -377,7 +377,7 @@ import Testing
 
     // MARK: words
 
-    @Test("a word that nobody knows is named, wherever it stands") func everyWord() throws {
+    @Test("an unknown word is reported in any position") func everyWord() throws {
         let text = """
             global
               maxconn 100
@@ -417,7 +417,7 @@ import Testing
         }
     }
 
-    @Test("acls of defaults and rules of a listen count where haproxy asks them") func whoseRules() throws {
+    @Test("ACLs of defaults and rules of a listen apply where haproxy evaluates them") func whoseRules() throws {
         let result = try convert(
             """
             defaults base

@@ -80,7 +80,7 @@ struct ImportServersTests: ImportSuite {
         #expect(try fate(result, "server b without cookie") == "differs")
     }
 
-    @Test("what is said of a name counts for the servers that it leads to") func templates() throws {
+    @Test("the options of a server-template apply to the discovered servers") func templates() throws {
         let template = "server-template web 5 app.lab:80 check maxconn 50 slowstart 20s"
         let found = try api("option httpchk GET /up\n  timeout check 10s\n  \(template)")
         guard case .http = found.check.kind else { return #expect(Bool(false)) }
@@ -154,7 +154,9 @@ struct ImportServersTests: ImportSuite {
         #expect(try fate(posted, "http-check send meth POST") == "lost")
     }
 
-    @Test("a Kubernetes API is asked over TLS, and its connections pass as they are") func checksOverTLS() throws {
+    @Test("a Kubernetes API is checked over TLS, and its connections pass through unchanged") func checksOverTLS()
+        throws
+    {
         let lines = "option httpchk\n  http-check connect ssl port 6443\n  http-check send meth GET uri /healthz"
         let result = try convert(
             backend("\(lines)\n  server a 10.0.1.1:6443 check verify none", defaults: "mode tcp"))
@@ -265,7 +267,8 @@ struct ImportServersTests: ImportSuite {
         #expect(text.text?.contains("format: \"rfc3164\"") == (target.contains("://") && !line.contains("rfc5424")))
     }
 
-    @Test("haproxy logs requests without a format, too, and what becomes of servers") func logsWithoutFormat() throws {
+    @Test("a log without a format is converted to both an access log and an event log") func logsWithoutFormat() throws
+    {
         let defaults = "mode http\n  log global"
         let text = "global\n  log 10.0.0.5 local0\n" + backend("server a 10.0.1.1:80", defaults: defaults)
         let result = try convert(text)
@@ -278,7 +281,7 @@ struct ImportServersTests: ImportSuite {
 
     // MARK: Clients
 
-    @Test("where servers fail, the backend's own page is shown") func errorPages() throws {
+    @Test("the backend's own error page is used when its servers fail") func errorPages() throws {
         let defaults = "mode http\n  errorfile 400 /a.http\n  errorfile 503 /a.http"
         let text = backend("errorfile 503 /b.http\n  server a 10.0.1.1:80", defaults: defaults)
         let pages = "errorPages: { \"400\": \"/a.http\", \"502\": \"/b.http\", \"503\": \"/b.http\" }"
@@ -288,7 +291,7 @@ struct ImportServersTests: ImportSuite {
         #expect(try fate(try convert(two), "errorfile 503 /b.http") == "differs")
     }
 
-    @Test("a page is a whole response, and keeps its type and text alone") func wholeResponses() throws {
+    @Test("an errorfile is a whole response, of which only the type and body are kept") func wholeResponses() throws {
         func told(_ head: String) throws -> Bool {
             let text = backend("server a 10.0.1.1:80", defaults: "mode http\n  errorfile 503 /a.http")
             let result = try ImportCommand.convert(
@@ -300,7 +303,7 @@ struct ImportServersTests: ImportSuite {
         #expect(try told("HTTP/1.1 503 Busy\r\nLocation: /sorry"))
     }
 
-    @Test("events go to the receiver that haproxy tells what becomes of servers") func events() throws {
+    @Test("events go to the receiver of haproxy's server state logs") func events() throws {
         let server = "log 10.0.0.5:514 local3 notice\n  server a 10.0.1.1:80"
         let result = try convert(backend(server))
         _ = try load(result)
@@ -310,7 +313,7 @@ struct ImportServersTests: ImportSuite {
         #expect(try fate(two, "log 10.0.0.5") == "converted" && fate(two, "log 10.0.0.6") == "differs")
     }
 
-    @Test("each backend may name clients in a way of its own") func namedDifferently() throws {
+    @Test("forwardfor options that differ between backends are reported") func namedDifferently() throws {
         let text =
             "defaults\n mode http\nfrontend web\n bind :81\n use_backend b if { path /b }\n default_backend a\n"
             + "backend a\n option forwardfor\n server a 10.0.1.1:80\nbackend b\n option forwardfor except 10.0.0.1\n"
@@ -320,7 +323,7 @@ struct ImportServersTests: ImportSuite {
         #expect(renamed.notes.contains { $0.isLost && $0.directive.hasPrefix("option forwardfor") })
     }
 
-    @Test func whatProxiesInFrontSayPasses() throws {
+    @Test func forwardingHeadersFromUpstreamProxiesPassThrough() throws {
         let server = "server a 10.0.1.1:80"
         func clients(_ line: String) throws -> Configuration.Frontend {
             try load(try convert(backend(server, defaults: "mode http\n  \(line)"))).frontends[0]

@@ -114,7 +114,7 @@ import Testing
         #expect(known.settings.tls?.trust == .system)
     }
 
-    @Test("each server has the name in its certificate, and its name servers") func names() throws {
+    @Test("each server keeps its certificate name and its resolvers") func names() throws {
         func result(_ servers: String) throws -> ImportCommand.Result {
             let sections =
                 "resolvers consul\n  nameserver a udp@127.0.0.1:8600\n  hold valid 5s\nresolvers other\n  parse-resolv-conf\n"
@@ -137,7 +137,7 @@ import Testing
     }
 
     @Test(
-        "a crt-list says who has to show a certificate",
+        "a crt-list determines which clients must present a certificate",
         arguments: [
             ("[ca-file DIR/site.pem verify required]", "shop.example", true, 0),
             ("[alpn h2]", "shop.example", false, 0),
@@ -156,7 +156,7 @@ import Testing
         #expect(try unread.text == nil && fate(unread, "bind … crt-list") == "lost", "nobody knows who may come in")
     }
 
-    @Test("what a crt-list says of some sites alone is named") func listsThatDiffer() throws {
+    @Test("crt-list options that apply to only some sites are reported") func listsThatDiffer() throws {
         let text = "listen web\n  mode http\n  bind :443 ssl crt-list sites.txt\n  server a 10.0.1.1:80\n"
         func notes(_ list: String) throws -> [String] {
             try ImportCommand.convert(haproxy: ("haproxy.cfg", text), open: { $0 == "sites.txt" ? list : nil })
@@ -170,7 +170,7 @@ import Testing
         #expect(try notes("/a.pem shop.example\n") == ["bind … crt-list: names"])
     }
 
-    @Test("the defaults of global are those of each line") func defaults() throws {
+    @Test("defaults in global apply to every line") func defaults() throws {
         let text = """
             global
               ssl-default-bind-options ssl-min-ver TLSv1.3
@@ -188,7 +188,8 @@ import Testing
         #expect(configuration.backends[0].settings.tls?.trust == .anyone)
     }
 
-    @Test("an address that wants certificates closes the port that is open on every address") func oneAddress() throws {
+    @Test("requiring client certificates on one address denies all requests to the wildcard listener on that port")
+    func oneAddress() throws {
         let text = """
             listen web
               mode http
@@ -201,7 +202,7 @@ import Testing
         #expect(try fate(result, "bind 10.0.0.5:443") == "lost")
     }
 
-    @Test("statistics that wanted certificates of clients want a password") func statistics() throws {
+    @Test("a statistics page that required client certificates requires a password") func statistics() throws {
         func result(_ rule: String) throws -> ImportCommand.Result {
             let stats = "listen stats\n  mode http\n  bind :8404 ssl crt a.pem ca-file b.pem verify required\n"
             return try convert("\(stats)  stats enable\n\(rule)\(backend("server a 10.0.1.1:80"))")
@@ -212,7 +213,7 @@ import Testing
         #expect(try fate(ruled, "http-request deny") == "differs")
     }
 
-    @Test("certificates of another machine are no problem") func elsewhere() throws {
+    @Test("certificate files that exist only on another machine aren't an error") func elsewhere() throws {
         let result = try convert(
             "listen web\n  mode http\n  bind :443 ssl crt /nowhere/a.pem\n  server a 10.0.1.1:80\n")
         #expect(result.problems.isEmpty && result.files == ["/nowhere/a.pem"])

@@ -210,14 +210,14 @@ struct ImportTests: ImportSuite {
         #expect((check.interval, check.timeout) == (.seconds(1), .milliseconds(300)))
     }
 
-    @Test("what a check calls its results is named") func statusesOfChecks() throws {
+    @Test("a check's custom result status is reported as lost") func statusesOfChecks() throws {
         let lines = "option httpchk GET /\n  http-check expect comment up ok-status L7OKC status 200"
         let result = try convert(backend("\(lines)\n  server a 10.0.1.1:80 check"))
         #expect(try fate(result, "http-check expect") == "converted")
         #expect(try fate(result, "http-check … ok-status L7OKC") == "lost")
     }
 
-    @Test("filters of syslog have to know the new name") func namesInSyslog() throws {
+    @Test("the report mentions the new program name for syslog filters") func namesInSyslog() throws {
         let text = "global\n  log /dev/log local0\n\(backend("server a 10.0.1.1:80", defaults: "log global"))"
         let told = try outcome(try convert(text), "log /dev/log")
         #expect("\(told)".contains("triad[…]"))
@@ -264,7 +264,7 @@ struct ImportTests: ImportSuite {
         #expect(try load(try convert(tcp)).backends[0].stickCookie == nil)
     }
 
-    @Test func whatCantBe() throws {
+    @Test func unsupportedDirectivesAreReported() throws {
         let lines = """
             balance rdp-cookie
               cookie S insert indirect nocache
