@@ -16,7 +16,9 @@ import Testing
         return ((try? FileManager.default.contentsOfDirectory(atPath: path)) ?? []).sorted()
     }
 
-    @Test("what is kept holds", arguments: FuzzTarget.allCases) func holds(target: FuzzTarget) throws {
+    @Test("every corpus input passes its target's checks", arguments: FuzzTarget.allCases) func holds(
+        target: FuzzTarget
+    ) throws {
         let names = Self.names(target)
         #expect(!names.isEmpty && names.count <= Self.filesMax)
         for name in names {
@@ -29,7 +31,9 @@ import Testing
     }
 
     /// A short, seeded run without coverage guidance, which needs no build of its own. Tests/Fuzz/run is the thorough one.
-    @Test("mutations of the corpus hold", arguments: FuzzTarget.allCases) func mutations(target: FuzzTarget) throws {
+    @Test("mutated corpus inputs pass their target's checks", arguments: FuzzTarget.allCases) func mutations(
+        target: FuzzTarget
+    ) throws {
         let inputs = try Self.names(target).map {
             Array(try Data(contentsOf: Self.folder.appending(path: "\(target.rawValue)/\($0)")))
         }
@@ -51,7 +55,7 @@ import Testing
         }
     }
 
-    @Test("no folder is left over") func folders() throws {
+    @Test("every corpus folder belongs to a target") func folders() throws {
         let folders = try FileManager.default.contentsOfDirectory(atPath: Self.folder.path)
         #expect(folders.sorted() == FuzzTarget.allCases.map(\.rawValue).sorted())
     }

@@ -39,7 +39,7 @@ import Testing
         }
     }
 
-    @Test("no input takes it longer than 15 ms", arguments: FuzzTarget.allCases.filter { work($0) != nil })
+    @Test("no input takes longer than 15 ms to process", arguments: FuzzTarget.allCases.filter { work($0) != nil })
     func isShort(target: FuzzTarget) throws {
         let work = try #require(Self.work(target))
         let folder = URL(filePath: #filePath).deletingLastPathComponent().appending(path: "corpus/\(target.rawValue)")

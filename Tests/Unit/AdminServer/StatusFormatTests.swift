@@ -201,7 +201,7 @@ import Testing
         }
     }
 
-    @Test func whatDiffersIsNamedEverywhere() {
+    @Test func differingSectionsAppearOnThePageAndInTheTable() {
         let report = StatusReport.sample()
         let html = String(decoding: StatusPage.html(report), as: UTF8.self)
         #expect(html.contains("differs: backends, limits") && html.contains(">draining<") && html.contains("FORCED"))
@@ -248,7 +248,7 @@ import Testing
         #expect(!offers("data-to=\"n2\""))
     }
 
-    @Test func whatIsWorstStandsFirstEverywhere() throws {
+    @Test func theWorstProblemComesFirstInEveryView() throws {
         var report = StatusReport.sample()
         let outage = Problem(
             .outage, .backendFails, of: "api",
@@ -316,7 +316,7 @@ import Testing
         #expect(!StatusPage.main(report).contains("n3 ✗") && !report.backends[0].servers[0].isSeenDifferently)
     }
 
-    @Test func whatAllNodesNotedIsOneMoment() {
+    @Test func anEventFromSeveralNodesIsShownOnce() {
         var report = StatusReport.sample()
         func event(_ node: String, _ atMs: Int64, _ text: String = "api/api_1 is down") -> StatusEvent {
             StatusEvent(atMs: atMs, node: node, kind: "server-down", text: text)
@@ -412,7 +412,7 @@ import Testing
         #expect(StatusTable(width: 1, height: 1).lines(report).allSatisfy { $0.count <= 1 })
     }
 
-    @Test func whatHasNoRoomIsSaidAndWhatIsWrongComesFirst() throws {
+    @Test func aShortTablePrefersUnhealthyServersAndCountsTheRest() throws {
         var report = StatusReport.sample()
         report.backends = [report.backends[0]]
         report.backends[0].servers = (1...40).map { StatusReport.server("api_\($0)", $0 == 33 ? "down" : "up") }

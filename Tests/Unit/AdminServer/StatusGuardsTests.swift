@@ -41,7 +41,7 @@ import Testing
         #expect(!stage.closed[change])
     }
 
-    @Test func whoHasMostGivesWayFirst() throws {
+    @Test func theSourceWithTheMostSlotsIsEvictedFirst() throws {
         let view = StatusView(kind: .json)
         let clients = [
             try Self.client("10.0.0.1", openedNs: 1), try Self.client("10.0.0.9", openedNs: 3),

@@ -55,7 +55,7 @@ import Testing
     }
 
     /// A view that is under way shows what was: a change that was answered meanwhile must be in the next one.
-    @Test func whoAsksWhileAViewIsMadeGetsALaterOne() throws {
+    @Test func aRequestDuringRenderingGetsTheNextView() throws {
         var stage = try StatusStage()
         stage.holdsViews = true
         let get = "GET /status HTTP/1.1\r\nHost: x\r\nConnection: close\r\n\r\n"

@@ -21,7 +21,7 @@ import Testing
         #expect(StatusReport.SlowStart(upSeconds: 1e12, spanMs: 30_000) == nil)
     }
 
-    @Test func whoSetsAServerAside() {
+    @Test func onlyFreshSamplesAtTheErrorLimitCountAsEjections() {
         func word(_ node: String, _ errors: UInt64, ageMs: Int = 100) -> StatusReport.ServerSample {
             var metrics = ServerRow()
             metrics[.errorsInRow] = errors

@@ -46,7 +46,7 @@ import Testing
 
     private static var id: String { DocumentID.site(site.names, directory: directory) }
 
-    @Test("an order is the same after it was a document") func orders() throws {
+    @Test("an order survives a round trip through a document") func orders() throws {
         var order = AgreedOrder(names: ["a.example", "*.a.example"], directory: Self.directory)
         #expect(AgreedOrder(order.bytes) == order)
         order.key = [1, 2]
@@ -59,7 +59,7 @@ import Testing
         #expect(AgreedOrder(order.bytes + [9, 9]) == order && AgreedOrder(Array(order.bytes.dropLast(3))) == nil)
     }
 
-    @Test("what no known key opens is named, and what an old key sealed is sealed anew") func keys() throws {
+    @Test("documents with an unknown key are reported, and those with an old key are re-encrypted") func keys() throws {
         let bytes = AgreedOrder(names: ["a.example"], directory: "").bytes
         let strange = try document("order.a", bytes, revision: 20, by: Vault(gossipKeys: [[9]]))
         #expect(AgreedState([strange], vault, former: AgreedState()).unreadable == ["order.a"])
@@ -77,7 +77,9 @@ import Testing
                 == nil)
     }
 
-    @Test("a certificate is due without one, with a third of its life left, or when its order says") func due() throws {
+    @Test("a certificate is due if it is missing, has a third of its lifetime left, or its order says so") func due()
+        throws
+    {
         #expect(plan([]).next(nowMs: 1_000)?.site == Self.site)
         let issued = try certificate(Self.id, "site", from: Self.directory, revision: 30)
         let now = System.wallMilliseconds()
@@ -95,7 +97,7 @@ import Testing
         #expect(plan([issued, late]).next(nowMs: now + 61 * days) != nil)
     }
 
-    @Test("what the file no longer orders is served until something else covers it, or it is over") func superfluous()
+    @Test("a certificate that is no longer ordered is served until it is replaced or expires") func superfluous()
         throws
     {
         let former = try certificate("former", "site", from: "https://old.example/dir", revision: 30)
@@ -121,7 +123,7 @@ import Testing
         #expect(RetiredCertificates(plan([issued]).sites, configuration, state, now: 0).unused.isEmpty)
     }
 
-    @Test("pauses keep to Let's Encrypt's five failures an hour, and to what the authority asks") func patience() {
+    @Test("the backoff respects Let's Encrypt's five failures an hour, and the CA's requested delay") func patience() {
         func seconds(_ problem: ACMEError, _ failures: Int) -> Double {
             OrderBackoff.after(problem, refusals: failures, silences: failures).milliseconds / 1_000
         }
@@ -173,8 +175,7 @@ import Testing
         }
     }
 
-    @Test("an authority's window is used somewhere in it, and never at once for a new certificate") func window() throws
-    {
+    @Test("renewal falls within the CA's window, and is never immediate for a new certificate") func window() throws {
         let certificate = try TLSCertificate(file: files.scratch.file("whole.pem"))
         let start = Int64(certificate.validFrom) * 1_000 + 40 * 86_400_000
         let place = SitePlan.renewalMs(from: start, to: start + 1_000_000, of: certificate)

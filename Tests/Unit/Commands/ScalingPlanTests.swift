@@ -130,7 +130,7 @@ private struct World {
         #expect(world.log.last == .ready("api_3"))
     }
 
-    @Test func whatFailsIsTriedAgainAfterGrowingPausesAndAnotherOneMeanwhile() {
+    @Test func aFailedStartIsRetriedWithBackoffWhileAnotherServerIsUsed() {
         var world = World()
         world.wanted = 4
         world.failing = ["api_4"]

@@ -41,7 +41,7 @@ import Testing
         #expect(differing.map(\.rawValue) == ["vip", "backends", "limits"])
     }
 
-    @Test func whatBelongsToOneMachineMakesNoDifference() throws {
+    @Test func nodeLocalSettingsAreNotDrift() throws {
         let other = Example.full.with("workers: 2", "workers: 3").with("\"info\"", "\"debug\"")
             .with("/var/lib/triad", "/elsewhere")
         let (one, two) = (try Example.full.load(), try other.load())
@@ -56,7 +56,7 @@ import Testing
         #expect(one.sectionsDiffering(from: two.sectionDigests + [7]) == [.cluster, .limits])
     }
 
-    @Test func whatWaitsForARestartStillDiffers() throws {
+    @Test func aSectionThatAwaitsARestartStillDiffers() throws {
         var running = try Example.full.load()
         let before = running.digest
         let file = try Example.full.with("retries: 2", "retries: 1").with("api_2", "api_3").load()

@@ -30,7 +30,7 @@ import Testing
         }
     }
 
-    @Test func whatIsNoTextIsNamedWithItsPlace() {
+    @Test func invalidEncodingIsReportedWithItsPosition() {
         func problem(_ bytes: [UInt8]) -> String {
             do {
                 return try "taken: " + SavedText.decode(bytes)

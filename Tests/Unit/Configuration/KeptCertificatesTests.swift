@@ -43,7 +43,7 @@ import Testing
         #expect(choose([used], [used], after: 1_000) == ([used], []))
     }
 
-    @Test("one that has ended, or whose key OpenSSL refuses, replaces none that is good") func worse() throws {
+    @Test("an expired certificate, or one whose key OpenSSL rejects, doesn't replace a valid one") func worse() throws {
         let used = try file("DNS:a.example")
         let brief = try file("DNS:a.example", days: 1)
         #expect(choose([brief], [used]) == ([brief], []))
@@ -57,7 +57,7 @@ import Testing
         #expect(found.chosen == [used] && found.reasons.first?.contains("key too small") == true)
     }
 
-    @Test("names that clients ask for stay, unless an operator wants it otherwise") func names() throws {
+    @Test("a certificate is kept if its replacement lacks a name that clients request") func names() throws {
         let used = try file("DNS:a.example,DNS:*.b.example")
         let other = try file("DNS:other.example")
         #expect(choose([other], [used]) == ([other], []))

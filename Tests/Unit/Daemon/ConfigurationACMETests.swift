@@ -21,7 +21,7 @@ import Testing
         site.scratch.write("account.key", Array("AQIDBA\n".utf8))
     }
 
-    @Test("one line is enough") func least() throws {
+    @Test("one line is enough to configure ACME") func least() throws {
         let configuration = try site.load(
             frontends: Self.frontends,
             "\(Self.key) certificates: [{ names: [\"Shop.example\", \"www.shop.example\"], acme: { email: \"ops@shop.example\" } }],"

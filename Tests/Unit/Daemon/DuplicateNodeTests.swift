@@ -15,7 +15,7 @@ import Testing
             knownBoots: [0, 500, 0])
     }
 
-    @Test("another node's second machine is known while both speak") func others() {
+    @Test("a duplicate of another node is detected while both are sending") func others() {
         var twins = DuplicateNode(memberCount: 3)
         var earlier = envelope(0, boot: 100)
         let member = MemberID(0)
@@ -30,7 +30,7 @@ import Testing
         #expect(twins.second(of: member, now: now + 3 * Self.second) == nil, "one of them is gone")
     }
 
-    @Test("what was recorded in an earlier life makes no second machine") func recordings() {
+    @Test("replayed datagrams of an earlier run don't count as a duplicate node") func recordings() {
         var twins = DuplicateNode(memberCount: 3)
         var earlier = envelope(0, boot: 100)
         let recorded = (0..<5).map { _ in earlier.seal([1], to: MemberID(1)) }
@@ -42,7 +42,7 @@ import Testing
         }
     }
 
-    @Test("a node that isn't listened to waits until nobody hears the later one any more") func own() {
+    @Test("a superseded node waits until no peer hears its duplicate") func own() {
         var twins = DuplicateNode(memberCount: 3)
         #expect(twins.later(now: Self.second) == nil)
         twins.record(later: 200, age: .milliseconds(50), now: 10 * Self.second)
@@ -58,7 +58,7 @@ import Testing
         #expect(twins.later(now: 18 * Self.second) == nil)
     }
 
-    @Test("each status names both starts and says what to do; the rest says which disks, and since when") func facts() {
+    @Test("problems name both boots of a duplicate node and the remedy, and which disks fail since when") func facts() {
         let twin = DuplicateNodeFact(
             node: "n2", boots: [1_766_446_264_000_000, 1_766_446_300_000_000], own: 1_766_446_264_000_000)
         let text = twin.problems.map(\.text).joined()

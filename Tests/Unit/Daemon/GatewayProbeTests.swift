@@ -86,7 +86,7 @@ import Testing
     }
 
     @Test(.enabled(if: mayEcho, "needs CAP_NET_RAW"))
-    func whoDoesNotAnswerIsUnreachable() throws {
+    func anUnresponsiveGatewayIsUnreachable() throws {
         // TEST-NET-1 (RFC 5737): nobody has this address, and no route may lead there.
         let nobody = try #require(SocketAddress(address: "192.0.2.77", port: 0))
         var probe = try GatewayProbe(gateway: nobody, source: nil, now: Instant(nanoseconds: 0))

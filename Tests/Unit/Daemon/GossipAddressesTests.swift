@@ -53,7 +53,7 @@ import Testing
         #expect(targets(1) == [1])
     }
 
-    @Test mutating func whoGetsASeatHasNothingOfItsPredecessor() {
+    @Test mutating func aNewMemberInheritsNoAddressFromItsPredecessor() {
         addresses.name(Self.named(agreed: 2, file: 2), newcomers: [2])
         #expect(targets(2) == [2])
     }

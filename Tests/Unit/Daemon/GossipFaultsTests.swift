@@ -36,7 +36,7 @@ import Testing
         #expect(faults.refusal(of: peer, now: 3 * second) == nil)
     }
 
-    @Test mutating func whatPassesIsNotTold() {
+    @Test mutating func transientFaultsAreNotReported() {
         faults.refused(datagram(from: 1), .oldBoot, now: second)
         faults.greeted(by: peer, now: second)
         #expect(
@@ -46,7 +46,7 @@ import Testing
         #expect(faults.refusal(of: peer, now: 9 * second) == nil)
     }
 
-    @Test mutating func whoSendsAndDoesNotHearIsDeaf() {
+    @Test mutating func aPeerThatKeepsGreetingIsReportedAsNotReceiving() {
         for time in stride(from: second, to: 3 * second, by: 100_000_000) { faults.greeted(by: peer, now: time) }
         #expect(faults.isNotReceiving(peer, now: 3 * second) && !faults.isNotReceiving(MemberID(2), now: 3 * second))
         #expect(!faults.isNotReceiving(peer, now: 6 * second), "it is gone")

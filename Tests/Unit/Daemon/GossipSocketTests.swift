@@ -162,7 +162,7 @@ extension GossipSocket {
     }
 
     /// It doesn't know this process yet, or what it says is still on its way: no second machine.
-    @Test func whoGreetsAgainIsNoTwin() throws {
+    @Test func repeatedGreetingsDoNotIndicateADuplicateNode() throws {
         let (socket, target) = try open()
         defer { System.close(socket.descriptor) }
         var known = envelope(1, boot: 200, knownBoots: [100])

@@ -32,7 +32,7 @@ import Testing
         #expect(link.deadline(now: at(3)) == nil)
     }
 
-    @Test mutating func whoHasItBackMustKeepItUnlessHeOwnsTheVIP() {
+    @Test mutating func aRestoredLinkMustProveStableExceptOnTheLeader() {
         flap(0, 5)
         #expect(fault(5) == .unproven && fault(5, leads: true) == nil)
         #expect(link.deadline(now: at(5)) == at(6))

@@ -35,7 +35,7 @@ import Testing
         #expect(Configuration.NodeEntry(id: "n2", encodedAddress: file.encodedAddress).address == "10.0.0.9")
     }
 
-    @Test func whatAChangeWaitsForIsSaidWithTheWayOn() throws {
+    @Test func aBlockedChangeReportsItsCauseAndRemedy() throws {
         func text(_ change: (inout MembersFact) -> Void) -> String {
             var fact = MembersFact(node: "n1", members: ["n1", "n2", "n3"])
             change(&fact)

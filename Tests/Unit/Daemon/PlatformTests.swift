@@ -32,7 +32,7 @@ import Testing
         #expect(program.ask(.locate, within: .seconds(60)) == answer)
     }
 
-    @Test func whatIsNoAnswerIsTold() {
+    @Test func scriptFailuresAreReported() {
         let odd = program("echo 'yes, it is'").ask(.locate, within: .seconds(60))
         guard case .refused(let why) = odd else {
             Issue.record("\(odd)")

@@ -34,7 +34,7 @@ import Testing
         #expect(excessive.hasPrefix("web has more than 256 addresses"))
     }
 
-    @Test("the leader tells what is new, and keeps what still holds") func places() throws {
+    @Test("the leader proposes new addresses and keeps those that are still valid") func places() throws {
         let file = "discover: { name: \"web\", port: 80 }, servers: [{ id: \"a\", address: \"db:5432\" }]"
         let configuration = try backend(file).load()
         let (web, database) = (HostName(name: "web", port: 80), HostName(name: "db", port: 5432))

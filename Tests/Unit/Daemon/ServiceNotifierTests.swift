@@ -100,7 +100,7 @@ final class NotifySocket {
         #expect(notifier.watchdogInterval == nil)
     }
 
-    @Test func whatFindsNoRoomIsSaidLater() throws {
+    @Test func aMessageIsResentIfTheQueueWasFull() throws {
         let socket = try socket()
         var notifier = ServiceNotifier(environment: { $0 == "NOTIFY_SOCKET" ? socket.path : nil }, now: Self.start)
         // The receiver's queue is some hundred messages long at most (net.unix.max_dgram_qlen).

@@ -31,7 +31,7 @@ import Testing
         #expect(said == problems)
     }
 
-    @Test func whatFitsIsOneLine() {
+    @Test func anEventIsSplitOnlyIfItExceedsTheLineLimit() {
         for text in ["", "short", "two\nlines", String(repeating: "x", count: 4000)] {
             #expect(
                 EventLog.lines(event(text), level: .info, .text) == [EventLog.line(event(text), level: .info, .text)])

@@ -51,12 +51,12 @@ import Testing
         return looks.map { wait.isOver($0.1, now: start.advanced(by: .milliseconds($0.0))) }
     }
 
-    @Test func whoTakesLongIsWaitedFor() {
+    @Test func slowClientsAreWaitedFor() {
         let over = areOver([(0, [slow, far]), (900, [far]), (2000, [far]), (60_000, [far]), (60_100, [])])
         #expect(over == [false, false, false, false, true])
     }
 
-    @Test func whoIsGoneIsNot() {
+    @Test func unresponsiveClientsAreNotWaitedFor() {
         var (silent, farther) = (slow, far)
         (silent.isAskedAgain, farther.isAskedAgain) = (true, true)
         #expect(areOver([(0, [silent]), (2900, [silent]), (3000, [silent])]) == [false, false, true])

@@ -184,7 +184,7 @@ struct TraefikSwitchTests {
         #expect(try host.convert().losses.map(\.kind) == [.outage])
     }
 
-    @Test func whatEndsWithTraefiksContainerIsNamed() throws {
+    @Test func dependentsOfTraefiksContainerAreReported() throws {
         var host = TraefikHost("--certificatesresolvers.le.acme.storage=/data/acme.json")
         host.description = """
             Id: '0123456789abcdef', Mounts: [{ Source: '/srv/edge', Destination: '/data' }],

@@ -24,7 +24,7 @@ import Testing
         return try NetlinkMessage.dump(20, body: [], sequence: 5, on: ours, limit: .max).compactMap(\.body.first)
     }
 
-    @Test func whatWasInterruptedIsReadAnew() throws {
+    @Test func anInterruptedDumpIsRepeated() throws {
         let interrupted = message(20, flags: 0x12, 1) + message(NetlinkMessage.done)
         let sound = message(20, 1) + message(20, 2) + message(NetlinkMessage.done)
         #expect(try dump([interrupted, sound]) == [1, 2])

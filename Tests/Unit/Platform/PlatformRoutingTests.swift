@@ -64,7 +64,7 @@ import Testing
         #expect(scenario.routing.drainEvents() == [])
     }
 
-    @Test func whatIsRefusedIsRepeatedWithGrowingPauses() {
+    @Test func aRefusedCallIsRetriedWithBackoff() {
         var scenario = Scenario()
         scenario.become(.owns)
         for _ in 0..<8 { scenario.play(Self.there, Self.busy) }
@@ -133,7 +133,7 @@ import Testing
         #expect(scenario.now >= end && queries * vipCount <= 92 && moves * vipCount <= 50, "\(queries), \(moves)")
     }
 
-    @Test func whoLosesTheVIPAsksNoMore() {
+    @Test func losingTheVIPCancelsTheReassignment() {
         var scenario = Scenario()
         scenario.become(.owns)
         scenario.play(Self.there)

@@ -19,7 +19,7 @@ import Testing
     }
 
     /// Each that was left behind would keep its stack: eight megabytes of addresses.
-    @Test func whatNobodyWaitsForLeavesNothingBehind() throws {
+    @Test func unjoinedThreadsDoNotLeakTheirStacks() throws {
         let before = try addressSpaceKiB()
         for _ in 0..<1000 {
             let box = Box()

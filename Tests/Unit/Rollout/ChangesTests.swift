@@ -59,7 +59,7 @@ import Testing
         #expect(RevisionLog(other.bytes) == nil && RevisionLog([]) == nil && RevisionLog([9]) == nil)
     }
 
-    @Test func whoGoesBackTwiceGoesBackFurther() {
+    @Test func aSecondRollbackGoesBackFurther() {
         var log = RevisionLog()
         #expect(log.former == nil)
         for number in 1...3 { log.add(revision(number)) }
@@ -258,7 +258,7 @@ import Testing
         #expect(throws: ChangeError.self) { try file.requireUnedited(Self.text("workers: 2,"), on: "n1") }
     }
 
-    @Test func whoEditsTheUsualFileHasTheLastWord() throws {
+    @Test func anEditOfTheUsualFileOverridesTheStoredCopy() throws {
         let (scratch, data) = (Scratch(), Scratch())
         let usual = scratch.file("triad.json5")
         scratch.write("triad.json5", Self.text())

@@ -91,7 +91,7 @@ import Testing
         #expect(proof != JoinSide.node.proof(secret, code: 1, keys: [Self.key]))
     }
 
-    @Test func whoWaitsIsSeenOnlyWithTheLastTicket() {
+    @Test func aNewcomerIsPresentOnlyWithTheLatestTicket() {
         var newcomers = Newcomers()
         let (newcomer, now) = (Newcomer(id: "n2", address: "10.0.0.12"), Instant(nanoseconds: 0))
         #expect(newcomers.record(Presence(newcomer, ticket: 0), nextTicket: 7, now: now) == 7)

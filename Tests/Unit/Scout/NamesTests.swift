@@ -43,7 +43,7 @@ import Testing
                 == ["127.0.0.1:8600", "10.0.0.53:53", "[2001:db8::53]:5353"])
     }
 
-    @Test("a server's own name in TLS comes before its backend's, and that before the one in its address")
+    @Test("a server's TLS name overrides its backend's, which overrides the host in its address")
     func certified()
         throws
     {
@@ -59,7 +59,9 @@ import Testing
 
     // MARK: answers
 
-    @Test("without an answer the last addresses stay; one that is left out stays for a while") func memory() throws {
+    @Test("the last addresses are kept if a lookup fails, and an omitted address is kept for a while") func memory()
+        throws
+    {
         let all = try (1...3).map { try Self.address($0) }
         var memory = NameMemory()
         memory.record(.failure(LookupError(description: "no such name")), nowMs: 0)
@@ -121,7 +123,7 @@ import Testing
         }
     }
 
-    @Test("a server that is down is tried at its name's next address, and less and less often") func turns() throws {
+    @Test("a server that is down is tried at its name's next address, with backoff") func turns() throws {
         let configuration = try backend("servers: [{ id: \"a\", address: \"db:5432\" }]").load()
         let both = ["127.0.0.1:5432", "[::1]:5432"].compactMap { SocketAddress($0) }
         let answers = [HostName(name: "db", port: 5432): NameAnswer(latest: both)]
@@ -220,7 +222,7 @@ import Testing
 
     // MARK: side by side
 
-    @Test("names whose name server is silent hold up nobody else") func plan() {
+    @Test("an unresponsive name server doesn't delay lookups of other names") func plan() {
         let (silent, live) = ((0..<10).map { HostName(name: "s\($0)", port: 80) }, HostName(name: "live", port: 80))
         var (plan, nowMs) = (LookupPlan(), UInt64(1_000_000))
         plan.setNames(Set(silent + [live]), isAfresh: false)
@@ -248,7 +250,7 @@ import Testing
         #expect(!begins)
     }
 
-    @Test("a name that is looked up while others are to be asked is looked up again at once") func afresh() {
+    @Test("a refresh requested during a lookup repeats the lookup at once") func afresh() {
         let name = HostName(name: "web", port: 80)
         var plan = LookupPlan()
         plan.setNames([name], isAfresh: false)

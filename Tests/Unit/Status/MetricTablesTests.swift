@@ -26,7 +26,7 @@ import Testing
         }
     }
 
-    @Test func whatIsCountedIsShown() {
+    @Test func everyCounterAppearsInAMetricTable() {
         expectShown(WorkerMetric.self) { tally in
             MetricTables.traffic.contains { $0.value(tally) == .count(77) }
         }

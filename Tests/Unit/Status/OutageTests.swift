@@ -39,7 +39,7 @@ import Testing
         #expect(try outage([verdict("a", .down), verdict("b", .up), verdict("c", .down)]) == nil)
     }
 
-    @Test func whatKeepsEachServerFromServingIsCounted() throws {
+    @Test func unavailableServersAreCountedByCause() throws {
         let drain = Command.setAdmin(ServerID(backend: "api", server: "b"), .drain)
         #expect(
             try outage([verdict("a", .down), verdict("b", .up), verdict("c", .down), drain])

@@ -98,7 +98,7 @@ import Testing
         ("the disk is full: 2 MB left; delete something", "the disk is full", "2 MB left; delete something"),
         ("fd88::1 is lost; add it", "fd88::1 is lost", "add it"),
     ])
-    func whatLastsStandsBeforeWhy(text: String, what: String, why: String) {
+    func aProblemTextIsSplitIntoSummaryAndCause(text: String, what: String, why: String) {
         let problem = Problem(.warning, formerText: text)
         #expect(problem.what == what && problem.why == why)
     }
@@ -214,7 +214,7 @@ import Testing
     }
 
     /// Peers repeat the problems of the node that serves clients.
-    @Test func whatKeepsClientsFromANodeIsSaidOnTheOthers() {
+    @Test func peersRepeatANodesOutages() {
         let peerProblems = PeerProblemsFact(
             node: "n2",
             reported: [Problem(.outage, formerText: "clients refuse the certificate for a.example: it expired")],
@@ -305,7 +305,7 @@ import Testing
         #expect(pass(served: 0, refused: 0) == [], "a solved problem doesn't return when the traffic stops")
     }
 
-    @Test func whatAnotherServerAnsweredIsNoErrorForClients() {
+    @Test func successfullyRetriedRequestsAreNotAnOutage() {
         var dead = server("a", 40)
         (dead.minute.errors, dead.minute.retries) = (40, 40)
         dead.lately = dead.minute

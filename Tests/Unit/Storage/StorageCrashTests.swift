@@ -294,7 +294,7 @@ private final class Recorder: Sendable {
     }
 
     /// The batch that a disk may have to take at once after it hung fits a record.
-    @Test func whatMayWaitFitsARecord() {
+    @Test func theLargestPendingBatchFitsARecord() {
         #expect(Storage.waitingMax * Limits.datagramBytesMax < StorageFormat.payloadBytesMax)
     }
 }

@@ -461,7 +461,7 @@ final class Faults: FileLayer {
         #expect(again.boot > storage.boot)
     }
 
-    @Test func whatComesInDuringAWriteIsWrittenTogether() throws {
+    @Test func submissionsDuringAWriteAreBatched() throws {
         let faults = Faults()
         let storage = try Storage(directory: scratch.file("data"), disk: faults.disk)
         defer { storage.close() }

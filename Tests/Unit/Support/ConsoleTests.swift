@@ -21,7 +21,7 @@ import Testing
         }
     }
 
-    @Test("a line that finds no room is dropped, and nobody waits", arguments: Channel.allCases)
+    @Test("a line that doesn't fit is dropped without blocking", arguments: Channel.allCases)
     func full(_ channel: Channel) {
         let (reading, writing) = channel.open()
         defer {

@@ -28,7 +28,7 @@ struct ChecksTests {
         #expect(tokens.map(\.text) == ["a", "\"\"", "b"])
     }
 
-    @Test("imports") func imports() {
+    @Test("forbidden imports are found") func imports() {
         #expect(lines(Checks.imports, "// import Glibc\nimport Glibc") == [2])
         #expect(lines(Checks.imports, "public import struct Foundation.Date") == [1])
         #expect(lines(Checks.imports, "@preconcurrency import Gossip", "Sources/Proxy/A.swift") == [1])
@@ -37,7 +37,7 @@ struct ChecksTests {
         #expect(lines(Checks.imports, "let a = 1", "Sources/Other/A.swift") == [1])
     }
 
-    @Test("folders that use those above them") func layers() {
+    @Test("folders that use a higher layer are found") func layers() {
         let files = [
             file("struct Low {}\nlet a: High\nlet b = B.High()", "Sources/Some/Ground/A.swift"),
             file("struct High { let low: Low }", "Sources/Some/Roof/B.swift"),
@@ -48,14 +48,14 @@ struct ChecksTests {
         #expect(findings.map(\.path) == ["Sources/Some/Ground/A.swift"] && findings.map(\.line) == [2])
     }
 
-    @Test("clock and randomness") func purity() {
+    @Test("uses of the clock and of randomness are found") func purity() {
         #expect(lines(Checks.purity, "let a = ContinuousClock.now\nlet b = Int.random(in: 0..<3)") == [1, 2])
         #expect(lines(Checks.purity, "let a = ContinuousClock.now", "Sources/Node/A.swift").isEmpty)
         #expect(lines(Checks.purity, "var random: Seeded\nlet a = random.next()").isEmpty)
         #expect(lines(Checks.purity, "// random\nlet a = \"Date\"").isEmpty)
     }
 
-    @Test("hashed collections") func hashed() {
+    @Test("hashed collections are found") func hashed() {
         #expect(lines(Checks.hashedCollections, "var a: [Int: [String]] = [:]") == [1, 1])
         #expect(lines(Checks.hashedCollections, "var a: Set<Int>\nlet b = Dictionary()") == [1, 2])
         #expect(lines(Checks.hashedCollections, "let a = [x ? 1 : 2, f(b: 3)]; let c: [Int?] = d[{ e in e }]").isEmpty)
@@ -63,7 +63,7 @@ struct ChecksTests {
     }
 
     @Test(
-        "unsafe code",
+        "unsafe code is found",
         arguments: [
             "let a: UnsafePointer<Int>", "withUnsafeBytes(of: &a) { $0 }", "unsafeBitCast(a, to: B.self)",
             "final class A: @unchecked Sendable {}", "nonisolated(unsafe) var a = 1", "let a = B.allocate(capacity: 1)",
@@ -74,7 +74,7 @@ struct ChecksTests {
         #expect(lines(Checks.unsafeCode, "// \(snippet)").isEmpty)
     }
 
-    @Test("lengths") func lengths() {
+    @Test("overlong files and functions are found") func lengths() {
         let long = Array(repeating: "    a()", count: 69).joined(separator: "\n")
         #expect(lines(Checks.functionLength, "\nfunc f() {\n\(long)\n}") == [2])
         #expect(lines(Checks.functionLength, "init(a: () -> Int = { 1 }) {\n\(long)\n}") == [1])
@@ -102,18 +102,18 @@ struct ChecksTests {
         #expect(found.map(\.lineCount) == [1, 3, 1, 1])
     }
 
-    @Test("left for later") func unfinished() {
+    @Test("markers of unfinished work are found") func unfinished() {
         #expect(lines(Checks.unfinished, "a\n// TODO: later\n/* FIXME */\n// TODOS are fine") == [2, 3])
     }
 
-    @Test("traps") func traps() {
+    @Test("constructs that trap are found") func traps() {
         #expect(lines(Checks.traps, "let a = try! f()\nlet b = c!\nlet d = e as! F\nf()!.g\nh[0]!") == [1, 2, 3, 4, 5])
         #expect(lines(Checks.traps, "if a != b, !c, a!=b { d(!e) }\n// f!\nlet g = \"h!\"").isEmpty)
         #expect(lines(Checks.traps, "let b = c!", "Tests/Unit/Daemon/A.swift").isEmpty)
     }
 
     @Test(
-        "what traps in readers",
+        "operations that can trap are found in readers",
         arguments: [
             "bytes[a..<b]", "f(x)[at...]", "bytes[f(a[0]), ...b]", "a + b", "a - f(1)", "a * 2", "sum += count",
             "n -= m", "Int(byte)",
@@ -125,7 +125,7 @@ struct ChecksTests {
     }
 
     @Test(
-        "what doesn't",
+        "operations that can't trap are allowed in readers",
         arguments: [
             "bytes[...]", "bytes[at]", "[0...9]", "case 0...9", "a + 1", "1 - a", "60 * 60", "-a", "f(-a)", "a +| b",
             "a &- b",
@@ -138,14 +138,14 @@ struct ChecksTests {
         #expect(lines(Checks.readers, snippet, "Sources/Node/Storage/StorageFormat.swift").isEmpty)
     }
 
-    @Test("type names") func typeNames() {
+    @Test("vague type names are found") func typeNames() {
         #expect(lines(Checks.typeNames, "struct LinkManager {}\nenum TCPHandlerKind {}") == [1, 2])
         #expect(lines(Checks.typeNames, "enum Gossip {}\nenum Gossips {}\nclass func Gossip() {}") == [1])
         #expect(lines(Checks.typeNames, "struct Contextual {}\nstruct Mastery {}").isEmpty)
         #expect(Declarations.nameParts("TCPHandlerList2") == ["TCP", "Handler", "List2"])
     }
 
-    @Test("headers") func headers() {
+    @Test("missing file headers are found") func headers() {
         #expect(lines(Checks.header, "// Sample: what this file is for.\n").isEmpty)
         #expect(lines(Checks.header, "import A\n") == [1])
         #expect(lines(Checks.header, "// Sample: no.\n") == [1])

@@ -65,7 +65,7 @@ struct MetricsTests {
     }
 
     @Test(
-        "rules, dashboard and documents name metrics that there are",
+        "rules, dashboard and documents name only existing metrics",
         arguments: [
             "cluster/alerts.yml", "cluster/grafana.json", "cluster/docs/monitoring.md", "cluster/docs/runbook.md",
         ])

@@ -44,9 +44,9 @@ struct TidyTests {
         #expect(SourceTree.files.contains { $0.path == "Tests/Unit/Tidy/TidyTests.swift" })
     }
 
-    @Test("modules import what they may") func imports() { expectClean(Checks.imports) }
+    @Test("modules import only allowed modules") func imports() { expectClean(Checks.imports) }
 
-    @Test("the modules that must be independent are") func independence() throws {
+    @Test("independent modules don't depend on each other") func independence() throws {
         #expect(try !#require(Rules.imports["NodeFence"]).contains("Proxy"))
         #expect(try !#require(Rules.imports["NodeRollout"]).contains("NodeStatus"))
         #expect(try !#require(Rules.imports["NodeStatus"]).contains("NodeRollout"))
@@ -70,7 +70,7 @@ struct TidyTests {
 
     @Test("unsafe code stays in its files") func unsafeCode() { expectClean(Checks.unsafeCode) }
 
-    @Test("the list of unsafe files is not longer than it must be") func unsafeList() {
+    @Test("the list of unsafe files has no needless entries") func unsafeList() {
         for path in Rules.unsafeFiles.sorted() {
             let file = SourceTree.files.first { $0.path == path }
             #expect(
@@ -79,18 +79,18 @@ struct TidyTests {
         }
     }
 
-    @Test("files have a length to read") func fileLength() { expectClean(Checks.fileLength) }
+    @Test("files are within the length limit") func fileLength() { expectClean(Checks.fileLength) }
 
     @Test("functions fit a screen") func functionLength() { expectClean(Checks.functionLength) }
 
-    @Test("nothing is left for later in a comment") func unfinished() {
+    @Test("no comment marks unfinished work") func unfinished() {
         // This folder has to name the words it refuses.
         expectNone(SourceTree.files.filter { !$0.path.hasPrefix("Tests/Unit/Tidy/") }.flatMap(Checks.unfinished))
     }
 
     @Test("nothing traps on a failure or nil") func traps() { expectClean(Checks.traps) }
 
-    @Test("what reads bytes from outside can't trap") func readers() {
+    @Test("parsers of untrusted bytes can't trap") func readers() {
         expectClean(Checks.readers)
         for name in Readers.reads.keys.sorted() {
             #expect(
@@ -99,7 +99,7 @@ struct TidyTests {
         }
     }
 
-    @Test("type names say something") func typeNames() { expectClean(Checks.typeNames) }
+    @Test("type names are specific") func typeNames() { expectClean(Checks.typeNames) }
 
     @Test("every file says what it is for") func headers() {
         // An empty placeholder is what keeps a folder that has no file yet.

@@ -132,7 +132,7 @@ import Testing
         StatusEvent(atMs: System.wallMilliseconds(), node: "n1", kind: kind.rawValue, text: "", about: subject)
     }
 
-    @Test func whatFailedIsRepeatedUntilItIsOver() throws {
+    @Test func aFailedCommandIsRetriedUntilItSucceedsOrIsSuperseded() throws {
         let path = script("refused", "echo x >>\(scratch.file("runs"))\n[ $(wc -l <\(scratch.file("runs"))) -ge 3 ]\n")
         bench.view.configuration.notify[0].retry = .milliseconds(10)
         submit([path])
@@ -164,7 +164,7 @@ import Testing
         #expect(metrics.failed == 2)
     }
 
-    @Test func whatEndsAnEvent() {
+    @Test func laterEventsSupersedeThoseOnTheSameSubject() {
         let first = ServerID(backend: "db", server: "a")
         let second = ServerID(backend: "db", server: "b")
         let selected = event(.serverSelected, .server(first))
@@ -194,7 +194,7 @@ import Testing
         #expect(subject == .server(ServerID(backend: "db", server: "a")))
     }
 
-    @Test func whatAnEventIsCalled() throws {
+    @Test func aJobDescribesItsEventInTheEnvironment() throws {
         let notify = "notify: { command: [\"/bin/x\", \"\"], events: [\"server-down\"] }"
         let configuration = try Example.full.with(top: notify).load()
         let section = try #require(configuration.notify.first)
