@@ -1,4 +1,4 @@
-// SiteSizeTests: what the control thread does for a large site grows as the site does, and not faster: heartbeats wait for it.
+// SiteSizeTests: the work for a large site grows as the site does, and not faster: heartbeats and operators wait for it.
 //
 // Four times the site may take eight times the processor time: linear work takes four times, and comparing all with all sixteen times.
 // The least of several runs counts, and one good attempt: a busy machine only ever adds time.
@@ -7,8 +7,10 @@ import Foundation
 import Gossip
 import Testing
 
+@testable import ConfigurationTestSupport
 @testable import NodeConfiguration
 @testable import NodeDaemon
+@testable import NodeRollout
 @testable import NodeStatus
 @testable import NodeSupport
 @testable import Proxy
@@ -68,6 +70,25 @@ struct SiteSizeTests {
             var held = HeldServers()
             held.begin(from: before, to: after, table: table)
             #expect(held.byBackend.count == after.backends.count)
+        }
+    }
+
+    @Test func thePlanLooksForHarmAmongManyRedirects() throws {
+        try expectNoFaster(from: 100) { size -> Configuration in
+            func list(_ element: (Int) -> String) -> String { (0..<size).map(element).joined(separator: ",") }
+            let text = """
+                { cluster: "web", nodes: [{ id: "n1", address: "10.0.0.1" }],
+                  frontends: [{ name: "http", port: 80,
+                    routes: [\(list { "{ host: 's\($0).test', backend: 'b\($0)' }" })],
+                    rules: [\(list { "{ host: 'www.s\($0).test', redirect: 'http://s\($0).test/' }" })] }],
+                  backends: [\(list { "{ name: 'b\($0)', servers: ['10.0.1.1:\($0 + 1)'] }" })] }
+                """
+            return try Example(text: text).load()
+        } _: { site in
+            let routing = Routing(site, table: nil)
+            let comparison = Comparison(old: routing, new: routing, hosts: [])
+            let guardChanges = comparison.guardChanges(in: comparison.keyDifference(replacedFiles: []))
+            #expect(guardChanges.isEmpty && comparison.loginChanges.isEmpty && comparison.sessionChanges.isEmpty)
         }
     }
 
