@@ -81,7 +81,7 @@ extension Comparison {
     private func renaming(_ was: Configuration.Backend, _ will: Configuration.Backend) -> Plan.Change? {
         // The clients of an only server have cookies too, which matter once there is a second one.
         let pinsByCookie = was.stickCookie != nil && (was.hasChoice || will.hasChoice)
-        let pinsByHash = was.balance == .hash && was.hasChoice
+        let pinsByHash = was.balance.usesKey && was.hasChoice
         guard pinsByCookie || pinsByHash else { return nil }
         if was.name != will.name {
             return Plan.Change("backend \(was.name) would become \(will.name)", can: Impact.movesSessions)
