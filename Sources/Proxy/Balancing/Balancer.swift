@@ -292,14 +292,16 @@ struct Balancer {
         return candidates.indices.contains { isInUse($0) && isOpen($0, others) }
     }
 
-    /// The slot of the first server that is excluded only because it is full.
+    /// The slot of the first server that is excluded only because it is full. Backups come last.
     func firstFull(_ closed: Closed) -> Int? {
         var others = closed
         others.concurrency = nil
-        for index in candidates.indices where isInUse(index) && isOpen(index, others) && !isOpen(index, closed) {
-            return Int(slots[index])
+        var backup: Int?
+        for index in candidates.indices where isOpen(index, others) && !isOpen(index, closed) {
+            if isInUse(index) { return Int(slots[index]) }
+            backup = backup ?? Int(slots[index])
         }
-        return nil
+        return backup
     }
 
     /// Whether an eligible server has no request in its own queue that has waited since this time.
