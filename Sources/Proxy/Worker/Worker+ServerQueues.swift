@@ -4,13 +4,13 @@
 // A free permit goes to the older of the two queues' next requests, also while they serve their newest first. Otherwise a
 // crowd in one queue would starve the other. A request keeps its deadline in every queue.
 //
-// A lost session is better than an error, but worse than a wait in a queue that moves. So the time at which the server
-// last began a request decides when a request may leave it:
+// A lost session is better than an error, but worse than the wait behind another user's burst. So during a burst, which
+// is the first `timeouts.queue` in which a server is full, each request that it begins restarts the others' waits:
 //
-//   when                                                               the request also takes
-//   it has waited half of `timeouts.queue` while the server began      another server's room that nobody waits for, or any
-//   no other, or 95% of that timeout in all                            server if a queue is shorter by 15% of that timeout
-//   the server has begun none for the whole of `timeouts.queue`        such room at once
+//   when                                                            the request also takes
+//   it has waited half of `timeouts.queue` since that restart,      another server's room that nobody waits for, or any
+//   or 95% of that timeout in all                                   server if a queue is shorter by 15% of that timeout
+//   the server has begun no request for the whole of that timeout   such room at once
 
 extension Worker {
     /// False if the request has moved to the backend's queue, or if it would find no room in a queue.
@@ -105,17 +105,18 @@ extension Worker {
         return backends[backend].balancer.hasServers(1, outside: full, nowMs: nowMs)
     }
 
-    /// Whether a full server's clients can expect room soon. One burst is served or has expired within `timeouts.queue`.
-    mutating func hasOnlyABurst(_ server: Int, of backend: Int) -> Bool {
-        nowMs < adaptive.ratings.lastRoomMs(of: server) + UInt64(backends[backend].timeouts.queueMs)
+    /// Until when a full server's clients can expect room. One burst is served or has expired within `timeouts.queue`.
+    mutating func burstEndMs(of server: Int, in backend: Int) -> UInt64 {
+        adaptive.ratings.lastRoomMs(of: server) + UInt64(backends[backend].timeouts.queueMs)
     }
 
-    /// Whether the server is stuck for this request in its queue, or the request is about to expire.
+    /// Whether the server is stuck or overloaded for this request in its queue, or the request is about to expire.
     private mutating func hasWaitedEnough(_ slot: ExchangeSlot, for server: Int) -> Bool {
         let sinceUs = waiting.forOne.sinceUs(slot)
-        let lastProgressUs = max(sinceUs, adaptive.ratings.lastStartMs(of: server) * 1_000)
-        let isStuck = nowUs >= lastProgressUs + timeoutUs(percent: 50, of: slot)
-        return isStuck || nowUs >= sinceUs + timeoutUs(percent: 95, of: slot)
+        let endMs = burstEndMs(of: server, in: Int(exchanges[slot].backend))
+        let restartUs = min(adaptive.ratings.lastStartMs(of: server), endMs) * 1_000
+        if nowUs >= max(sinceUs, restartUs) + timeoutUs(percent: 50, of: slot) { return true }
+        return nowUs >= sinceUs + timeoutUs(percent: 95, of: slot)
     }
 
     /// Long connections may keep one server full while the others are always busy. In a rush, all queues are long.

@@ -87,7 +87,7 @@ extension Worker {
     private mutating func choiceByCookie(_ slot: ExchangeSlot, _ backend: Int, _ limits: ConcurrencyLimits) -> Choice? {
         guard let own = limitedStickyServer(slot) else { return nil }
         if limits.hasRoom(server: own), acquirePermit(slot, own) { return .server(own) }
-        exchanges[slot].stick.isInBurst = hasOnlyABurst(own, of: backend)
+        exchanges[slot].stick.isInBurst = nowMs < burstEndMs(of: own, in: backend)
         guard mayAwaitOneServer(slot) else { return nil }
         guard mayTakeSpareRoom(slot, insteadOf: own), let other = askBalancer(slot, backend, limits: concurrency),
             acquirePermit(slot, other)

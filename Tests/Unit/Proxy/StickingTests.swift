@@ -308,9 +308,13 @@ private final class Visitor {
         }
     }
 
-    @Test func aRetryThatWaitsHoldsUpNoOtherRequest() throws {
+    @Test(arguments: [false, true]) func aRetryThatWaitsHoldsUpNoOtherRequest(waitsForBackup: Bool) throws {
         let site = try FullSite { $0.limits.queueTickMs = 3_600_000 }
         var held = [try site.hold(0)]
+        var routes = Self.routes(site.servers)
+        for number in routes.indices { routes[number].connectionsMax = 1 }
+        routes[0].isBackup = waitsForBackup
+        site.plane.publish(routes)
         let retry = try site.queue("/close", stuckTo: 1, asNumber: 1)
         for _ in 0..<10 { #expect(try Visitor(site.plane, jar: Self.jar("api/s1")).ask() == "s1") }
         held.removeAll()
@@ -379,6 +383,28 @@ private final class Visitor {
         #expect(eventually { site.longestWaitMs > 19_000 })
         held.removeAll()
         #expect(try bystander.readMessage()["X-Server"] == ["s0"] && site.servers[1].requests.isEmpty)
+    }
+
+    @Test func aRequestLeavesAQueueThatMovesIfTheServerStaysFull() throws {
+        let site = try FullSite { $0.timeouts.queueMs = 12_000 }
+        var held = [try site.hold(0)]
+        // Each second, the server ends one request and begins the next, so it is neither stuck nor ever has room.
+        func advanceQueue() throws {
+            let begun = site.servers[0].requests.count
+            held.append(try site.send("/hold", stuckTo: 0))
+            held[held.count - 1].resetOnClose()
+            #expect(eventually { site.longestWaitMs > 1_000 })
+            held.removeFirst()
+            #expect(eventually { site.servers[0].requests.count > begun })
+        }
+        for _ in 1...12 { try advanceQueue() }
+        held += try (1...9).map { try site.queue("/hold", stuckTo: 0, asNumber: $0) }
+        for wire in held { wire.resetOnClose() }
+        for second in 1...8 where site.servers[1].requests.isEmpty {
+            #expect(eventually { site.longestWaitMs > second * 1_000 || !site.servers[1].requests.isEmpty })
+            held.removeFirst()
+        }
+        #expect(!site.servers[1].requests.isEmpty)
     }
 
     @Test func aReloadThatExtendsTheTimeoutFailsNoWaitingRequest() throws {
