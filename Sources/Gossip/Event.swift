@@ -103,8 +103,8 @@ public enum Event: Sendable {
     case survivorRecord(SurvivorRecord)
     /// An interface of the VIPs has lost or regained its link. A node serves alone only if those with a router are up.
     case linksChanged(areRoutedUp: Bool)
-    /// A health check of some server, which began at this time, has passed. It matters only without a quorum.
-    case serverCheckPassed(begunAt: Instant)
+    /// Some server has responded to a health check that began at this time. See `awaitsServerResponse`.
+    case serverResponded(checkBegunAt: Instant)
     /// Another member's own latest test.
     case linkTest(LinkTest, of: MemberID)
     /// An operator requests a handover. Any node forwards the request to the leader. It may be repeated.

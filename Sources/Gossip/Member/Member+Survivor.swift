@@ -42,13 +42,8 @@ struct Survivor: Sendable {
     var owesAnnouncement = false
     /// When this node last had a quorum.
     var quorumAt = Instant(nanoseconds: 0)
-    /// The beginning of the latest check that a server is known to have passed.
-    var passedCheckAt = Instant(nanoseconds: 0)
-
-    /// The node has reached a server since it lost the quorum, so the same fault hasn't cut it off from them.
-    var hasReachedServer: Bool { passedCheckAt > quorumAt }
-
-    mutating func notePassedCheck(begunAt: Instant) { passedCheckAt = max(passedCheckAt, begunAt) }
+    /// The beginning of the latest check to which a server is known to have responded.
+    var answeredCheckAt = Instant(nanoseconds: 0)
 
     /// One more vacant round lets this node serve.
     var isNextRoundDecisive: Bool { !record.isLeftBehind || vacantAt != nil }
@@ -57,6 +52,9 @@ struct Survivor: Sendable {
 extension Member {
     /// This member owns the VIP without a quorum, and no operator has asked for that.
     public var servesAlone: Bool { isForced && survivor.beganForcedMode }
+
+    /// This member serves alone, and the fault that ended its quorum may have cut it off from the servers too.
+    public var awaitsServerResponse: Bool { servesAlone && survivor.answeredCheckAt <= survivor.quorumAt }
 
     public var survivorRecord: SurvivorRecord { survivor.record }
 
@@ -275,7 +273,7 @@ extension Member {
             holdLapsed()
         } else if !fitness.hasLink, !isFitAlone(now: now) {
             stopServingAlone("a VIP's interface has no link")
-        } else if condition.reach == 0, !survivor.hasReachedServer {
+        } else if condition.reach == 0, awaitsServerResponse {
             stopServingAlone("it has reached no server since it lost the quorum")
         }
     }

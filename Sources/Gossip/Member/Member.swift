@@ -258,7 +258,7 @@ public struct Member: Sendable {
         case .withoutQuorum(let serves): setWithoutQuorum(serves: serves)
         case .survivorRecord(let stored): survivor.record = stored
         case .linksChanged(let areRoutedUp): linksChanged(areRoutedUp: areRoutedUp)
-        case .serverCheckPassed(let begunAt): survivor.notePassedCheck(begunAt: begunAt)
+        case .serverResponded(let begunAt): survivor.answeredCheckAt = max(survivor.answeredCheckAt, begunAt)
         case .linkTest(let result, let member): learn(result, of: member, now: now)
         case .requestHandover(let target): requestHandover(to: target, now: now)
         case .handover(let target): beginHandover(to: target, now: now)

@@ -146,7 +146,8 @@ public struct ProbeView: Sendable, Equatable {
     /// Whether a failed check's reason is status 503, by which the server says that it can't serve.
     public static func isUnavailable(_ reason: String) -> Bool { reason.hasPrefix(statusMark(503)) }
 
-    public var hasPassedLastProbe: Bool { passes > 0 && failureBits & 1 == 0 }
+    /// The server has responded to the last probe, if only with an error.
+    public var hasResponded: Bool { passes + failures > 0 && (failureBits & ~errorResponseBits) & 1 == 0 }
 
     public var isUnavailable: Bool { verdict == .down && Self.isUnavailable(reason) }
 

@@ -99,7 +99,7 @@ import Testing
         let withQuorum = world.local(0)
         for node in [1, 2] { world.crash(node) }
         try #require(world.run(atMost: .seconds(3)) { $0.nodes[0].member?.servesAlone == true })
-        world.step(0, .serverCheckPassed(begunAt: hasReached ? world.local(0) : withQuorum))
+        world.step(0, .serverResponded(checkBegunAt: hasReached ? world.local(0) : withQuorum))
         for server in world.settings.servers { world.observe(server, .down, at: 0) }
         world.run(.seconds(2))
         #expect(world.nodes[0].member?.servesAlone == hasReached)

@@ -202,6 +202,7 @@ private let ok = "HTTP/1.1 200 OK\r\nContent-Length: 2\r\n\r\nok"
             let hasFailed = stage.run { $0.prober.view(of: target.id)?.failures == 1 }
             #expect(hasFailed)
             #expect(stage.prober.view(of: target.id)?.errorResponseBits == bits)
+            #expect(stage.prober.view(of: target.id)?.hasResponded == (bits == 1))
         }
     }
 

@@ -26,6 +26,7 @@ final class LastNode: Component {
     private var routedInterfaces: Set<String> = []
     /// As last told to the core.
     private var linkFaults: UInt64 = 0
+    private var answeredCheckNs: UInt64 = 0
     private var untestedSince: Instant?
     private var routerSilentSince: Instant?
 
@@ -47,11 +48,12 @@ final class LastNode: Component {
             configure(view)
         case .fileAdopted, .configurationChanged(.vips): configure(view)
         case .core(.link(let order)): send(order, view)
-        case .tick where isEnabled: watchCarriers(view)
+        case .tick where isEnabled:
+            watchCarriers(view)
+            if view.core.awaitsServerResponse { reportAnsweredCheck() }
         case .secondElapsed where isEnabled:
             machine.fence?.watchLinks(routers: view.linkRouters)
             learnTests(view)
-            if !view.hasQuorum { reportPassedCheck() }
             timeObstacles(view)
             save(view.core.survivorRecord)
         default: break
@@ -117,11 +119,12 @@ final class LastNode: Component {
         }
     }
 
-    private func reportPassedCheck() {
+    private func reportAnsweredCheck() {
         // Only the IDs of servers' checks contain a slash.
-        let passed = scout.views.values.lazy.filter { $0.hasPassedLastProbe && $0.id.utf8.contains(UInt8(ascii: "/")) }
-        guard let begunNs = passed.map({ $0.checkedNs -| $0.latencyNs }).max() else { return }
-        feed(.serverCheckPassed(begunAt: Instant(nanoseconds: begunNs)))
+        let answered = scout.views.values.lazy.filter { $0.hasResponded && $0.id.utf8.contains(UInt8(ascii: "/")) }
+        guard let begunNs = answered.map({ $0.checkedNs -| $0.latencyNs }).max(), assign(begunNs, to: &answeredCheckNs)
+        else { return }
+        feed(.serverResponded(checkBegunAt: Instant(nanoseconds: begunNs)))
     }
 
     /// The next call retries a write that fails. `DiskFact` reports the disk.
