@@ -54,8 +54,8 @@ struct BypassSearch {
     private(set) lazy var guarded: DryRun = dryRun(keepsGuards: true)
     private lazy var unguarded: DryRun = dryRun(keepsGuards: false)
     private(set) lazy var routesByFrontend: [Int: [FileRoute]] = Dictionary(grouping: routes, by: \.frontendIndex)
-    private(set) lazy var servers = ServerGroups(routes, backendCount: backends.count)
-    private(set) lazy var rewrites = RewriteIndex(frontends, backends, servers, countMax: Self.triedMax)
+    private(set) lazy var servers: ServerGroups = ServerGroups(routes, backendCount: backends.count)
+    private(set) lazy var rewrites: RewriteIndex = RewriteIndex(frontends, backends, servers, countMax: Self.triedMax)
     private(set) lazy var backendGuards: [[RequestRule]] = backends.map { $0.requestRules.filter(\.keepsClientsOut) }
     private var distinctRoutes: [Examples: [FileRoute]] = [:]
     /// A login service must be reachable without a login.
