@@ -163,7 +163,7 @@ extension Configuration {
 package struct ConfigurationError: Error, Sendable, Equatable, CustomStringConvertible {
     package var file: String
     /// nil when the file itself is the problem.
-    var position: JSON5.Position?
+    package var position: JSON5.Position?
     /// As in `backends[0].servers[1].weight`; empty for the file as a whole.
     package var path: String
     /// The problem and its remedy, separated by a semicolon.

@@ -206,9 +206,9 @@ extension ConfigurationProblems {
             // An error about a certificate's key is reported at the key that names the certificate.
             let named = files.filter { $0.key == problem.path || $0.path == problem.unreadableFile }
             let causes = named.compactMap { file in FileAccess(file)?.sandboxProblem.map { (file.key, $0) } }
-            // The configuration file itself has no key.
+            // The configuration file itself has no key. An error with a position shows that it was read.
             let own =
-                problem.path.isEmpty
+                problem.path.isEmpty && problem.position == nil
                 ? FileAccess(.read, Disk.absolute(problem.file)).sandboxProblem.map { ("", $0) } : nil
             if let cause = causes.first ?? own { (problems.all[index].path, problems.all[index].text) = cause }
         }
