@@ -79,8 +79,9 @@ class Desk:
         assert (draft.stat().st_mode & 0o777, draft.parent.stat().st_mode & 0o777) == (0o600, 0o700)
         return draft.read_text()
 
-    def resume(self, screen, script="true", *options):
-        return self.run([*shlex.split(re.search("to continue, run: (.*)", screen)[1]), *options], script)
+    def resume(self, screen, script="true", *options, reply="y\n"):
+        session = self.run([*shlex.split(re.search("to continue, run: (.*)", screen)[1]), *options], script)
+        return session.answer("Apply the draft?", reply) if script == "true" or "--with-files" in options else session
 
     def colleague(self, **sections):
         """The shell command with which bob applies a change."""
@@ -144,7 +145,8 @@ def test_another_machine_can_edit_but_sends_no_files_in_clear_text(cluster, desk
 def test_an_error_is_shown_with_its_line_and_can_be_corrected(cluster, desk):
     line = cluster.text().splitlines().index('  "server": "30s"') + 1
     script = 'sed -i -e "s/soon/40s/;t" -e "s/30s/soon/" "$1"'
-    desk.edit(script).answer("Edit again?", "y\n").expect(f"triad.json5:{line}:", "is in use on")
+    screen = desk.edit(script).answer("Edit again?", "y\n").expect(f"triad.json5:{line}:", "is in use on")
+    assert "my drafts" not in screen, "a node in systemd's sandbox would report that it can't read that path"
     assert cluster.uses(timeouts={"server": "40s"}) and desk.is_tidy
 
 
@@ -175,11 +177,18 @@ def test_a_failing_editor_applies_nothing(cluster, desk):
     assert cluster.uses()
 
 
+@pytest.mark.parametrize("code", [0, 1])
+def test_an_edit_that_was_saved_under_another_name_is_kept(cluster, desk, code):
+    screen = desk.edit(f'sed s/30s/40s/ "$1" >"$1.save"; exit {code}').expect(code=code)
+    assert "40s" in Path(re.search("has also saved (.*), which", screen)[1]).read_text() and cluster.uses()
+
+
 def test_a_colleagues_change_stops_the_edit_and_is_merged_into_the_draft(cluster, desk):
     debug = {"log": {"level": "debug"}}
     screen = desk.edit(f"{LONGER}; {desk.colleague(**debug)}").expect("by bob on n1 (urgent): log", code=1)
     assert "40s" in desk.kept(screen) and cluster.uses(**debug)
-    desk.resume(screen).expect("merged", "is in use on")
+    assert "40s" in desk.kept(desk.resume(screen, reply="n\n").expect("merged", code=1)) and cluster.uses(**debug)
+    desk.resume(screen).expect("is in use on")
     assert cluster.uses(timeouts={"server": "40s"}, **debug) and desk.is_tidy
 
 
@@ -207,7 +216,7 @@ def test_files_come_from_the_working_directory(cluster, desk):
     (desk.folder / "busy.html").write_text("first")
     named = cluster.save(frontends=[HTTP | {"errorPages": {"503": "busy.html"}}])
     screen = desk.edit(f'cp {named} "$1"').answer("Edit again?", "n\n").expect("--with-files", code=1)
-    desk.resume(screen, "true", "--with-files").expect("is in use on")
+    desk.resume(screen, 'echo >>"$1"', "--with-files").expect("Its files replace", "is in use on")
     (desk.folder / "busy.html").write_text("second")
     for reply, content in (("n\n", "first"), ("y\n", "second")):
         desk.edit("true", "--with-files").answer("Apply anyway?", reply).expect("busy.html")

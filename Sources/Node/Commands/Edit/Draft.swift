@@ -75,13 +75,18 @@ struct Draft {
         Console.error("triad edit: merged the cluster's changes into your draft\(overlaps)")
     }
 
-    /// Also removes the editor's backup and swap files, but nothing that the operator saved under another name.
-    func remove() {
+    /// Removes the draft, and the editor's backups of it or of its base.
+    /// - Returns: the paths of the other files, which may hold edits that were saved under another name.
+    @discardableResult func remove() -> [String] {
         let folder = Disk.parent(of: path)
-        for name in Disk.names(in: folder) ?? [] where name.contains(Self.name) {
-            try? Disk().remove("\(folder)/\(name)")
+        let known = [path, basePath].compactMap { try? ChangeCommands.read($0) }
+        var others: [String] = []
+        for file in (Disk.names(in: folder) ?? []).sorted().map({ "\(folder)/\($0)" }) {
+            let isCopy = (try? ChangeCommands.read(file)).map(known.contains) ?? false
+            if isCopy || file == path + "~" { try? Disk().remove(file) } else { others.append(file) }
         }
         rmdir(folder)
+        return others
     }
 
     /// The draft is replaced first. With a new base, the old draft would undo the cluster's changes.

@@ -54,16 +54,21 @@ struct EditCommand {
         let draft = try kept ?? Draft(text: base.text)
         let advice = "triad edit: your draft is kept in \(draft.path)\nto continue, run: \(commandLine(for: draft))"
         Interruption.printBeforeEnding(advice)
-        do {
-            if case .done(let exitCode) = try editUntilSettled(draft, from: base) {
-                draft.remove()
-                return exitCode
-            }
-        } catch {
-            Console.error("triad edit: \(error)")
+        var ending = Ending.stopped
+        do { ending = try editUntilSettled(draft, from: base) } catch { Console.error("triad edit: \(error)") }
+        if case .done = ending {
+            remove(draft)
+        } else if draft.isEdited {
+            Console.error(advice)
+        } else {
+            remove(draft)
         }
-        if draft.isEdited { Console.error(advice) } else { draft.remove() }
-        return 1
+        return if case .done(let exitCode) = ending { exitCode } else { 1 }
+    }
+
+    private func remove(_ draft: Draft) {
+        let others = draft.remove()
+        if !others.isEmpty { Console.error("triad edit: the editor has also saved \(others.listed), which is kept") }
     }
 
     private func editUntilSettled(_ draft: Draft, from first: EditBase) throws -> Ending {
@@ -79,6 +84,7 @@ struct EditCommand {
     }
 
     private func edit(_ draft: Draft, from base: EditBase) throws -> Ending {
+        let opened = try? ChangeCommands.read(draft.path)
         do {
             defer { draft.makePrivate() }
             try editor.open(draft.path)
@@ -88,7 +94,8 @@ struct EditCommand {
         let text: String
         do {
             text = try ChangeCommands.read(draft.path)
-            try order.attach(text, named: draft.path, at: Disk.absolute(Draft.name))
+            // A node can't see the draft's directory, and would blame its sandbox for errors in a file there.
+            try order.attach(text, named: Draft.name, at: Disk.absolute(Draft.name))
         } catch {
             Console.error("triad edit: \(error)")
             return .refused
@@ -98,8 +105,10 @@ struct EditCommand {
         }
         if text != base.text {
             _ = try TextComparison.print(base.text, named: "current", with: text, named: "edited")
+            guard wantsDraft(isUntouched: text == opened, order) else { return .stopped }
         } else if !wantsUnchangedText(order) {
-            Console.out("nothing changed: you made no edits")
+            Console.out(
+                "nothing changed: you made no edits. An editor with its own window must wait, as `code --wait` does")
             return .done(exitCode: 0)
         }
         guard try isCurrent(base) else { return .stopped }
@@ -135,6 +144,13 @@ struct EditCommand {
     private func wantsUnchangedText(_ order: ClientOrder) -> Bool {
         guard arguments.has("effective") || arguments.has("overwrite") || !order.sentPaths.isEmpty else { return false }
         return arguments.has("yes") || Console.canAsk && Console.ask("You made no edits. Apply anyway? [y/N] ")
+    }
+
+    /// Leaving the editor must be a way to back out of a kept draft too. Its files can't be merged as its text is.
+    private func wantsDraft(isUntouched: Bool, _ order: ClientOrder) -> Bool {
+        guard arguments["DRAFT"] != nil, !arguments.has("yes"), Console.canAsk else { return true }
+        if order.sentPaths.isEmpty { return !isUntouched || Console.ask("Apply the draft? [y/N] ") }
+        return Console.ask("Apply the draft? Its files replace the cluster's, even if those have changed since. [y/N] ")
     }
 
     private func currentBase() throws -> EditBase? {
