@@ -1,6 +1,7 @@
 // FileAudit: finds this node's outdated files: a revision has replaced their content, and an up-to-date peer has the
-// version that a revision last sent. For a password file, any content that no revision has replaced is enough, because
-// other files may rightly differ between nodes. Its functions block, so `OutdatedFiles` calls them in a background task.
+// version that a revision last sent, because files such as certificates may rightly differ between nodes. For passwords and
+// address lists, any content that no revision has replaced is enough: an old copy lets clients in. Its functions block, so
+// `OutdatedFiles` calls them in a background task.
 
 import NodeConfiguration
 import NodeSupport
@@ -11,9 +12,9 @@ package struct FileAudit: Sendable {
     private struct Suspect: Sendable {
         let replaced: Set<String>
         let latest: String?
-        let hasPasswords: Bool
+        let isGuard: Bool
 
-        func isOlder(than version: String) -> Bool { hasPasswords ? !replaced.contains(version) : version == latest }
+        func isOlder(than version: String) -> Bool { isGuard ? !replaced.contains(version) : version == latest }
     }
 
     /// By path.
@@ -29,14 +30,14 @@ package struct FileAudit: Sendable {
         node.peers = node.living
         let sent = SentFiles(node.log?.withExpired ?? []) { (try? node.versions(inFiles: $0, from: $1.node)) ?? [:] }
         let folder = node.file.folder
-        let passwordFiles = node.configuration.source.namedFiles.filter(\.hasPasswords).compactMap {
+        let guardFiles = node.configuration.source.namedFiles.filter(\.isGuard).compactMap {
             Disk.relative($0.path, to: folder)
         }
         suspects = [:]
         for (path, own) in node.versions(of: sent.replaced.filter { !$0.value.isEmpty }.keys.sorted()) {
             guard let replaced = sent.replaced[path], replaced.contains(own) else { continue }
             suspects[path] = Suspect(
-                replaced: replaced, latest: sent.latest[path], hasPasswords: passwordFiles.contains(path))
+                replaced: replaced, latest: sent.latest[path], isGuard: guardFiles.contains(path))
         }
     }
 
@@ -51,5 +52,7 @@ package struct FileAudit: Sendable {
 }
 
 extension NamedFile {
-    fileprivate var hasPasswords: Bool { key.hasSuffix(".users") || key.hasSuffix(".passwordFile") }
+    fileprivate var isGuard: Bool {
+        ["users", "passwordFile", "fromFile", "notFromFile"].contains { key.contains(".\($0)") }
+    }
 }

@@ -37,12 +37,26 @@ import Testing
         #expect(try warnings(in: cluster) == [])
     }
 
-    @Test func filesThatDifferOnEveryNodeAreNoWarning() throws {
+    @Test func aReplacedAddressListIsAWarningAlthoughNoPeerHasTheRevisionsFile() throws {
         let cluster = try cluster()
-        for (id, list) in ["n1": "203.0.113.7\n", "n2": Self.old, "n3": "203.0.113.8\n"] {
+        for (id, list) in ["n1": "203.0.113.7\n", "n2": Self.old, "n3": "203.0.113.7\n"] {
             cluster[id].write("office", list)
         }
-        #expect(try warnings(in: cluster) == [])
+        #expect(try warnings(in: cluster).mention("node n2 uses an outdated file"))
+    }
+
+    @Test(arguments: ["sent", "own"]) func otherFilesAreOutdatedOnlyBesideTheRevisionsVersion(onPeers: String) throws {
+        let text = SimulatedCluster.text(
+            SimulatedCluster.site.replacing("port: 80", with: "errorPages: {'503': 'busy.html'}, port: 80"))
+        let cluster = try SimulatedCluster(text, files: ["busy.html": "old"])
+        try cluster.settle()
+        let files = [["path": "busy.html", "base64": Data("sent".utf8).base64EncodedString()]]
+        try #require(cluster.request(.change(.apply, ["text": text, "files": files, "atOnce": true])).status == 200)
+        for node in cluster.nodes {
+            node.write("busy.html", node.id == "n2" ? "old" : onPeers)
+            try cluster.request(.reload, on: node.id)
+        }
+        #expect(try warnings(in: cluster).isEmpty == (onPeers == "own"))
     }
 
     @Test func replacedPasswordsAreAWarningAlthoughNoPeerHasTheRevisionsFile() throws {
