@@ -224,6 +224,16 @@ import Testing
         #expect(moves.map(\.reason) == [.died, .died])
     }
 
+    @Test func anOwnerThatOutlastsASplitStaysTheLastOwner() {
+        var successor = event(.vipAcquired, "n2", at: 11, on: "n2")
+        successor.term = 1
+        successor.former = "n1"
+        var forced = event(.vipAcquired, "n1", at: 15)
+        forced.reason = .forced
+        let events = [event(.vipAcquired, "n1", at: 0), successor, forced]
+        #expect(Timeline(events).rows().last { $0.from != nil && $0.from != $0.to }?.to == "n2")
+    }
+
     @Test func termsOrderTheOwnersWhenClocksDisagree() {
         var arrivals = [event(.vipAcquired, "n1", at: 100), event(.vipAcquired, "n2", at: 40, on: "n2")]
         arrivals[1].term = 2

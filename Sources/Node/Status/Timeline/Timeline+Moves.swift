@@ -34,10 +34,10 @@ extension Timeline {
     }
 
     private static func acquisitions(_ events: [KeptEvent]) -> [Row] {
-        let arrivals = inOrder(events.filter { $0.kind == .vipAcquired })
         let latestMs = Dictionary(events.map { ($0.node, $0.atMs) }, uniquingKeysWith: max)
         let ends = Dictionary(
             grouping: events.filter { $0.kind == .vipReleased || $0.kind == .nodeDown }, by: \.subject)
+        let arrivals = inOrder(events.filter { $0.kind == .vipAcquired }, ends: ends)
         return arrivals.indices.map { index in
             let arrival = arrivals[index]
             let previous = index > 0 ? arrivals[index - 1] : nil
@@ -75,15 +75,23 @@ extension Timeline {
     }
 
     /// Terms order the owners even if their clocks disagree. But a node that takes the VIP without a quorum may have
-    /// missed some terms, so it follows all owners that came before it by the clock.
-    private static func inOrder(_ arrivals: [KeptEvent]) -> [KeptEvent] {
-        var highestTerm: UInt64 = 0
-        var ordered = arrivals.sorted { $0.atMs < $1.atMs }
-        for index in ordered.indices {
-            highestTerm = max(highestTerm, ordered[index].term)
-            if ordered[index].reason == .forced { ordered[index].term = highestTerm }
+    /// missed some terms, so it follows all owners that had ended by then. Another one may still have had the VIP.
+    private static func inOrder(_ arrivals: [KeptEvent], ends: [String: [KeptEvent]]) -> [KeptEvent] {
+        func hasEnded(_ owner: KeptEvent, by atMs: Int64) -> Bool {
+            (ends[owner.subject] ?? []).contains {
+                ($0.kind == .vipReleased || $0.reason?.endsProcess == true)
+                    && $0.atMs >= owner.atMs - ($0.isDatedByFile ? writebackMs : 0) && $0.atMs <= atMs + skewMs
+            }
         }
-        return ordered.sorted { ($0.term, $0.atMs) < ($1.term, $1.atMs) }
+        let latestFirst = arrivals.sorted { $0.term > $1.term }
+        return arrivals.map { arrival in
+            guard arrival.reason == .forced else { return arrival }
+            let missed = latestFirst.prefix { $0.term > arrival.term }
+            var placed = arrival
+            placed.term =
+                missed.first { $0.atMs < arrival.atMs && hasEnded($0, by: arrival.atMs) }?.term ?? arrival.term
+            return placed
+        }.sorted { ($0.term, $0.atMs) < ($1.term, $1.atMs) }
     }
 
     /// An end that is dated before a tenure belongs to it, unless the node has started in between.
