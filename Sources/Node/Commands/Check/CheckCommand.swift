@@ -53,7 +53,8 @@ package enum CheckCommand {
                 continue
             }
             do throws(DiskError) { try Disk.requireAccess(installed, R_OK) } catch {
-                if error.code == EACCES { explained.all[index].text = error.explained }
+                guard error.code == EACCES else { continue }
+                explained.all[index].text = "\(path) doesn't exist here. If its name is right: \(error.explained)"
             }
         }
         return explained
