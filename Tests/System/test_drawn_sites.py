@@ -45,12 +45,12 @@ def test_only_clear_differences_are_losses():
 
 def test_serving_clients_comes_first():
     assert excuse("p99_ms", STICKY, "0.2.1", USUAL, replace(SLOW, failed=0), {})
-    trades = {"sessions": Trade("0.2.1", "Users lost sessions.", loses=("failed",), gains="lost_sessions")}
+    trades = {"sessions": Trade("0.2.1", "Users lost sessions.", loses={"failed": 1}, gains="lost_sessions")}
     assert not excuse("failed", STICKY, "0.2.1", USUAL, replace(USUAL, failed=60, lost_sessions=0), trades)
 
 
 def test_a_trade_excuses_only_what_it_names():
-    trades = {"sessions": Trade("0.2.9", "Users lost sessions.", ("p99_ms",), "lost_sessions", {"has_cookie": (True,)})}
+    trades = {"sessions": Trade("0.2.9", "Users lost sessions.", {"p99_ms": 2500}, "lost_sessions", {"has_cookie": (True,)})}
     traded = replace(SLOW, lost_sessions=0)
     assert excuse("p99_ms", STICKY, "0.2.9", USUAL, traded, trades) == "sessions"
     assert not excuse("p99_ms", STICKY, "0.2.9", USUAL, traded, {})
@@ -58,6 +58,13 @@ def test_a_trade_excuses_only_what_it_names():
     assert not excuse("p99_ms", STICKY, "0.2.9", USUAL, SLOW, trades)
     assert not excuse("timely", STICKY, "0.2.9", USUAL, traded, trades)
     assert not excuse("p99_ms", replace(STICKY, has_cookie=False), "0.2.9", USUAL, traded, trades)
+
+
+def test_a_trade_excuses_no_loss_beyond_its_bound():
+    trades = {"sessions": Trade("0.2.9", "Users lost sessions.", {"p99_ms": 2500, "failed": 0.1}, None)}
+    for measure, highest in (("p99_ms", 2800), ("failed", 70)):
+        assert excuse(measure, STICKY, "0.2.9", USUAL, replace(USUAL, **{measure: highest}), trades)
+        assert not excuse(measure, STICKY, "0.2.9", USUAL, replace(USUAL, **{measure: highest + 1}), trades)
 
 
 def test_the_trades_name_known_measures_and_fields():

@@ -21,8 +21,8 @@ class Trade(Correction):
     The measures are `failed`, `timely`, `p99_ms` and `lost_sessions`. No gain in another measure excuses failed requests.
     """
 
-    # The measures that may be worse.
-    loses: tuple[str, ...]
+    # The measures that may be worse, and by how much at most: for `p99_ms` in ms, otherwise as a share of the requests.
+    loses: dict[str, float]
     # The measure that must be better in the same run. None if a run can't show the harm.
     gains: str | None
     # The sites that it applies to: fields of `Site` in cluster/lib/comparing/sick/sites.py, and their possible values.
@@ -36,53 +36,27 @@ SPELLING_CHOOSES_NO_SERVER = Correction(
     "0.2.1461", "Another spelling of a path, such as //api/x, evaded the route or rule for /api, and so the guards behind it."
 )
 
-# By the name that `cluster/compare` prints.
+# By the name that `cluster/compare` prints. They cover the last two releases, which the detector is run against.
 TRADES: dict[str, Trade] = {
-    "USERS_WAIT_FOR_THEIR_SERVER": Trade(
-        "0.2.1660",
-        "A user lost the session whenever the server was full for a moment. Waiting for it is slower, as in 0.2.1761.",
-        loses=("p99_ms", "timely"),
-        gains="lost_sessions",
-        where={"has_cookie": (True,), "is_limited": (True,)},
-    ),
-    "IMPATIENT_USERS_WAIT_TOO": Trade(
-        "0.2.1660",
-        "Every user of a full server lost the session. As in 0.2.1761, the first waits fail clients that give up sooner.",
-        loses=("failed", "timely"),
-        gains=None,
-        where={
-            "has_cookie": (True,),
-            "is_limited": (True,),
-            "impatient_share": (0.1, 1),
-            "fault": ("exports", "streams", "slow"),
-        },
-    ),
-    "BUSY_SERVERS_KEEP_THEIR_USERS": Trade(
-        "0.2.1660",
-        "Half of all clicks lost the session. As in 0.2.1761, separate queues fail more impatient clients at full load.",
-        loses=("failed",),
-        gains=None,
-        where={"has_cookie": (True,), "is_limited": (True,), "impatient_share": (1,), "load": (1,), "fault": ("none",)},
-    ),
-    "COOKIE_FOLLOWS_THE_USER": Trade(
-        "0.2.1761",
-        "A user returned to a server that was often full, and lost the session each time. Moving lengthens other queues.",
-        loses=("p99_ms", "timely"),
-        gains="lost_sessions",
-        where={"has_cookie": (True,), "is_limited": (True,), "fault": ("exports", "streams")},
-    ),
     "A_RUSH_IS_SERVED_BY_ANY_SERVER": Trade(
         "0.2.1761",
         "In a rush, almost every user gave up while waiting for their own server. Another one serves them, without the session.",
-        loses=("lost_sessions",),
+        loses={"lost_sessions": 0.06},
         gains="timely",
         where={"has_cookie": (True,), "is_limited": (True,), "impatient_share": (1,), "load": (0,)},
     ),
-    "UNAVAILABLE_SERVER_GETS_NO_REQUEST": Trade(
-        "0.2.1660",
-        "With waitForServer, a server that answered its check with 503 got requests, and so wrote orders during a migration.",
-        loses=("failed", "timely"),
+    "USERS_WHO_GIVE_UP_MOVE_NOBODY": Trade(
+        "0.2.1881",
+        "One user's cancelled requests logged the others out. Users who all give up after a second now stay, as with haproxy.",
+        loses={"failed": 0.33, "timely": 0.33},
         gains=None,
-        where={"waits_for_server": (True,), "is_adaptive": (True,), "fault": ("checks",)},
+        where={"has_cookie": (True,), "is_limited": (True,), "impatient_share": (1,), "balance": ("first",)},
+    ),
+    "A_BURST_IS_WAITED_OUT": Trade(
+        "0.2.1881",
+        "One user's album logged the others out. If a server fails in a rush, uneven queues now even out later, in more moves.",
+        loses={"failed": 0.03, "lost_sessions": 0.25},
+        gains=None,
+        where={"has_cookie": (True,), "is_limited": (True,), "load": (0,), "fault": ("closes",)},
     ),
 }

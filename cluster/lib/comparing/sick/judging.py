@@ -74,6 +74,9 @@ def losses(old: Figures, new: Figures) -> set[str]:
 def applies(trade: Trade, loss: str, site: Site, old: Figures, new: Figures) -> bool:
     if loss not in trade.loses or any(getattr(site, name) not in values for name, values in trade.where.items()):
         return False
+    bound = trade.loses[loss] * (1 if loss == "p99_ms" else min(old.requests, new.requests))
+    if MEASURES[loss].loss(old, new) > bound:
+        return False
     return trade.gains is None or (loss != FAILED.name and MEASURES[trade.gains].loss(old, new) < 0)
 
 
