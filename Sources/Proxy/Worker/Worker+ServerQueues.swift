@@ -7,10 +7,12 @@
 // A lost session is better than an error, but worse than the wait behind another user's burst. So during a burst, which
 // is the first `timeouts.queue` in which a server is full, each request that it begins restarts the others' waits:
 //
-//   when                                                            the request also takes
-//   it has waited half of `timeouts.queue` since that restart,      another server's room that nobody waits for, or any
-//   or 95% of that timeout in all                                   server if a queue is shorter by 15% of that timeout
-//   the server has begun no request for the whole of that timeout   such room at once
+//   after this share of `timeouts.queue`   the request also takes
+//   a half                                 another server's room that nobody waits for
+//   two thirds                             any server, if the queue of one is shorter by 15% of that timeout
+//
+// Both apply after 95% of the timeout, whatever the restarts. Nobody waits for room elsewhere once the server has begun no
+// request for the whole timeout.
 
 extension Worker {
     /// False if the request has moved to the backend's queue, or if it would find no room in a queue.
@@ -99,7 +101,7 @@ extension Worker {
         let backend = Int(exchanges[slot].backend)
         guard exchanges[slot].state == .queued, !concurrency.isAwaited(.backend(backend)) else { return false }
         let isBlocked = nowMs >= adaptive.ratings.lastStartMs(of: server) + UInt64(backends[backend].timeouts.queueMs)
-        guard isBlocked || hasWaitedEnough(slot, for: server) else { return false }
+        guard isBlocked || hasWaited(percent: 50, slot, for: server) else { return false }
         // Cheaper than a choice that finds nothing, which walks the whole ring of `hash`.
         let full = Balancer.Closed(tried: exchanges[slot].attempts.tried, avoids: false, concurrency: concurrency)
         return backends[backend].balancer.hasServers(1, outside: full, nowMs: nowMs)
@@ -110,24 +112,25 @@ extension Worker {
         adaptive.ratings.lastRoomMs(of: server) + UInt64(backends[backend].timeouts.queueMs)
     }
 
-    /// Whether the server is stuck or overloaded for this request in its queue, or the request is about to expire.
-    private mutating func hasWaitedEnough(_ slot: ExchangeSlot, for server: Int) -> Bool {
+    /// Whether a request in the server's queue has waited this share of its time since the last restart, or is about to
+    /// expire.
+    private mutating func hasWaited(percent: UInt64, _ slot: ExchangeSlot, for server: Int) -> Bool {
         let sinceUs = waiting.forOne.sinceUs(slot)
         let endMs = burstEndMs(of: server, in: Int(exchanges[slot].backend))
         let restartUs = min(adaptive.ratings.lastStartMs(of: server), endMs) * 1_000
-        if nowUs >= max(sinceUs, restartUs) + timeoutUs(percent: 50, of: slot) { return true }
+        if nowUs >= max(sinceUs, restartUs) + timeoutUs(percent: percent, of: slot) { return true }
         return nowUs >= sinceUs + timeoutUs(percent: 95, of: slot)
     }
 
     /// Long connections may keep one server full while the others are always busy. In a rush, all queues are long.
     private mutating func moveToShorterQueue(from server: Int) {
+        guard let oldest = expiringRequest(of: server), hasServerWithShorterQueue(for: oldest) else { return }
+        while let slot = expiringRequest(of: server) { move(slot, toQueueOf: nil) }
+    }
+
+    private mutating func expiringRequest(of server: Int) -> ExchangeSlot? {
         let oldest = waiting.forOne.oldest(of: server)
-        guard oldest.isThere, hasWaitedEnough(oldest, for: server), hasServerWithShorterQueue(for: oldest) else {
-            return
-        }
-        while case let slot = waiting.forOne.oldest(of: server), slot.isThere, hasWaitedEnough(slot, for: server) {
-            move(slot, toQueueOf: nil)
-        }
+        return oldest.isThere && hasWaited(percent: 67, oldest, for: server) ? oldest : nil
     }
 
     private mutating func hasServerWithShorterQueue(for slot: ExchangeSlot) -> Bool {

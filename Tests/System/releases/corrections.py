@@ -45,17 +45,24 @@ TRADES: dict[str, Trade] = {
         gains="timely",
         where={"has_cookie": (True,), "is_limited": (True,), "impatient_share": (1,), "load": (0,)},
     ),
-    "USERS_WHO_GIVE_UP_MOVE_NOBODY": Trade(
+    "IMPATIENT_USERS_WAIT_OUT_A_BLOCKAGE": Trade(
         "0.2.1881",
-        "One user's cancelled requests logged the others out. Users who all give up after a second now stay, as with haproxy.",
+        "One user's cancelled requests logged the others out. A blocked server now keeps impatient users for timeouts.queue.",
+        loses={"failed": 0.28, "timely": 0.28},
+        gains=None,
+        where={"has_cookie": (True,), "is_limited": (True,), "impatient_share": (1,), "fault": ("exports", "streams")},
+    ),
+    "IMPATIENT_USERS_STAY_ON_THE_FIRST_SERVER": Trade(
+        "0.2.1881",
+        "One user's cancelled requests logged the others out. An overloaded server now keeps impatient users, as with haproxy.",
         loses={"failed": 0.33, "timely": 0.33},
         gains=None,
         where={"has_cookie": (True,), "is_limited": (True,), "impatient_share": (1,), "balance": ("first",)},
     ),
     "A_BURST_IS_WAITED_OUT": Trade(
         "0.2.1881",
-        "One user's album logged the others out. If a server fails in a rush, uneven queues now even out later, in more moves.",
-        loses={"failed": 0.03, "lost_sessions": 0.25},
+        "One user's album logged the others out. If a server fails in a rush, uneven queues now even out later.",
+        loses={"failed": 0.06, "lost_sessions": 0.08},
         gains=None,
         where={"has_cookie": (True,), "is_limited": (True,), "load": (0,), "fault": ("closes",)},
     ),

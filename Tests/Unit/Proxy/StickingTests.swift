@@ -427,12 +427,25 @@ private final class Visitor {
         var held = [try site.hold(0), try site.hold(1)]
         let oldest = try site.queue("/", stuckTo: 0, asNumber: 1)
         let others = try (2...3).map { try site.queue("/hold", stuckTo: 1, asNumber: $0) }
-        #expect(eventually { site.longestWaitMs > 15_000 })
+        #expect(eventually { site.longestWaitMs > 20_000 })
         held.removeLast()
         #expect(eventually { site.servers[1].requests.count == 2 })
         held.removeAll()
         #expect(try oldest.readMessage()["X-Server"] == ["s0"])
         withExtendedLifetime(others) {}
+    }
+
+    @Test func halfOfTheTimeoutIsTooEarlyForAShorterQueue() throws {
+        let site = try FullSite { $0.timeouts.queueMs = 40_000 }
+        var held = [try site.hold(0), try site.hold(1)]
+        let old = try site.queue("/old", stuckTo: 0, asNumber: 1)
+        #expect(eventually { site.longestWaitMs > 20_500 })
+        let younger = try site.queue("/hold", stuckTo: 1, asNumber: 2)
+        held.removeLast()
+        #expect(eventually { site.servers[1].requests.count == 2 })
+        held.removeAll()
+        #expect(try old.readMessage()["X-Server"] == ["s0"])
+        withExtendedLifetime(younger) {}
     }
 
     @Test func aRequestLeavesAStuckServerForAShorterQueueAndKeepsItsCookie() throws {
@@ -441,7 +454,7 @@ private final class Visitor {
         let old = try site.queue("/old", stuckTo: 0, asNumber: 1)
         #expect(eventually { site.longestWaitMs > 5_000 })
         let younger = try site.queue("/hold", stuckTo: 1, asNumber: 2)
-        #expect(eventually { site.longestWaitMs > 16_000 })
+        #expect(eventually { site.longestWaitMs > 20_000 })
         held.removeLast()
         let response = try old.readMessage()
         #expect(response["X-Server"] == ["s1"] && response["Set-Cookie"].isEmpty)
