@@ -224,14 +224,15 @@ import Testing
         #expect(moves.map(\.reason) == [.died, .died])
     }
 
-    @Test func anOwnerThatOutlastsASplitStaysTheLastOwner() {
+    @Test(arguments: [true, false]) func anOwnerThatOutlastsASplitStaysTheLastOwner(outlasts: Bool) {
         var successor = event(.vipAcquired, "n2", at: 11, on: "n2")
         successor.term = 1
         successor.former = "n1"
         var forced = event(.vipAcquired, "n1", at: 15)
         forced.reason = .forced
-        let events = [event(.vipAcquired, "n1", at: 0), successor, forced]
-        #expect(Timeline(events).rows().last { $0.from != nil && $0.from != $0.to }?.to == "n2")
+        let signsOfLife = outlasts ? [event(.nodeUp, "n1", at: 20, on: "n2")] : []
+        let rows = Timeline([event(.vipAcquired, "n1", at: 0), successor, forced] + signsOfLife).rows()
+        #expect(rows.last { $0.from != nil && $0.from != $0.to }?.to == (outlasts ? "n2" : "n1"))
     }
 
     @Test func termsOrderTheOwnersWhenClocksDisagree() {

@@ -37,7 +37,7 @@ extension Timeline {
         let latestMs = Dictionary(events.map { ($0.node, $0.atMs) }, uniquingKeysWith: max)
         let ends = Dictionary(
             grouping: events.filter { $0.kind == .vipReleased || $0.kind == .nodeDown }, by: \.subject)
-        let arrivals = inOrder(events.filter { $0.kind == .vipAcquired }, ends: ends)
+        let arrivals = inOrder(events.filter { $0.kind == .vipAcquired }, ends: ends, latestMs: latestMs)
         return arrivals.indices.map { index in
             let arrival = arrivals[index]
             let previous = index > 0 ? arrivals[index - 1] : nil
@@ -76,9 +76,13 @@ extension Timeline {
 
     /// Terms order the owners even if their clocks disagree. But a node that takes the VIP without a quorum may have
     /// missed some terms, so it follows all owners that had ended by then. Another one may still have had the VIP.
-    private static func inOrder(_ arrivals: [KeptEvent], ends: [String: [KeptEvent]]) -> [KeptEvent] {
+    private static func inOrder(_ arrivals: [KeptEvent], ends: [String: [KeptEvent]], latestMs: [String: Int64])
+        -> [KeptEvent]
+    {
         func hasEnded(_ owner: KeptEvent, by atMs: Int64) -> Bool {
-            (ends[owner.subject] ?? []).contains {
+            // A machine that is still down can't record its end.
+            if latestMs[owner.subject] ?? 0 < atMs { return true }
+            return (ends[owner.subject] ?? []).contains {
                 ($0.kind == .vipReleased || $0.reason?.endsProcess == true)
                     && $0.atMs >= owner.atMs - ($0.isDatedByFile ? writebackMs : 0) && $0.atMs <= atMs + skewMs
             }
