@@ -52,6 +52,7 @@ package enum CheckCommand {
             guard let path = problem.unreadableFile, let installed = installedPath(for: path, namedIn: file) else {
                 continue
             }
+            guard access(path, F_OK) != 0, errno == ENOENT else { continue }
             do throws(DiskError) { try Disk.requireAccess(installed, R_OK) } catch {
                 guard error.code == EACCES else { continue }
                 explained.all[index].text = "\(path) doesn't exist here. If its name is right: \(error.explained)"
