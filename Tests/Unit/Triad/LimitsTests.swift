@@ -28,7 +28,7 @@ import Testing
         "values in the file": JSON5.Limit.values,
         "servers from one `discover` name": Configuration.locatedMax, "autoscaled backends": Limits.scalingsMax,
         "servers of an autoscaled backend": Limits.scaledServersMax, "revisions in the history": RevisionLog.countMax,
-        "files sent with `triad apply`": CarriedFiles.countMax,
+        "files sent with `--with-files`": CarriedFiles.countMax,
         "streams of an HTTP/2 connection": HTTP2Limits.streamsMax,
         "flows that [the kernel forwards](kernel.md) and the nodes copy": Limits.flowsMax,
     ]
@@ -39,7 +39,7 @@ import Testing
         "a path in a route or rule": Configuration.Route.pathBytesMax,
         "a file that `triad import` reads, including maps and lists": HAProxyLines.Limit.bytes,
         "a regular expression": RegularExpression.bytesMax,
-        "size of the files sent with `triad apply`": History.bytesMax,
+        "size of the files sent with `--with-files`": History.bytesMax,
         "one shared certificate, with chain and key": Limits.documentBytesMax,
         "all shared certificates": TableCapacity.large.documentBytes,
     ]
