@@ -36,7 +36,8 @@ for log in folder.glob("*.log") if status else []:
 if reports:
     print("== lanes, from start to end")
 for lane, report in sorted(reports.items()):
-    print(f"{sum(map(seconds, report.iter('testsuite'))):6.1f} s  {lane}")
+    # The smoke test's report has only its one case.
+    print(f"{sum(map(seconds, report.findall('testsuite') or report)):6.1f} s  {lane}")
 files: dict[str, float] = defaultdict(float)
 for lane, case in timed:
     files[f"{lane}: {case.get('classname')}"] += seconds(case)
