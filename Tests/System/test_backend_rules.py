@@ -114,6 +114,7 @@ def test_no_spelling_takes_an_open_route_to_a_guarded_path(stage, key):
     stage.start([])
     frontends = [frontend | {key: [{"path": "/open", "backend": "open"}]} for frontend in stage.frontends([])]
     stage.node.reload(frontends=frontends, backends=[api, sso, api | {"name": "open", "rules": []}]).expect()
+    stage.cluster.wait_until_healthy()
     statuses = {"/open/a": 200, "/open/a/../b": 200, "/admin/../open/a": 400, "/open%2Fa": 400, "/open/%2e%2e/admin": 400}
     statuses |= {"/%6fpen": 200, "/open/../admin": 400}
     for version in VERSIONS:
@@ -172,6 +173,7 @@ def test_no_parameter_takes_a_route_past_a_backends_header_rules(stage):
     for rule in ({"pathEnds": ".css"}, {"pathMatches": r"\.css$"}, {"unless": {"pathEnds": ".php"}}):
         frontends = stage.frontends([rule | {"backend": "open"}])
         stage.node.reload(frontends=frontends, backends=[api, sso, api | {"name": "open", "rules": []}]).expect()
+        stage.cluster.wait_until_healthy()
         assert values(stage.get("/a.css", "X-User: root").request, "x-user") == ["root"], rule
         assert [stage.get(target).status for target in ("/a.css;.php", "/a.php;.css", "/a;v=1")] == [400, 400, 200], rule
 

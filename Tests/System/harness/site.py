@@ -109,9 +109,9 @@ class Site:
         return self.cluster.start(None, **sections)
 
     def wait_for_rates(self) -> None:
-        """The VIP's owner reads its counters once a second, and a canary depends on these rates. Waits by the owner's clock."""
+        """A canary depends on the owner's rates. It reads its counters once a second, and updates the rates a second later."""
         owner = self.cluster.owner()
-        end = owner.status()["uptimeSeconds"] + 1.2
+        end = owner.status()["uptimeSeconds"] + 2.2
         wait("the owner to measure its traffic", lambda: owner.status()["uptimeSeconds"] > end)
 
     def new_address(self) -> str:
