@@ -5,7 +5,7 @@
 //   standby ───────────────────────────▶ searching ──────────────────────────────────────▶ serving alone
 //    ⟲ tests ◀─────────────────────────      ⟲     ◀──────────────────────────────────────   │  ⟲ announces
 //      ▲          a quorum returns                    a claim, a lapsed hold, a lost link,   │
-//      │                              or no server since the quorum's loss   │
+//      │                                              or no server since the quorum's loss   │
 //      └───────────────────────────── a leader is elected, as in Member+Forced ──────────────┘
 //
 // A node that has met an owner three times is *left behind*. It needs two vacant rounds, with a long silence between.
@@ -40,7 +40,7 @@ struct Survivor: Sendable {
     var announceAt = Instant(nanoseconds: 0)
     /// As leader: neighbours may have learned another machine's address for the VIPs.
     var owesAnnouncement = false
-    /// When this node last had a quorum.
+    /// When this node last had a quorum without serving alone.
     var quorumAt = Instant(nanoseconds: 0)
     /// The beginning of the latest check to which a server is known to have responded.
     var answeredCheckAt = Instant(nanoseconds: 0)
@@ -172,7 +172,7 @@ extension Member {
     /// Called in every step, before the forced hold is renewed.
     mutating func tendSurvivor(now: Instant) {
         guard survivor.isEnabled else { return }
-        if hasQuorum(now: now) { survivor.quorumAt = now }
+        if hasQuorum(now: now), !servesAlone { survivor.quorumAt = now }
         if servesAlone { checkLoneOwnership(now: now) }
         announceIfDue(now: now)
         let purpose = roundPurpose(now: now)

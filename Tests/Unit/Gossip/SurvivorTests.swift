@@ -107,6 +107,20 @@ import Testing
         #expect(world.run(atMost: .seconds(2)) { $0.nodes[0].member?.servesAlone == true })
     }
 
+    @Test func aLoneOwnerWhoseServersHaveFailedKeepsTheVIPWhenTheQuorumReturns() throws {
+        let world = try testedWorld()
+        for node in [1, 2] { world.crash(node) }
+        try #require(world.run(atMost: .seconds(3)) { $0.nodes[0].member?.servesAlone == true })
+        world.run(.seconds(2))
+        world.step(0, .serverResponded(checkBegunAt: world.local(0)))
+        world.start(1)
+        for server in world.settings.servers {
+            for node in [0, 1] { world.observe(server, .down, at: node) }
+        }
+        #expect(!world.run(atMost: .seconds(5)) { $0.nodes[0].member?.holdsAddress != true })
+        #expect(world.nodes[0].member?.role == .leader && world.nodes[0].member?.servesAlone == false)
+    }
+
     @Test func aLoneOwnerHasNoSessionLeaseUntilItIsForced() throws {
         let world = try testedWorld { $0.hasSingleServer = true }
         func hasLease() -> Bool { world.nodes[0].member?.sessionLeaseEnd.map { world.local(0) < $0 } ?? false }
