@@ -174,6 +174,18 @@ def test_a_lone_owner_without_servers_stays_only_if_it_has_reached_one_alone(clu
     assert leader.reports(ALONE) and leader.process.output.count("no longer serves alone") == 1
 
 
+def test_a_lone_owner_stays_while_its_servers_accept_connections(cluster):
+    prepare(cluster)
+    check = {"type": "http", "path": "/health", "interval": "1s", "timeout": "1s", "fall": 6, "rise": 2}
+    leader, *standbys = start(cluster, backends=[{"name": "api", "check": check, "servers": [f"{SERVERS}:8080"]}])
+    cluster.servers.processes[0].popen.send_signal(signal.SIGSTOP)
+    for node in standbys:
+        node.kill()
+    wait("the server to be down", lambda: leader.reports(ALONE) and leader.reports("backend api"))
+    wait("an error page", lambda: fetch(cluster.client, VIP).outcome == 503)
+    assert "no longer serves alone" not in leader.process.output
+
+
 def test_a_single_backend_waits_for_the_operator(cluster):
     prepare(cluster)
     backends = [{"name": "api", "balance": "single", "servers": [{"id": "a", "address": f"{SERVERS}:8080"}]}]

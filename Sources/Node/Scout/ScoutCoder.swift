@@ -159,6 +159,7 @@ struct ScoutCoder {
             coder.text(&view.reason)
             coder.number(&view.latencyNs)
             coder.number(&view.checkedNs)
+            coder.number(&view.reachedNs)
             coder.number(&view.passes)
             coder.number(&view.failures)
             coder.number(&view.failureBits)

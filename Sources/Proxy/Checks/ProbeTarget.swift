@@ -122,6 +122,8 @@ public struct ProbeView: Sendable, Equatable {
     public var latencyNs: UInt64 = 0
     /// When the last probe finished; 0 before the first.
     public var checkedNs: UInt64 = 0
+    /// When the latest probe began that passed, got an error response or had its TCP connection accepted; 0: none.
+    public var reachedNs: UInt64 = 0
     public var passes: UInt64 = 0
     public var failures: UInt64 = 0
     /// A bit for each of the latest probes, which is set if it failed. The lowest is the last probe's.
@@ -145,9 +147,6 @@ public struct ProbeView: Sendable, Equatable {
 
     /// Whether a failed check's reason is status 503, by which the server says that it can't serve.
     public static func isUnavailable(_ reason: String) -> Bool { reason.hasPrefix(statusMark(503)) }
-
-    /// The server has responded to the last probe, if only with an error.
-    public var hasResponded: Bool { passes + failures > 0 && (failureBits & ~errorResponseBits) & 1 == 0 }
 
     public var isUnavailable: Bool { verdict == .down && Self.isUnavailable(reason) }
 

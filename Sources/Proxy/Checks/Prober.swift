@@ -416,6 +416,8 @@ public struct Prober: ~Copyable {
         let limit = Probe.milliseconds(targets[index].check.limitNs)
         let what = probes[slot].connected ? ProbeView.noResponseMark : "no connection"
         record(index, .failed("\(what) in \(limit)ms"), isAnswered: false, now: now)
+        // Probes by ICMP and UDP count as connected from their start.
+        if probes[slot].connected, probes[slot].kind != .icmp, !probes[slot].kind.usesUDP { noteReached(index) }
         release(slot)
         targets[index].slot = nil
     }
@@ -428,15 +430,21 @@ public struct Prober: ~Copyable {
         case .passed(let reason), .drains(let reason):
             targets[index].view.passes += 1
             appendResult(index, failureBit: 0, errorResponseBit: 0)
+            noteReached(index)
             targets[index].view.reason = reason
         case .failed(let reason):
             targets[index].view.failures += 1
             appendResult(index, failureBit: 1, errorResponseBit: isAnswered ? 1 : 0)
+            if isAnswered { noteReached(index) }
             targets[index].view.reason = reason + targets[index].target.destinationSuffix
         case .gaveUp(let reason, let shortage):
             targets[index].view.reason = reason
             targets[index].view.shortage = Int(shortage)
         }
+    }
+
+    private mutating func noteReached(_ index: Int) {
+        if let slot = targets[index].slot { targets[index].view.reachedNs = probes[slot].startedNs }
     }
 
     private mutating func appendResult(_ index: Int, failureBit: UInt64, errorResponseBit: UInt64) {

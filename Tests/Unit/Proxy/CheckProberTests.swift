@@ -190,11 +190,11 @@ private let ok = "HTTP/1.1 200 OK\r\nContent-Length: 2\r\n\r\nok"
 
     @Test func onlyAResponseMakesAFailureAnErrorResponse() throws {
         var stage = try Stage()
-        let cases: [(Behaviour, timeout: Duration, errorResponseBits: UInt64)] = [
-            (.answers("HTTP/1.1 500 No\r\nContent-Length: 0\r\n\r\n"), .seconds(600), 1),
-            (.frozen, .milliseconds(50), 0), (.refuses, .seconds(600), 0),
+        let cases: [(Behaviour, timeout: Duration, errorResponseBits: UInt64, isReached: Bool)] = [
+            (.answers("HTTP/1.1 500 No\r\nContent-Length: 0\r\n\r\n"), .seconds(600), 1, true),
+            (.frozen, .milliseconds(500), 0, true), (.refuses, .seconds(600), 0, false),
         ]
-        for (number, (behaviour, timeout, bits)) in cases.enumerated() {
+        for (number, (behaviour, timeout, bits, isReached)) in cases.enumerated() {
             let settings = ProbeSettings(
                 kind: .http(HTTPCheck(path: "/")), interval: .milliseconds(20), timeout: timeout)
             let target = ProbeTarget(id: "api/s\(number)", address: try stage.serve(behaviour), settings: settings)
@@ -202,8 +202,23 @@ private let ok = "HTTP/1.1 200 OK\r\nContent-Length: 2\r\n\r\nok"
             let hasFailed = stage.run { $0.prober.view(of: target.id)?.failures == 1 }
             #expect(hasFailed)
             #expect(stage.prober.view(of: target.id)?.errorResponseBits == bits)
-            #expect(stage.prober.view(of: target.id)?.hasResponded == (bits == 1))
+            #expect((stage.prober.view(of: target.id)?.reachedNs != 0) == isReached)
         }
+    }
+
+    @Test func anUnansweredDatagramReachesNoServer() throws {
+        var stage = try Stage()
+        let silent = socket(AF_INET, Int32(SOCK_DGRAM.rawValue), 0)
+        defer { System.close(silent) }
+        var address = SocketAddress(high: 0x7f00_0001 << 32, low: 0, port: 0, isIPv6: false)
+        try #require(address.withSockaddr { bind(silent, $0, $1) } == 0)
+        address.port = System.localPort(silent)
+        let settings = ProbeSettings(kind: .service(ServiceCheck(.dns)), timeout: .milliseconds(50))
+        let target = ProbeTarget(id: "dns/a", address: address, settings: settings)
+        stage.prober.setTargets([target], now: System.bootNanoseconds())
+        let hasFailed = stage.run { $0.prober.view(of: target.id)?.failures == 1 }
+        #expect(hasFailed)
+        #expect(stage.prober.view(of: target.id)?.reachedNs == 0)
     }
 
     @Test func theServersProgramNeverSeesATcpCheck() throws {

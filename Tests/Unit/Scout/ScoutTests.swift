@@ -58,7 +58,7 @@ import Testing
     private static func view(_ id: String, _ address: String, _ verdict: CheckVerdict) throws -> ProbeView {
         var view = ProbeView(id: id, address: try Self.address(address))
         (view.verdict, view.reason, view.latencyNs) = (verdict, "HTTP 200 in 1 ms", 1_000_000)
-        (view.checkedNs, view.passes, view.failures) = (.max, 5, 6)
+        (view.checkedNs, view.reachedNs, view.passes, view.failures) = (.max, 4, 5, 6)
         return view
     }
 

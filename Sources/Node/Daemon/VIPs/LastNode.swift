@@ -121,9 +121,8 @@ final class LastNode: Component {
 
     private func reportAnsweredCheck() {
         // Only the IDs of servers' checks contain a slash.
-        let answered = scout.views.values.lazy.filter { $0.hasResponded && $0.id.utf8.contains(UInt8(ascii: "/")) }
-        guard let begunNs = answered.map({ $0.checkedNs -| $0.latencyNs }).max(), assign(begunNs, to: &answeredCheckNs)
-        else { return }
+        let servers = scout.views.values.lazy.filter { $0.id.utf8.contains(UInt8(ascii: "/")) }
+        guard let begunNs = servers.map(\.reachedNs).max(), assign(begunNs, to: &answeredCheckNs) else { return }
         feed(.serverResponded(checkBegunAt: Instant(nanoseconds: begunNs)))
     }
 

@@ -123,7 +123,7 @@ final class SimulatedScout: ScoutDriver {
         }
         (view.verdict, view.reason) = fails ? (.down, "connection refused") : (.up, "connected")
         view.checkedNs = node.world.now.nanoseconds
-        if fails { view.failures += 1 } else { view.passes += 1 }
+        if fails { view.failures += 1 } else { (view.passes, view.reachedNs) = (view.passes + 1, view.checkedNs) }
         view.failureBits = view.failureBits << 1 | (fails ? 1 : 0)
         let isNew = views.updateValue(view, forKey: id)?.verdict != view.verdict
         return isNew ? ProbeChange(id: id, verdict: view.verdict, reason: view.reason) : nil
