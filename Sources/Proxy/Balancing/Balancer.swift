@@ -225,10 +225,7 @@ struct Balancer {
             if concurrency != nil, hasFull(closed) { isFull = true }
         }
         guard !isFull, hasReserve, !tried.isEmpty else { return nil }
-        if let found = reserve(closed) { return Int(slots[found]) }
-        closed.concurrency = nil
-        isFull = concurrency != nil && reserve(closed) != nil
-        return nil
+        return reserve(closed).map { Int(slots[$0]) }
     }
 
     mutating func choose(_ key: UInt64, _ closed: Closed) -> Int? {
@@ -292,16 +289,21 @@ struct Balancer {
         return candidates.indices.contains { isInUse($0) && isOpen($0, others) }
     }
 
-    /// The slot of the first server that is excluded only because it is full. Backups come last.
+    /// The slot of the first server that is excluded only because it is full.
     func firstFull(_ closed: Closed) -> Int? {
         var others = closed
         others.concurrency = nil
-        var backup: Int?
-        for index in candidates.indices where isOpen(index, others) && !isOpen(index, closed) {
-            if isInUse(index) { return Int(slots[index]) }
-            backup = backup ?? Int(slots[index])
+        for index in candidates.indices where isInUse(index) && isOpen(index, others) && !isOpen(index, closed) {
+            return Int(slots[index])
         }
-        return backup
+        return nil
+    }
+
+    /// The slot of the first backup that a retry could use, whether it is full or not.
+    func firstReserve(after tried: TriedServers) -> Int? {
+        guard !tried.isEmpty else { return nil }
+        let closed = Closed(tried: tried, avoids: false)
+        return candidates.indices.first { !isInUse($0) && isOpen($0, closed) }.map { Int(slots[$0]) }
     }
 
     /// Whether an eligible server has no request in its own queue that has waited since this time.

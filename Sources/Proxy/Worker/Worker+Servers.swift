@@ -67,10 +67,19 @@ extension Worker {
                 switch exchanges[slot].attempts.nextRound(policy, nowMs: nowMs) {
                 case .again: continue
                 case .later: return .mustWait
-                case .over: return isStarting && exchanges[slot].attempts.tried.isEmpty ? .mustWait : .none
+                case .over: return lastChoice(slot, backend)
                 }
             }
         }
+    }
+
+    /// For a request that has found no server, and gets no further round. Any backup that is left must be full.
+    private mutating func lastChoice(_ slot: ExchangeSlot, _ backend: Int) -> Choice {
+        let tried = exchanges[slot].attempts.tried
+        guard let backup = backends[backend].balancer.firstReserve(after: tried) else {
+            return isStarting && tried.isEmpty ? .mustWait : .none
+        }
+        return mayAwaitOneServer(slot) ? .awaits(backup) : .mustWait
     }
 
     /// For a backend that fails open; nil if the request may try a server that fails its health check.

@@ -85,6 +85,22 @@ final class Valve: Sendable {
         #expect(metrics.backends["api"]?.longestWaitMs == 0)
     }
 
+    @Test func aFullBackupDoesNotEndTheWaitForARestart() throws {
+        let (valve, port) = (Valve(), try freePort())
+        let server = try Self.holding(valve)
+        var backup = Self.limited(server, to: 1)
+        backup.isBackup = true
+        let plane = try TestPlane([TestServer.route(port: port), backup]) { $0.backends[0].serverWaitMs = 600_000 }
+        let (first, second) = (try plane.connect(), try plane.connect())
+        try first.send(Self.get("/"))
+        #expect(eventually { server.requests.count == 1 })
+        try second.send(Self.get("/"))
+        #expect(Self.queued(plane, 1))
+        let restarted = try TestServer.saying("page", port: port)
+        #expect(try second.readMessage().text == "page" && restarted.requests.count == 1)
+        valve.open()
+    }
+
     @Test func aRetryWaitsForAFullBackup() throws {
         let valve = Valve()
         let server = try Self.holding(valve)
