@@ -216,9 +216,10 @@ struct AlertChannel: Sendable {
     }
 
     private func isReminderDue(_ present: Present) -> Bool {
-        guard let sent, sent.age + sent.knownAt.duration(to: present.now) >= present.settings.reminder else {
-            return false
-        }
+        guard let sent else { return false }
+        // After an ordinary start, a saved problem may return for a moment, while the other nodes still boot.
+        let age = sent.knownAt.duration(to: present.now) + (present.isCrashingAlone ? sent.age : .zero)
+        guard age >= present.settings.reminder else { return false }
         return told.keys.contains { present.problems.episodes[$0]?.presentSince != nil }
     }
 

@@ -444,6 +444,18 @@ private struct Bench {
         #expect(bench.sentAt == [reminderAt])
     }
 
+    @Test func aStartAfterALongAbsenceSendsNoReminder() {
+        var bench = Bench()
+        bench.settings.reminder = .seconds(100)
+        bench.restart()
+        bench.run(60, dead)
+        let earlier = bench.sentAt
+        bench.second += 1_000
+        bench.restart()
+        bench.run(5, dead)
+        #expect(earlier.count == 1 && bench.sentAt == earlier)
+    }
+
     @Test func aFileOfVersion1881CountsAsSentAtTheFirstStart() {
         let loop = Problem(.warning, .crashLoop, node: "n1", "node n1 keeps crashing")
         var writer = ByteWriter()
