@@ -39,6 +39,11 @@ package struct NamedFile: Sendable, Equatable {
     /// A script that only a node which may own the VIP runs. A witness doesn't need it.
     package var isForOwners: Bool { key.hasSuffix(".platform") || key.hasPrefix("leadership.") }
 
+    /// It decides who gets in: passwords, addresses, or the CAs and revocation lists for client certificates.
+    package var isGuard: Bool {
+        ["users", "passwordFile", "fromFile", "notFromFile", "clientCA"].contains { key.contains(".\($0)") }
+    }
+
     /// The files that a configuration names. It doesn't have to be valid on this machine, and none of the files is opened.
     package static func all(in text: [UInt8], file: String) -> [NamedFile] {
         var reader = ConfigurationReader(file: file) { _ in nil }

@@ -1,6 +1,6 @@
 // FileAudit: finds this node's outdated files: a revision has replaced their content, and an up-to-date peer has the
-// version that a revision last sent, because files such as certificates may rightly differ between nodes. For passwords and
-// address lists, any content that no revision has replaced is enough: an old copy lets clients in. Its functions block, so
+// version that a revision last sent, because files such as certificates may rightly differ between nodes. For a guard's
+// file, any content that no revision has replaced is enough: an old copy lets clients in. Its functions block, so
 // `OutdatedFiles` calls them in a background task.
 
 import NodeConfiguration
@@ -48,11 +48,5 @@ package struct FileAudit: Sendable {
             used.versions.filter { suspects[$0.key]?.isOlder(than: $0.value) == true }.map(\.key)
         }
         return (Set(newer.values.joined()).sorted(), newer.filter { !$0.value.isEmpty }.keys.sorted())
-    }
-}
-
-extension NamedFile {
-    fileprivate var isGuard: Bool {
-        ["users", "passwordFile", "fromFile", "notFromFile"].contains { key.contains(".\($0)") }
     }
 }

@@ -4,6 +4,7 @@ import Foundation
 import Testing
 
 @testable import NodeAdminAPI
+@testable import NodeConfiguration
 @testable import NodeDaemon
 
 @Suite struct OutdatedFilesTests {
@@ -72,6 +73,15 @@ import Testing
             try cluster.request(.reload, on: node.id)
         }
         #expect(try warnings(in: cluster).mention("node n2 uses an outdated file: unlike n1"))
+    }
+
+    @Test func revocationListsAreGuardsAndCertificatesAreNot() {
+        let text = """
+            { certificates: [{ file: "site.pem" }], backends: [{ name: "api", servers: [], tls: { caFile: "ca.pem" } }],
+              frontends: [{ name: "a", port: 443, backend: "api", tls: { clientCA: "clients.pem" } }] }
+            """
+        let files = NamedFile.all(in: Array(text.utf8), file: "triad.json5")
+        #expect(files.count >= 3 && files.filter(\.isGuard).map(\.name) == ["clients.pem"])
     }
 
     @Test(arguments: [false, true]) func aListThatOneNodeDownloadsFirstIsNoWarning(sendsFile: Bool) throws {
