@@ -10,8 +10,10 @@ extension ConfigurationReader {
         // The routes refer to the backends only if all were read.
         guard report.count == 0, Set(names).count < names.count else { return }
         var rivals: [Int: Int] = [:]
-        for file in frontends {
-            for reached in backendsOfEachHost(FileRoute.all(of: [file.frontend], to: backends.map(\.backend))) {
+        // A rule with other conditions than host and path may give each backend its own clients.
+        let ways = FileRoute.all(of: frontends.map(\.frontend), to: backends.map(\.backend)).filter(\.takesAll)
+        for (_, own) in Dictionary(grouping: ways, by: \.frontendIndex).sorted(by: { $0.key < $1.key }) {
+            for reached in backendsOfEachHost(own) {
                 var firstUsers: [String: Int] = [:]
                 for backend in reached {
                     guard let name = cookies[backend] else { continue }
@@ -36,7 +38,7 @@ extension ConfigurationReader {
             var reached: Set<Int> = []
             for index in Set([host, "*"] + wildcards).flatMap({ byHost[$0] ?? [] }).sorted() {
                 reached.insert(ways[index].backendIndex)
-                if ways[index].requests.path.covers(RequestSet.anyPath), ways[index].takesAll { break }
+                if ways[index].requests.path.covers(RequestSet.anyPath) { break }
             }
             return reached.sorted()
         }
