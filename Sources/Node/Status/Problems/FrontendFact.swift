@@ -51,7 +51,7 @@ struct FrontendFact: Fact {
                     + "clients that hold many connections"
             case .rules where unrouted > failed / 2:
                 "frontend \(frontend) refuses nearly all requests: no route matches \(StatusText.part(unrouted, of: requests)) "
-                    + "requests; add a route for their host, or a default backend"
+                    + "requests; add a route for them, or a default backend"
             case .rules:
                 "frontend \(frontend) refuses nearly all requests: it answered \(part) with an error, because of a rule, a "
                     + "password, a perSource limit or a missing route; `triad explain URL` shows the cause"
