@@ -53,7 +53,7 @@ struct EditBase {
         self.report = report
     }
 
-    /// Who has changed what since an earlier base; empty if nothing has changed.
+    /// Describes each change since an earlier base, with its author; empty if nothing has changed.
     func changes(since earlier: EditBase) -> [String] {
         let lines = report.revisions.filter { $0.number > earlier.revision }.map { revision in
             let author = revision.from.isEmpty ? "" : " by \(revision.from)"
