@@ -30,6 +30,9 @@ let compact = SwiftSetting.unsafeFlags(["-Osize"], .when(configuration: .release
 // `triad import` and `triad demo` never run in a node. Without optimization they compile in a fifth of the time.
 let tool = SwiftSetting.unsafeFlags(["-Onone", "-assert-config", "Release"], .when(configuration: .release))
 
+// The simulated clusters spend most of their time in the control loop. Its debug build keeps every check.
+let simulated = SwiftSetting.unsafeFlags(["-Osize", "-assert-config", "Debug"], .when(configuration: .debug))
+
 let controlPlane = isQuickBuild ? [tool, .define("TRIAD_QUICK_BUILD")] : [compact]
 
 /// The Markdown files in a folder, and the status page's script and style. SwiftPM warns of files that it doesn't know,
@@ -71,7 +74,8 @@ let nodeModules = [
     node("Containers", on: ["NodeAdminAPI", "NodeStatus"]),
     node(
         "Daemon",
-        on: ["NodeAdminServer", "NodeAlerts", "NodeContainers", "NodeFirewall", "NodePlatform", "NodeRollout"]),
+        on: ["NodeAdminServer", "NodeAlerts", "NodeContainers", "NodeFirewall", "NodePlatform", "NodeRollout"],
+        level: controlPlane + [simulated]),
     node("Commands", on: ["NodeAlerts", "NodeFirewall", "NodePlatform", "NodeRollout"]),
     node("DockerAgent", on: ["NodeCommands", "NodeContainers"]),
     node("Import", on: ["NodeConfiguration"], level: [tool]),
