@@ -4,6 +4,7 @@ import os
 import random
 import shutil
 import sys
+import time
 from collections.abc import Generator, Iterator
 from pathlib import Path
 
@@ -26,6 +27,12 @@ def pytest_addoption(parser: pytest.Parser) -> None:
     parser.addoption("--operations", help="for the random test: a list with commas, or how many of them --seed chooses")
     parser.addoption("--shrink", type=int, default=180, help="seconds in which the random test starts runs to shorten a failure")
     parser.addoption("--keep-going", action="store_true", help="the random test continues after a violation")
+
+
+def pytest_itemcollected(item: pytest.Item) -> None:
+    """One process runs all `busy` tests, so they can't saturate the machine. .ci/release sizes the slow ones itself."""
+    if item.get_closest_marker("busy") and not item.get_closest_marker("slow"):
+        item.add_marker(pytest.mark.xdist_group("busy"))
 
 
 @pytest.hookimpl(trylast=True)
@@ -112,15 +119,23 @@ def shared_cluster(binary: Path, tmp_path_factory: pytest.TempPathFactory, reque
     cluster.close()
 
 
-def wait_for_spare_cpu() -> None:
-    """At the lowest priority, this takes seconds while the CPU is saturated. So a slow machine runs fewer tests at once."""
-    run("nice", "-n19", sys.executable, "-c", "pass")
+def wait_for_spare_cpu(process: int) -> None:
+    """At the lowest priority, a probe takes seconds while the CPU is saturated. So a slow machine runs fewer tests at once.
+
+    The first five processes wait for one probe. The others repeat it for up to a minute, until it is quick.
+    """
+    end = time.monotonic() + (60 if process >= 5 else 0)
+    while True:
+        begun = time.monotonic()
+        run("nice", "-n19", sys.executable, "-c", "pass")
+        if time.monotonic() < begun + 0.2 or time.monotonic() > end:
+            return
 
 
 @pytest.fixture
 def cluster(binary: Path, tmp_path: Path, request: pytest.FixtureRequest) -> Iterator[Cluster]:
     if hasattr(request.config, "workerinput"):
-        wait_for_spare_cpu()
+        wait_for_spare_cpu(int(request.config.workerinput["workerid"].removeprefix("gw")))
     cluster = new_cluster(binary, tmp_path)
     # Slow tests run one at a time, and many measure promised times.
     if request.node.get_closest_marker("slow"):
