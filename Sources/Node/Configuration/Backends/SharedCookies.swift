@@ -10,8 +10,9 @@ extension ConfigurationReader {
         // The routes refer to the backends only if all were read.
         guard report.count == 0, Set(names).count < names.count else { return }
         var rivals: [Int: Int] = [:]
-        // A rule with other conditions than host and path may give each backend its own clients.
-        let ways = FileRoute.all(of: frontends.map(\.frontend), to: backends.map(\.backend)).filter(\.takesAll)
+        let ways = FileRoute.all(of: frontends.map(\.frontend), to: backends.map(\.backend)).filter {
+            !$0.mayHaveOwnClients
+        }
         for (_, own) in Dictionary(grouping: ways, by: \.frontendIndex).sorted(by: { $0.key < $1.key }) {
             for reached in backendsOfEachHost(own) {
                 var firstUsers: [String: Int] = [:]
@@ -38,9 +39,17 @@ extension ConfigurationReader {
             var reached: Set<Int> = []
             for index in Set([host, "*"] + wildcards).flatMap({ byHost[$0] ?? [] }).sorted() {
                 reached.insert(ways[index].backendIndex)
-                if ways[index].requests.path.covers(RequestSet.anyPath) { break }
+                if ways[index].requests.path.covers(RequestSet.anyPath), ways[index].takesAll { break }
             }
             return reached.sorted()
         }
+    }
+}
+
+extension FileRoute {
+    /// Its rule selects hosts by a pattern, or clients by their addresses.
+    fileprivate var mayHaveOwnClients: Bool {
+        guard !isTCP, let conditions = ruleIndex.map({ entrance.requestRules[$0].conditions }) else { return false }
+        return !conditions.hostPatterns.isEmpty || !conditions.from.isEmpty || !conditions.fromFiles.isEmpty
     }
 }
