@@ -103,7 +103,7 @@ public enum Event: Sendable {
     case survivorRecord(SurvivorRecord)
     /// An interface of the VIPs has lost or regained its link. A node serves alone only if those with a router are up.
     case linksChanged(areRoutedUp: Bool)
-    /// Some server has responded to a health check that began at this time. See `awaitsServerResponse`.
+    /// Some server has accepted or answered a health check that began at this time. See `awaitsServerResponse`.
     case serverResponded(checkBegunAt: Instant)
     /// Another member's own latest test.
     case linkTest(LinkTest, of: MemberID)

@@ -42,7 +42,7 @@ struct Survivor: Sendable {
     var owesAnnouncement = false
     /// When this node last had a quorum without serving alone.
     var quorumAt = Instant(nanoseconds: 0)
-    /// The beginning of the latest check to which a server is known to have responded.
+    /// The beginning of the latest check that a server is known to have accepted or answered.
     var answeredCheckAt = Instant(nanoseconds: 0)
 
     /// One more vacant round lets this node serve.
