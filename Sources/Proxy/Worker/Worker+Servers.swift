@@ -64,20 +64,20 @@ extension Worker {
                 return .mustWait
             } else {
                 let policy = retryPolicy(backend)
-                if !policy.waitsForServers, let choice = choiceOfFullBackup(slot, backend) { return choice }
                 switch exchanges[slot].attempts.nextRound(policy, nowMs: nowMs) {
                 case .again: continue
                 case .later: return .mustWait
-                case .over: return isStarting && exchanges[slot].attempts.tried.isEmpty ? .mustWait : .none
+                case .over: return lastChoice(slot, backend)
                 }
             }
         }
     }
 
-    /// For a request that has found no server, so that any backup that it hasn't tried is full; nil if there is none.
-    private mutating func choiceOfFullBackup(_ slot: ExchangeSlot, _ backend: Int) -> Choice? {
-        guard let backup = backends[backend].balancer.firstReserve(after: exchanges[slot].attempts.tried) else {
-            return nil
+    /// For a request that has found no server, and gets no further round. Any backup that is left must be full.
+    private mutating func lastChoice(_ slot: ExchangeSlot, _ backend: Int) -> Choice {
+        let tried = exchanges[slot].attempts.tried
+        guard let backup = backends[backend].balancer.firstReserve(after: tried) else {
+            return isStarting && tried.isEmpty ? .mustWait : .none
         }
         return mayAwaitOneServer(slot) ? .awaits(backup) : .mustWait
     }

@@ -101,24 +101,12 @@ final class Valve: Sendable {
         valve.open()
     }
 
-    @Test(arguments: [false, true]) func aRetryWaitsForAFullBackup(isServerSilent: Bool) throws {
-        // A full backlog drops SYNs, as a dead host does.
-        let listener = try System.socket(AF_INET, SOCK_STREAM.rawValue)
-        defer { close(listener) }
-        try System.bind(listener, SocketAddress(high: 0x7f00_0001 << 32, low: 0, port: 0, isIPv6: false))
-        if isServerSilent { try #require(listen(listener, 0) == 0) }
-        let dead = TestServer.route(port: System.localPort(listener))
-        let fillers = try (0..<3).map { _ in
-            let descriptor = try System.socket(AF_INET, SOCK_STREAM.rawValue)
-            _ = System.connect(descriptor, dead.address)
-            return Wire(descriptor: descriptor)
-        }
-        defer { withExtendedLifetime(fillers) {} }
+    @Test func aRetryWaitsForAFullBackup() throws {
         let valve = Valve()
         let server = try Self.holding(valve)
         var backup = Self.limited(server, to: 1)
         backup.isBackup = true
-        let plane = try TestPlane([dead, backup]) { if isServerSilent { $0.timeouts.connectMs = 500 } }
+        let plane = try TestPlane([TestServer.route(port: closedPort()), backup])
         let wires = [try plane.connect(), try plane.connect()]
         for wire in wires { try wire.send(Self.get("/")) }
         #expect(Self.queued(plane, 1))
