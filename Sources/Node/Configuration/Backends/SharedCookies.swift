@@ -47,9 +47,12 @@ extension ConfigurationReader {
 }
 
 extension FileRoute {
-    /// Its rule selects hosts by a pattern, or clients by their addresses.
+    /// Its rule selects clients by their addresses, or hosts in a way that `requests` doesn't show.
     fileprivate var mayHaveOwnClients: Bool {
-        guard !isTCP, let conditions = ruleIndex.map({ entrance.requestRules[$0].conditions }) else { return false }
-        return !conditions.hostPatterns.isEmpty || !conditions.from.isEmpty || !conditions.fromFiles.isEmpty
+        guard !isTCP, let rule = ruleIndex.map({ entrance.requestRules[$0] }) else { return false }
+        if rule.unless.contains(where: { !$0.hosts.isEmpty }) { return true }
+        return ([rule.conditions] + rule.unless).contains {
+            !$0.hostPatterns.isEmpty || !($0.from + $0.notFrom).isEmpty || !($0.fromFiles + $0.notFromFiles).isEmpty
+        }
     }
 }
