@@ -502,19 +502,29 @@ def downgrade_and_upgrade(world: World, extent: str) -> None:
 # Nodes that return with other data.
 
 
-def rebuild(world: World, node: Node, prepare: Callable[[], object]) -> None:
+def rebuild(world: World, node: Node, prepare: Callable[[], object], is_restored: bool = False) -> None:
     """Stops the node, empties its data directory, and starts it after `prepare`. Then the clients test its guards."""
     last = max(world.revisions, default=0)
 
-    def is_synced() -> bool:
-        return "this node has synced" in node.process.output[start:]
+    def expect_line(what: str, text: str) -> None:
+        world.expect(what, lambda: text in node.process.output[start:])
+
+    def start_unheard() -> None:
+        """The peers name the node's lost run only until they hear the new one, which can take less than a heartbeat."""
+        world.cluster.cut([node], [other for other in world.nodes if other is not node], one_way=True)
+        node.start()
+        expect_line("a node that notices its old data", "its disk has no record")
+        world.cluster.heal()
 
     def replace() -> None:
         node.process.stop()
         shutil.rmtree(node.folder / "data")
         prepare()
-        node.start()
-        world.expect("a node that votes again", is_synced)
+        if is_restored:
+            start_unheard()
+        else:
+            node.start()
+        expect_line("a node that votes again", "this node has synced")
 
     moves.wait_for_reasons(world)
     start = len(node.process.output)
@@ -566,7 +576,7 @@ def restore_backup(world: World) -> None:
         raise SkipError
     heal(world)
     node, copy = world.backup
-    rebuild(world, node, lambda: shutil.copytree(copy, node.folder / "data"))
+    rebuild(world, node, lambda: shutil.copytree(copy, node.folder / "data"), is_restored=True)
 
 
 @operation(1)
