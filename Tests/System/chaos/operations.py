@@ -511,7 +511,7 @@ def rebuild(world: World, node: Node, prepare: Callable[[], object], is_restored
 
     def start_unheard() -> None:
         """The peers name the node's lost run only until they hear the new one, which can take less than a heartbeat."""
-        world.cluster.cut([node], [other for other in world.nodes if other is not node], one_way=True)
+        world.cluster.isolate(node, one_way=True)
         node.start()
         expect_line("a node that notices its old data", "its disk has no record")
         world.cluster.heal()

@@ -143,9 +143,9 @@ class Cluster(SwitchedNetwork):
     def servers(self) -> Host:
         return self.host("servers", SERVERS)
 
-    def isolate(self, node: Node) -> None:
+    def isolate(self, node: Node, one_way: bool = False) -> None:
         """Cuts a node off from the other nodes. It still reaches clients and servers."""
-        self.cut([node], [other for other in self.nodes if other is not node])
+        self.cut([node], [other for other in self.nodes if other is not node], one_way)
 
     # Nodes and servers.
 
