@@ -47,12 +47,13 @@ extension ConfigurationReader {
 }
 
 extension FileRoute {
-    /// Its rule selects clients by their addresses, or hosts in a way that `requests` doesn't show.
+    /// Its rule selects clients by their addresses or headers, or hosts in a way that `requests` doesn't show.
     fileprivate var mayHaveOwnClients: Bool {
         guard !isTCP, let rule = ruleIndex.map({ entrance.requestRules[$0] }) else { return false }
         if rule.unless.contains(where: { !$0.hosts.isEmpty }) { return true }
         return ([rule.conditions] + rule.unless).contains {
-            !$0.hostPatterns.isEmpty || !($0.from + $0.notFrom).isEmpty || !($0.fromFiles + $0.notFromFiles).isEmpty
+            !$0.hostPatterns.isEmpty || !$0.headers.isEmpty || !$0.headerPatterns.isEmpty
+                || !($0.from + $0.notFrom).isEmpty || !($0.fromFiles + $0.notFromFiles).isEmpty
         }
     }
 }
