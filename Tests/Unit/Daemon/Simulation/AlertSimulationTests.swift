@@ -92,7 +92,9 @@ import Testing
     @Test(arguments: Seeds.requested ?? Array(1...4)) func aCrashLoopHasOneMessageAndOneAllClear(seed: UInt64) throws {
         let site = SimulatedCluster.alertingSite.replacing("'2s'", with: "'8s'")
         let text = SimulatedCluster.text(nodes: seed % 2 == 0 ? 1 : 3, site)
-        let cluster = try SimulatedCluster(text, files: ["urls": "ntfy://a/b"], seed: seed)
+        // A run that learns of its loop before it has read its open alerts repeats the message.
+        let cluster = try SimulatedCluster(
+            text, files: ["urls": "ntfy://a/b"], seed: seed, prepare: { $0.process.delays["alerts-disk"] = .zero })
         let world = cluster.world
         try cluster.settle()
         let id = cluster.followers.first?.id ?? "n1"
@@ -109,5 +111,19 @@ import Testing
         #expect(titles().count == 1 && world.inbox.has("warning: node \(id) keeps crashing"), "\(titles())")
         try cluster.run(within: .seconds(160), "the all-clear") { world.inbox.isAllWell }
         #expect(titles().count == 2 && world.inbox.messages.count <= 5, "\(titles())")
+    }
+
+    @Test func aCrashLoopIsReportedWhileReadingTheOpenAlertsHangs() throws {
+        let cluster = try SimulatedCluster(
+            SimulatedCluster.text(nodes: 1, SimulatedCluster.alertingSite), files: ["urls": "ntfy://a/b"],
+            prepare: { $0.process.delays["alerts-disk"] = .seconds(3_600) })
+        try cluster.settle()
+        for _ in 0..<5 {
+            cluster["n1"].kill(withFence: false)
+            try cluster.run(for: .milliseconds(200))
+            cluster.heal()
+            try cluster.run(for: .seconds(4))
+        }
+        #expect(cluster.world.inbox.has("warning: node n1 keeps crashing"))
     }
 }
