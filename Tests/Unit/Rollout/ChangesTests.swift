@@ -187,7 +187,11 @@ import Testing
             ])
         #expect(
             try preview(#"{ id: "api_2", address: "127.0.0.1:9002" }"#, answering: []).harms.flatMap(\.reasons)
-                == ["backend api would have no server that works"])
+                == ["backend api would have no server that works: api/api_2 (127.0.0.1:9002) is down"])
+        // Starting it wouldn't help.
+        #expect(
+            try preview(#"{ id: "api_2", address: "127.0.0.1:9002", weight: 0 }"#, answering: []).harms
+                .flatMap(\.reasons) == ["backend api would have no server that works"])
     }
 
     @Test func anOrderSaysWhatIsWrongWithIt() throws {

@@ -22,7 +22,7 @@ import Testing
     }
 
     @Test func noCommandTakesASiteDownAndNoRepairIsRefused() throws {
-        for seed in Seeds.requested ?? Array(1...200) {
+        for seed in Seeds.requested ?? Array(1...200) + [3_302_948_793] {
             let run = try ServerSafetyRun(seed: seed)
             for _ in 0..<14 { try run.step() }
         }

@@ -118,7 +118,7 @@ final class ServerSafetyRun {
         if let refusal = harms.refusal(consent: "add --yes") {
             trace.append("refused: \(refusal)")
             try require(works || !hasSite || !isRepair && !consents, "a change of a site that is down was refused")
-            try followAdvice(way, new, listed: Set(listed.map(\.address)))
+            try followAdvice(way, new, listed: Set(listed.map(\.address)), refusal: refusal)
             return false
         }
         if !consents, needsConsent(new) {
@@ -145,11 +145,13 @@ final class ServerSafetyRun {
         return seed % 10 != 0 || Plan(from: old, to: new, samples: [], table: table, replacedFiles: []).needsConsent
     }
 
-    /// The operator starts the file's servers, and consents. Only a server that can't be used stands in the way then.
-    private func followAdvice(_ way: Way, _ new: Configuration, listed: Set<SocketAddress>) throws {
+    /// The operator starts the file's servers and those that the refusal calls down, and consents. Only a server that
+    /// can't be used stands in the way then.
+    private func followAdvice(_ way: Way, _ new: Configuration, listed: Set<SocketAddress>, refusal: String) throws {
         let hasMaintenance = leader.table.records.contains { $0.admin == .maint }
         guard listed.isDisjoint(with: rejected), !hasMaintenance, pick([true, false]) else { return }
-        start(Array(listed.union(Self.site(in: new)?.servers.map(\.address) ?? [])).sorted { "\($0)" < "\($1)" })
+        let down = inUse.filter { refusal.contains("(\($0)) is down") }
+        start(listed.union(down).union(Self.site(in: new)?.servers.map(\.address) ?? []).sorted { "\($0)" < "\($1)" })
         try settle()
         let harms = leader.harms(of: new, way == .apply ? .all : .moved).unaccepted(hasConsent: true)
         try require(harms.isEmpty, "the advice didn't help: \(harms)")

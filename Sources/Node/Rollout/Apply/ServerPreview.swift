@@ -246,7 +246,9 @@ package struct ServerPreview: Sendable {
         let evacuated = servers.compactMap { server in
             server.evacuatedWith.map { "\(server.name) is evacuated with \($0)" }
         }
-        let reasons = (failing.map(describe) + unresolved[name, default: []] + evacuated).prefix(3)
+        let down = servers.filter { view(of: $0) == nil && $0.health == .down && $0.isEligible }
+            .map { "\($0.name) (\($0.address)) is down" }
+        let reasons = (failing.map(describe) + unresolved[name, default: []] + evacuated + down).prefix(3)
         let why = reasons.isEmpty ? "" : ": \(reasons.joined(separator: "; "))"
         return ["backend \(name) would have no server that works\(why)"]
     }
