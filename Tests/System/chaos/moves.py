@@ -24,6 +24,8 @@ REASONS = {
 }
 # All nodes are back at the end, so each former owner has given its reason.
 UNEXPLAINED = {"unreachable", "unknown"}
+# For this long after a node's handover, its peers don't take its exit for a kill (`MoveRecorder.guess`).
+HANDOVER_SECONDS = 5
 
 
 @dataclass(frozen=True)
@@ -52,6 +54,13 @@ def wait_for_reasons(world: World) -> None:
     world.expect("a reason for each move", lambda: not unexplained(), unexplained)
 
 
+def has_just_handed_over(move: Move, earlier: list[Move], rows: list[dict[str, Any]]) -> bool:
+    return any(
+        one.former == move.former and row["kind"] == "handover" and move.at - one.at < HANDOVER_SECONDS
+        for one, row in zip(earlier, rows, strict=True)
+    )
+
+
 def difference(world: World, node: Node, steps: list[tuple[float, str]]) -> str:
     """`steps` has the start of each operation."""
     moves, rows = observed(world), listed(node)
@@ -61,6 +70,9 @@ def difference(world: World, node: Node, steps: list[tuple[float, str]]) -> str:
         began, step = max((one for one in steps if one[0] <= move.at), default=(0.0, ""))
         is_first = index == 0 or moves[index - 1].at < began
         fitting = next((reasons for name, reasons in REASONS.items() if f"{step} ".startswith(f"{name} ")), None)
+        if fitting == {"killed"} and has_just_handed_over(move, moves[:index], rows[:index]):
+            # Without systemd, the node itself can't tell a kill from a power loss.
+            fitting = {"killed", "died"}
         if row["reason"] in UNEXPLAINED or row["durationMs"] is None or is_first and fitting and row["reason"] not in fitting:
             return f"{node} says during `{step}`: {row['text']}"
     return ""
