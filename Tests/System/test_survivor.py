@@ -127,16 +127,17 @@ def down_rows(node):
 
 def test_one_node_serves_while_all_gossip_is_blocked(cluster, ownership):
     prepare(cluster)
-    leader, *standbys = start(cluster)
-    for node in cluster.nodes:
-        cluster.isolate(node)
-    wait_until_alone(cluster, leader)
-    wait("the others to find the owner", lambda: all(hears_owner(node) for node in standbys))
+    leader, *_ = start(cluster)
+    cluster.cut(cluster.nodes, cluster.nodes)
+    # The leader's head start is only one heartbeat here, so a standby can win. SurvivorTests checks the order.
+    lone = wait("a node to serve alone", lambda: next(filter(has_served_alone, cluster.nodes), None))
+    wait_until_alone(cluster, lone)
+    wait("the others to find the owner", lambda: all(hears_owner(node) for node in cluster.nodes if node is not lone))
     with cluster.connection_survives():
         cluster.heal()
         cluster.wait_until_healthy()
-        wait("the end of the forced mode", lambda: not leader.status()["forced"])
-    assert ownership.history() == [leader]
+        wait("the end of the forced mode", lambda: not lone.status()["forced"])
+    assert ownership.history() == ([leader] if lone is leader else [leader, lone])
 
 
 def hears_owner(node):

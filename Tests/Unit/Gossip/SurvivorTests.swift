@@ -163,6 +163,17 @@ import Testing
         #expect(world.run(atMost: .seconds(4)) { $0.owners == [last] })
     }
 
+    @Test(arguments: 0..<3) func theLastOwnerGoesFirstWhenAllGossipIsBlocked(owner: Int) throws {
+        let world = try testedWorld()
+        world.step(try #require(world.leader), .requestHandover(to: MemberID(owner)))
+        world.run(.seconds(2))
+        try #require(world.owners == [owner])
+        for node in world.nodes.indices { world.isolate(node) }
+        #expect(!world.run(atMost: .seconds(4)) { $0.owners.contains { $0 != owner } })
+        #expect(world.owners == [owner] && world.nodes[owner].member?.servesAlone == true)
+        #expect(world.violation == nil)
+    }
+
     @Test func aNodeWithAllItsLinksGoesBeforeTheLastOwner() throws {
         let world = try testedWorld()
         let leader = try #require(world.leader)
