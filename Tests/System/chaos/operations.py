@@ -666,7 +666,12 @@ def fail_check(world: World, role: str) -> None:
     # From its third failure on, a node waits ever longer before it takes over.
     unless(sum(changed == fact for _, changed in world.history.changes) >= 4)
     own = world.history.excuse(lambda one: bool(one.request.server) and one.via == node.name)
-    with world.history.toggling(fact), world.history.excusing(is_on_a_node):
+
+    def is_unanswered_session(one: Exchange) -> bool:
+        """The owner may accept a session just before the VIP leaves, and reset it before a response has named the node."""
+        return role == "owner" and one.request.service == "floating" and not one.via and "reset by peer" in one.detail
+
+    with world.history.toggling(fact), world.history.excusing(is_on_a_node), world.history.excusing(is_unanswered_session, 0):
         world.servers.stop(world.checked[node])
         world.expect_status()
         world.wait_until_ready()
