@@ -669,7 +669,10 @@ def fail_check(world: World, role: str) -> None:
 
     def is_unanswered_session(one: Exchange) -> bool:
         """The owner may accept a session just before the VIP leaves, and reset it before a response has named the node."""
-        return role == "owner" and one.request.service == "floating" and not one.via and "reset by peer" in one.detail
+        if one.request.service != "floating" or one.via or "reset by peer" not in one.detail:
+            return False
+        owners = [change.owners for change in world.ownership.changes if change.owners and change.at <= one.opened]
+        return owners[-1:] == [{node}]
 
     with world.history.toggling(fact), world.history.excusing(is_on_a_node), world.history.excusing(is_unanswered_session, 0):
         world.servers.stop(world.checked[node])
