@@ -11,8 +11,7 @@
 //   a half                                 another server's room that nobody waits for
 //   two thirds                             any server, if the queue of one is shorter by 15% of that timeout
 //
-// Both apply after 95% of the timeout, whatever the restarts. Nobody waits for room elsewhere once the server has begun no
-// request for the whole timeout.
+// Both apply after 95% of the timeout, whatever the restarts.
 
 extension Worker {
     /// False if the request has moved to the backend's queue, or if it would find no room in a queue.
@@ -100,8 +99,7 @@ extension Worker {
     mutating func mayTakeSpareRoom(_ slot: ExchangeSlot, insteadOf server: Int) -> Bool {
         let backend = Int(exchanges[slot].backend)
         guard exchanges[slot].state == .queued, !concurrency.isAwaited(.backend(backend)) else { return false }
-        let isBlocked = nowMs >= adaptive.ratings.lastStartMs(of: server) + UInt64(backends[backend].timeouts.queueMs)
-        guard isBlocked || hasWaited(percent: 50, slot, for: server) else { return false }
+        guard hasWaited(percent: 50, slot, for: server) else { return false }
         // Cheaper than a choice that finds nothing, which walks the whole ring of `hash`.
         let full = Balancer.Closed(tried: exchanges[slot].attempts.tried, avoids: false, concurrency: concurrency)
         return backends[backend].balancer.hasServers(1, outside: full, nowMs: nowMs)
