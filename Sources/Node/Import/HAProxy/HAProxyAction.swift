@@ -329,7 +329,7 @@ struct HAProxyAction {
     /// An edit of a response header that can't be converted.
     private init(unreplaced words: ImportWords, why: String) {
         let isRedirect = ["location", "refresh"].contains(words.rest.dropFirst().first?.lowercased() ?? "")
-        let repair = "a rule with rewriteLocation: true repairs redirects to a server's own address; otherwise "
+        let repair = "Triad repairs redirects to a server's own address by itself; otherwise "
         self.init(lost: "\(why); \(isRedirect ? repair : "")see replaceResponseHeaders")
     }
 

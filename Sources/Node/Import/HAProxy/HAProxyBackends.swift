@@ -43,6 +43,21 @@ extension HAProxyReader {
                 draft.backends[last].bodyBytesMax = proxy.bodies.bytesMax
             }
         }
+        noteDefaults(of: serving.filter(\.isBackend))
+    }
+
+    /// Reports what Triad does for all backends without being told, at the first one that it applies to.
+    private mutating func noteDefaults(of backends: [HAProxyProxy]) {
+        if let first = backends.first {
+            let how =
+                "Triad avoids servers that fail, hang or lag although they pass their checks; adaptive: false turns that off"
+            notes.add(first.line, part: "… and all others: balancing", .differs(how))
+        }
+        if let first = backends.first(where: { !$0.isTCP }) {
+            let how =
+                "Triad repairs redirects to a server's own address, or out of HTTPS; repairRedirects: false turns that off"
+            notes.add(first.line, part: "… and all others: redirects", .differs(how))
+        }
     }
 
     /// One regular server that ends its backups' sessions is haproxy's way of writing to one database at a time.
