@@ -48,8 +48,8 @@ x-node: &node
     interval: 5s
     timeout: 3s
     retries: 3
-  # Longer than timeouts.drain, so that a stopping node finishes its requests in flight.
-  stop_grace_period: 10s
+  # A stopping node takes up to 25s to finish its requests.
+  stop_grace_period: 30s
 
 services:
   # Creates the gossip key and the admin token at the first start, in a volume that only these containers mount, and

@@ -326,6 +326,11 @@ public final class DataPlane: Sendable {
         for mailbox in mailboxes { mailbox.post { $0.closeIdle = true } }
     }
 
+    /// Resets the tunnels, and the responses that have begun without a length and so may never end.
+    public func endStreams() {
+        for mailbox in mailboxes { mailbox.post { $0.endsStreams = true } }
+    }
+
     /// Resets every client connection to one of these local addresses, in any state and on any port. The node is about
     /// to lose the addresses, and without a reset the clients would wait until they time out.
     public func abandon(_ addresses: [SocketAddress]) {

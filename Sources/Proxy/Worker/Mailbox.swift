@@ -64,6 +64,7 @@ struct Mail: Sendable {
     /// nil if unchanged.
     var bans: AddressSet?
     var closeIdle = false
+    var endsStreams = false
     /// The slots of servers whose connections are reset.
     var closedServers: Set<Int> = []
     /// A reader of the traffic sample waits for the worker to add its long-lived connections.
@@ -134,6 +135,7 @@ final class Mailbox: Sendable {
             $0.content.refreshesLists = false
             $0.content.bans = nil
             $0.content.closeIdle = false
+            $0.content.endsStreams = false
             $0.content.closedServers = []
             $0.content.wantsSample = false
             $0.content.wantsWaiting = false

@@ -257,6 +257,7 @@ extension Worker {
         if mail.servers != nil || mail.changes.contains(where: { changesHealth($0.entry) }) { applyHealth() }
         if !mail.passwords.isEmpty { applyPasswordResults(mail.passwords) }
         if mail.closeIdle { closeIdleClients() }
+        if mail.endsStreams { endStreams() }
         if mail.wantsSample { sampleOpenConnections() }
         if mail.wantsWaiting { reportWaiting() }
         if !mail.abandoned.isEmpty { abandonClients(of: mail.abandoned) }
@@ -274,6 +275,17 @@ extension Worker {
             connections[slot].channel.isReadable = true
             resumeConnection(slot)
             if connections.isCurrent(slot, generation), connections[slot].state == state { closeConnection(slot) }
+        }
+    }
+
+    private mutating func endStreams() {
+        for slot in exchanges.slots where exchanges.isOccupied(slot) {
+            let mayBeEndless =
+                exchanges[slot].hasResponseHead && !exchanges[slot].responseDone
+                && exchanges[slot].responseFramer.kind != .length
+            guard mayBeEndless || exchanges[slot].isTCP || exchanges[slot].state == .tunnel else { continue }
+            connections[exchanges[slot].connection].channel.resetOnClose()
+            closeConnection(exchanges[slot].connection, .nodeStopped)
         }
     }
 

@@ -8,6 +8,7 @@ import Testing
 @Suite struct DrainTests {
     private struct Timeline: Equatable {
         var closesIdleFromMs: Int?
+        var endsStreamsAtMs: [Int] = []
         var resetsAtMs: [Int] = []
         var finishesAtMs: Int?
     }
@@ -15,8 +16,10 @@ import Testing
     private func at(_ milliseconds: Int) -> Instant { Instant(nanoseconds: UInt64(milliseconds) * 1_000_000) }
 
     /// Steps a drain every 10 ms for a minute.
-    private func run(_ kind: Drain.Kind, limitMs: Int?, servedAtMs: Int = .max, expiresAtMs: Int = .max) -> Timeline {
-        var drain = Drain(kind, startedAt: at(0), deadline: limitMs.map(at))
+    private func run(
+        _ kind: Drain.Kind, limitMs: Int?, requestLimitMs: Int? = nil, servedAtMs: Int = .max, expiresAtMs: Int = .max
+    ) -> Timeline {
+        var drain = Drain(kind, startedAt: at(0), deadline: limitMs.map(at), requestDeadline: requestLimitMs.map(at))
         var timeline = Timeline()
         for now in stride(from: 0, to: 60_000, by: 10) {
             if now >= expiresAtMs { drain.limit(to: at(now)) }
@@ -24,6 +27,7 @@ import Testing
             while let effect = drain.nextEffect() {
                 switch effect {
                 case .closeIdle: timeline.closesIdleFromMs = timeline.closesIdleFromMs ?? now
+                case .endStreams: timeline.endsStreamsAtMs.append(now)
                 case .reset: timeline.resetsAtMs.append(now)
                 }
             }
@@ -52,6 +56,15 @@ import Testing
     @Test(arguments: [Drain.Kind.afterMove, .afterCanary]) func noTimeLimitClosesNoConnection(_ kind: Drain.Kind) {
         #expect(run(kind, limitMs: nil) == Timeline())
         #expect(run(kind, limitMs: nil, servedAtMs: 50_000) == Timeline(finishesAtMs: 50_000))
+    }
+
+    @Test func requestsOutlastStreams() {
+        let whole = Timeline(
+            closesIdleFromMs: 4500, endsStreamsAtMs: [5000], resetsAtMs: [25_000], finishesAtMs: 25_050)
+        #expect(run(.afterMove, limitMs: 5000, requestLimitMs: 25_000) == whole)
+        #expect(run(.afterMove, limitMs: 5000, requestLimitMs: 25_000, servedAtMs: 12_000).finishesAtMs == 12_000)
+        #expect(run(.afterMove, limitMs: 5000, requestLimitMs: 25_000, expiresAtMs: 2000).resetsAtMs == [2000])
+        #expect(run(.afterMove, limitMs: 5000, requestLimitMs: 4900) == run(.afterMove, limitMs: 5000))
     }
 
     @Test func anExpiredDrainResetsOnce() {

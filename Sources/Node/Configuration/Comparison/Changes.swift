@@ -16,7 +16,10 @@ extension Configuration {
         // The other sections are listed by name. Per-node settings have no digest, so they are compared directly.
         let told: Set<Section> = [.frontends, .backends, .vip]
         for (index, section) in Section.allCases.enumerated() where !told.contains(section) {
-            if sectionDigests[index] != after.sectionDigests[index] { parts.append("changed \(section.rawValue)") }
+            // The digest doesn't show whether `drain` is set.
+            let differs =
+                section == .timeouts ? timeouts != after.timeouts : sectionDigests[index] != after.sectionDigests[index]
+            if differs { parts.append("changed \(section.rawValue)") }
         }
         if adaptive != after.adaptive { parts.append("changed adaptive to \(after.adaptive)") }
         if resolvers != after.resolvers { parts.append("changed resolvers") }

@@ -7,8 +7,16 @@ extension Configuration {
     package struct Timeouts: Sendable, Equatable {
         /// The data plane's timeouts.
         var proxy = ProxyTimeouts()
-        /// How long requests in flight may take to finish at a handover or stop.
-        package var drain: Duration = .seconds(5)
+        /// nil if the file lacks the key.
+        private var writtenDrain: Duration?
+
+        /// How long open connections may take to finish at a handover or stop.
+        package var drain: Duration { writtenDrain ?? Self.standardDrain }
+        /// The same for the requests of a stopping node whose VIP has moved, which delay no other client. The unit file
+        /// and compose.yaml allow 30s for a stop.
+        package var requestDrain: Duration { writtenDrain ?? .seconds(25) }
+
+        private static let standardDrain = Duration.seconds(5)
 
         /// The longest drain, which also bounds how long a command waits for a handover.
         package static let drainMax = Duration.seconds(3600)
@@ -59,9 +67,10 @@ extension Configuration {
                 Key(span.rawValue, \.[span], .duration(Span.range), span.definition.meaning, onChange: span.impact)
             }
             Key(
-                "drain", \.drain, .duration(.zero...drainMax),
-                "How long open connections may take to finish when a node stops, or hands over without the gate.",
-                onChange: .harmless)
+                "drain", optional: \.writtenDrain, .duration(.zero...drainMax),
+                "How long open connections may take to finish when a node stops, or hands over without the gate. By default 5s, and 25s for the requests of a stopping node whose VIP has moved.",
+                onChange: .harmless
+            ) { .span($0 ?? standardDrain) }
         }
     }
 

@@ -4,7 +4,8 @@
 //   waiting ── every client is served ─────────────────────────────────────────▶ finished
 //      └────── the time limit is reached: reset the rest ──▶ resetting (50 ms) ──┘
 //
-// Without a time limit a drain closes no connection.
+// Without a time limit a drain closes no connection. With a later limit for requests, the first one ends only tunnels and
+// streams.
 
 import Gossip
 
@@ -32,6 +33,8 @@ struct Drain: Sendable {
     enum Effect: Equatable, Sendable {
         /// Close the client connections that have no request in progress.
         case closeIdle
+        /// Reset the tunnels and the responses that may be endless.
+        case endStreams
         /// Reset all client connections to the VIPs.
         case reset
     }
@@ -51,9 +54,12 @@ struct Drain: Sendable {
     private var effects: [Effect] = []
     /// When the current phase ends at the latest; nil: the drain waits for the last client.
     private(set) var deadline: Instant?
+    /// Until when requests may finish after `deadline`.
+    private var requestDeadline: Instant?
 
-    init(_ kind: Kind, startedAt: Instant, deadline: Instant?) {
+    init(_ kind: Kind, startedAt: Instant, deadline: Instant?, requestDeadline: Instant? = nil) {
         (self.kind, self.startedAt, self.deadline) = (kind, startedAt, deadline)
+        self.requestDeadline = requestDeadline
     }
 
     var isFinished: Bool { phase == .finished }
@@ -65,6 +71,10 @@ struct Drain: Sendable {
         if let closeIdleAt, now >= closeIdleAt { effects.append(.closeIdle) }
         let isOver = now >= startedAt.advanced(by: kind.minimum) && isServed()
         guard isOver || deadline.map({ now >= $0 }) ?? false else { return }
+        if !isOver, let end = requestDeadline.take(), now < end {
+            deadline = end
+            return effects.append(.endStreams)
+        }
         if kind == .beforeMove {
             // A client may have connected since the check. The address stays for a moment more (`Handover`).
             effects.append(.reset)
@@ -76,7 +86,10 @@ struct Drain: Sendable {
     }
 
     /// Sets the time limit, unless an earlier one applies.
-    mutating func limit(to end: Instant) { if phase == .waiting { deadline = min(end, deadline ?? end) } }
+    mutating func limit(to end: Instant) {
+        if phase == .waiting { deadline = min(end, deadline ?? end) }
+        requestDeadline = nil
+    }
 
     mutating func nextEffect() -> Effect? { effects.isEmpty ? nil : effects.removeFirst() }
 

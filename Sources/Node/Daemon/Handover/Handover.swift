@@ -5,7 +5,7 @@
 //       the successor is        this node serves the connections it has, and says
 //       elected; this node      `Connection: close` on each response; over when none
 //       yields the VIP          is left (`FormerOwner`), or on a node that stops
-//                               when `timeouts.drain` has passed
+//                               when its time limits have passed (`Timeouts`)
 //
 //   without:
 //     draining ─────────────▶ moving ──────────────▶ done: take requests again, or exit
@@ -57,6 +57,8 @@ final class Handover: Component {
     /// A stop has tried a second successor. The first may have stopped too recently for this node to know.
     private var hasRetried = false
     private var startedAt = Instant(nanoseconds: 0)
+    /// Until when a stopping node may finish requests after the move. It counts from the signal, as a supervisor does.
+    private var requestDeadline: Instant?
     /// A move that began without the gate switches to it if it becomes available before this time.
     private var awaitsGateUntil: Instant?
     /// The order to drop the VIP, delayed until no client is connected or until `at`.
@@ -116,8 +118,9 @@ final class Handover: Component {
 
     private func stop(_ exit: NodeExit, _ view: NodeView) {
         state.exit = exit
+        requestDeadline = view.now.advanced(by: view.configuration.timeouts.requestDrain)
         // The drain, an election and its retry, and the resignation after it.
-        let timeout = view.configuration.timeouts.drain + electionTimeout(view) * 2 + .seconds(10)
+        let timeout = view.configuration.timeouts.requestDrain + electionTimeout(view) * 2 + .seconds(10)
         announce(.stopping(isRestart: exit == .restart, within: timeout))
         guard view.formerOwner.drain != nil else { return begin(to: nil, view) }
         record(.drain, "\(activity): draining open connections")
@@ -148,7 +151,8 @@ final class Handover: Component {
         startedAt = view.now
         awaitsGateUntil = nil
         unacked.reset()
-        phase = .draining(Drain(.afterMove, startedAt: view.now, deadline: drainEnd(view)))
+        phase = .draining(
+            Drain(.afterMove, startedAt: view.now, deadline: drainEnd(view), requestDeadline: requestDeadline))
         feed(.resign)
     }
 
@@ -218,6 +222,7 @@ extension Drain {
         while let effect = nextEffect() {
             switch effect {
             case .closeIdle: dataPlane.closeIdle()
+            case .endStreams: dataPlane.endStreams()
             case .reset: dataPlane.abandon(view.vips.hosts)
             }
         }

@@ -110,6 +110,7 @@ protocol DataPlaneDriver: AnyObject, Sendable {
     func setDraining(_ draining: Bool)
     func setStarting(_ isStarting: Bool)
     func closeIdle()
+    func endStreams()
     func closeSessions(on servers: [String])
     func traffic(of servers: [String]) -> [ServerTraffic]
     func abandon(_ addresses: [SocketAddress])

@@ -31,7 +31,7 @@ final class Rollouts: Component {
     override func step(_ event: NodeEvent, _ view: NodeView) {
         switch event {
         case .startProcedure(let id, let request):
-            let drain = view.configuration.timeouts.drain
+            let drain = view.configuration.timeouts.requestDrain
             advance(.start(id, request.procedure(id: id, drain: drain)), view)
         case .procedure(let id, let event): advance(.procedure(id, event), view)
         case .answer(let query, let result):

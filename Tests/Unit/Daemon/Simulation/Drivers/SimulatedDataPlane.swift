@@ -83,6 +83,7 @@ final class SimulatedDataPlane: DataPlaneDriver, @unchecked Sendable {
     func setDraining(_ draining: Bool) { isDraining = draining }
     func setStarting(_ isStarting: Bool) { self.isStarting = isStarting }
     func closeIdle() { calls.append("closeIdle") }
+    func endStreams() { calls.append("endStreams") }
     func closeSessions(on servers: [String]) { for id in servers { serverTraffic[id]?.sessions = 0 } }
     func traffic(of servers: [String]) -> [ServerTraffic] { servers.map { serverTraffic[$0] ?? ServerTraffic() } }
     func isResponsive() -> Bool { !hangs }
