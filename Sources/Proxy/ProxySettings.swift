@@ -226,7 +226,7 @@ public struct BackendRules: Sendable, Equatable, BitwiseCopyable {
     public var usesOneBackup = false
     /// `Balance.hash` skips a server whose load exceeds this percentage of the mean load (above 100).
     /// 0: no bound, so a key always goes to the same server.
-    public var hashBoundPercent = 125
+    public var hashBoundPercent = 0
     /// Equal for backends that are configured with the same servers and no rules, so that a request reaches the same
     /// resource through either. nil for a backend with rules.
     public var serversHash: UInt64?

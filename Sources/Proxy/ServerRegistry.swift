@@ -52,6 +52,7 @@ struct ServerRegistry: Sendable {
         peak = max(peak, named.values.reduce(0) { $0 + $1.count })
         var former: FormerSlots?
         let incomplete = Set(table.backends.lazy.filter(\.lacksAddresses).map(\.name))
+        let unchecked = Set(table.backends.lazy.filter(\.awaitsChecks).map(\.name))
         return backends.map { backend in
             guard let entries = named[backend.name] else {
                 return BackendSlots(slot: backend.slot, servers: [], lacksAddresses: true)
@@ -63,7 +64,9 @@ struct ServerRegistry: Sendable {
                 }
             for number in servers.indices { backendSlots[servers[number].slot] = backend.slot }
             translated[backend.name] = (entries, servers)
-            return BackendSlots(slot: backend.slot, servers: servers, lacksAddresses: incomplete.contains(backend.name))
+            return BackendSlots(
+                slot: backend.slot, servers: servers, lacksAddresses: incomplete.contains(backend.name),
+                awaitsChecks: unchecked.contains(backend.name))
         }
     }
 
@@ -73,7 +76,9 @@ struct ServerRegistry: Sendable {
         guard last.backends.count == table.backends.count else { return nil }
         var changes: [ServerChange] = []
         for (old, new) in zip(last.backends, table.backends) where old != new {
-            guard old.name == new.name, old.servers.count == new.servers.count, old.lacksAddresses == new.lacksAddresses
+            guard old.name == new.name, old.servers.count == new.servers.count,
+                old.lacksAddresses == new.lacksAddresses,
+                old.awaitsChecks == new.awaitsChecks
             else { return nil }
             for number in new.servers.indices where new.servers[number] != old.servers[number] {
                 let entry = new.servers[number]
@@ -93,7 +98,7 @@ struct ServerRegistry: Sendable {
             isBackup: entry.isBackup, upSinceMs: entry.upSinceMs, connectionsMax: entry.connectionsMax,
             isDown: entry.isDown, names: entry.names, selection: entry.selection, cohort: entry.cohort,
             newPercent: entry.newPercent, failsCheck: entry.failsCheck, mayBeBusy: entry.mayBeBusy,
-            lastResortSinceMs: entry.lastResortSinceMs,
+            lastResortSinceMs: entry.lastResortSinceMs, isUnavailable: entry.isUnavailable,
             isCanary: entry.isCanary, mayBeRestarting: entry.mayBeRestarting)
     }
 

@@ -21,6 +21,8 @@ public struct BackendServers: Sendable, Equatable {
     public var servers: [ServerEntry]
     /// The backend may have servers that the node doesn't know yet. Counts only while the node starts.
     public var lacksAddresses = false
+    /// No server is usable yet, but a first check is pending. Requests wait for it in the queue.
+    public var awaitsChecks = false
 
     public init(name: String, servers: [ServerEntry]) {
         self.name = name
@@ -73,6 +75,8 @@ public struct ServerEntry: Sendable, Equatable {
     /// Set if the server may be used although it fails its check, when no other is usable: since when it has failed, in
     /// milliseconds since 1970.
     public var lastResortSinceMs: Int64?
+    /// The server has told its check that it can't serve, so it isn't used as a last resort either.
+    public var isUnavailable = false
     /// A canary is testing this new or changed server, so adaptive balancing doesn't hide its failures.
     public var isCanary = false
     /// Requests wait for this server to pass its check again. They may try it if its backend is removed meanwhile.

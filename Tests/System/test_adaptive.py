@@ -1,4 +1,4 @@
-"""With `adaptive`, clients don't notice a server that passes its check but fails or hangs, and the operator does."""
+"""By default, clients don't notice a server that passes its check but fails or hangs, and the operator does."""
 
 import re
 import signal
@@ -26,14 +26,15 @@ def avoided(node):
     return {server["id"]: server["avoided"] for server in node.servers() if server["avoided"]}
 
 
-def test_the_status_names_the_key_and_then_the_avoided_server(site):
+def test_the_status_names_a_failing_server_which_is_avoided_once_the_key_is_gone(site):
     def post_until(what, condition):
         wait(what, lambda: [site.ask("POST") for _ in range(10)] and condition())
 
-    site.start(workers=2, frontends=FRONTENDS, backends=pool(GOOD, OTHER, FAILS_POST))
+    site.start(adaptive=False, workers=2, frontends=FRONTENDS, backends=pool(GOOD, OTHER, FAILS_POST))
     owner, standby = site.cluster.owner(), site.cluster.standbys()[0]
-    post_until("the advice", lambda: standby.reports("`adaptive: true`"))
-    standby.apply("--yes", "--no-canary", adaptive=True).expect("adaptive")
+    post_until("the failures", lambda: standby.reports(f"`triad drain web/s{FAILS_POST}`"))
+    assert avoided(standby) == {}
+    standby.apply("--yes", "--no-canary", adaptive=None).expect("adaptive")
     text = f"server web/s{FAILS_POST} is avoided"
     post_until("the event", lambda: text in owner.process.output and avoided(standby).get(f"s{FAILS_POST}") == "errors")
     assert text in standby.triad("status").text
@@ -48,7 +49,7 @@ def test_the_status_names_the_key_and_then_the_avoided_server(site):
 
 def test_gets_leave_a_frozen_server_and_it_returns_by_itself(cluster):
     servers = [cluster.start_api(number, 8080 + number) for number in (1, 2, 3)]
-    node = cluster.start(adaptive=True, workers=2, frontends=FRONTENDS, backends=pool(8081, 8082, 8083))[0]
+    node = cluster.start(workers=2, frontends=FRONTENDS, backends=pool(8081, 8082, 8083))[0]
     load = cluster.load("--new-connections")
     load.wait_for("API #3")
     servers[2].popen.send_signal(signal.SIGSTOP)
@@ -62,7 +63,7 @@ def test_gets_leave_a_frozen_server_and_it_returns_by_itself(cluster):
 
 def test_a_deploy_of_a_frozen_server_holds_only_the_get_that_began_its_silence(cluster):
     servers = [cluster.start_api(number, 8080 + number) for number in (1, 2, 3)]
-    node = cluster.start(adaptive=True, frontends=FRONTENDS, backends=pool(8081))[0]
+    node = cluster.start(frontends=FRONTENDS, backends=pool(8081))[0]
     wait("the new server", lambda: cluster.client.get(f"http://{SERVERS}:8083/"))
     servers[2].popen.send_signal(signal.SIGSTOP)
     loads = [cluster.load(*more, rate=5) for more in ([], ["--new-connections"])]
@@ -77,7 +78,7 @@ def test_a_deploy_of_a_frozen_server_holds_only_the_get_that_began_its_silence(c
 
 
 def test_servers_that_only_fail_their_check_stay_in_use(site):
-    nodes = site.start(adaptive=True, frontends=FRONTENDS, backends=pool(GOOD, OTHER, check=CHECK))
+    nodes = site.start(frontends=FRONTENDS, backends=pool(GOOD, OTHER, check=CHECK))
     with site.crowd() as outcomes:
         for node in nodes:
             node.reload(backends=pool(GOOD, OTHER, check=CHECK | {"expect": 204})).expect()
@@ -90,7 +91,7 @@ def test_servers_that_only_fail_their_check_stay_in_use(site):
 
 
 def test_clients_that_leave_the_queue_do_not_reverse_it(site):
-    site.start(adaptive=True, workers=1, frontends=FRONTENDS, backends=pool(GOOD, maxConnections=1, timeouts={"queue": "5m"}))
+    site.start(workers=1, frontends=FRONTENDS, backends=pool(GOOD, maxConnections=1, timeouts={"queue": "5m"}))
     owner, clients = site.cluster.owner(), []
     for path in ("/hold", "/old", "/new"):
         clients.append(Client(site))
@@ -160,7 +161,7 @@ def test_a_grpc_server_that_is_unavailable_is_avoided(cluster, has_head):
     servers = [serve(8081, lambda *_: b""), serve(8082, fail)]
     try:
         frontends = [FRONTENDS[0] | {"http2": True}]
-        node = cluster.start(adaptive=True, frontends=frontends, backends=pool(8081, 8082, http2=True))[0]
+        node = cluster.start(frontends=frontends, backends=pool(8081, 8082, http2=True))[0]
         wait("the avoidance", lambda: call() and avoided(node) == {"s8082": "errors"})
     finally:
         for server in servers:
@@ -176,5 +177,5 @@ def test_a_tcp_server_that_refuses_connections_is_avoided(cluster):
         return True
 
     cluster.start_api(1, 8081)
-    node = cluster.start(adaptive=True, frontends=[FRONTENDS[0] | {"mode": "tcp"}], backends=pool(8081, 8082, check=False))[0]
+    node = cluster.start(frontends=[FRONTENDS[0] | {"mode": "tcp"}], backends=pool(8081, 8082, check=False))[0]
     wait("the avoidance", lambda: connect() and avoided(node) == {"s8082": "errors"})

@@ -190,7 +190,7 @@ def test_slow_uploads_stay_within_the_bound_while_a_visitor_is_served(stage):
 
 
 def test_requests_wait_for_the_only_server_longer_than_the_queue_timeout(stage):
-    stage.start(waitForServer="10m", adaptive=True, timeouts={"queue": "100ms"})
+    stage.start(waitForServer="10m", timeouts={"queue": "100ms"})
     stage.close()
     with ThreadPoolExecutor() as pool:
         posts = [pool.submit(stage.post, b"order")]

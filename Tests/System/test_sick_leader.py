@@ -70,7 +70,7 @@ def test_the_vip_moves_only_to_a_node_that_serves_more(cluster, ownership):
 def test_a_lossy_leader_hands_over(cluster, ownership, matches, text):
     cluster.start_api()
     cluster.lengthen_lease()
-    cluster.start(adaptive=True)
+    cluster.start()
     lossy = cluster.owner()
     drop(cluster, lossy, *matches)
     successor = ownership.owner(besides=lossy)
@@ -126,7 +126,7 @@ def test_a_leader_that_can_do_less_for_clients_hands_over(cluster, ownership, fa
     for number, node in enumerate(cluster.add_nodes(), 11):
         node.ip(f"address add fd80::{number}/64 dev eth0 nodad", "route add default via 10.80.0.1")
         node.ip("route add ::/0 via fe80::1 dev eth0")
-    cluster.start(adaptive=True, vip=[{"address": address, "interface": "eth0"} for address in (VIP, "fd80::100")])
+    cluster.start(vip=[{"address": address, "interface": "eth0"} for address in (VIP, "fd80::100")])
     sick = cluster.owner()
     with contextlib.ExitStack() as stack:
         fault(sick, stack)
@@ -192,10 +192,10 @@ def test_loss_on_the_clients_network_is_only_named_without_adaptive(cluster):
     cluster.switch.ip("link add br1 type bridge", "link set br1 up")
     for node in cluster.add_nodes():
         cluster.plug(node, "eth1", f"{node.address.replace('.0.', '.2.')}/24", bridge="br1")
-    cluster.start(vip={"address": "10.80.2.100/32", "interface": "eth1"})
+    cluster.start(adaptive=False, vip={"address": "10.80.2.100/32", "interface": "eth1"})
     lossy = cluster.owner()
     drop(cluster, lossy, LOSS, interface="eth1")
-    wait_for_report(cluster, f"node {lossy} loses packets", "clients' network", "`adaptive: true`")
+    wait_for_report(cluster, f"node {lossy} loses packets", "clients' network", "`adaptive` is off")
     cluster.heal()
     wait("the problem to end", lambda: not any(unfit(node) or node.reports("loses") for node in cluster.nodes))
     assert cluster.owner() is lossy

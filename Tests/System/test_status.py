@@ -277,7 +277,7 @@ def start_shop(cluster, tmp_path, mood):
 def test_clients_that_give_up_before_the_response(cluster, tmp_path):
     start_shop(cluster, tmp_path, "overloaded")
     cluster.client.spawn("load", cluster.binary, "load", f"http://{VIP}/", "--rate", "20", "--timeout", "1000")
-    reported(cluster.nodes, "overload", "clients of backend api get no response", "gave up", "`maxConnections`", "`adaptive")
+    reported(cluster.nodes, "overload", "clients of backend api get no response", "gave up", "`maxConnections`")
     standby = cluster.standbys()[0]
     assert standby.status()["backends"][0]["recentOutcomes"]["unanswered"] > 0
     assert " abandoned</span>" in standby.get(standby.url)

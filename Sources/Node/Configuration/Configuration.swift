@@ -32,7 +32,9 @@ package struct Configuration: Sendable, Equatable {
     package var frontends: [Frontend] = []
     package var backends: [Backend] = []
     /// A leader that loses packets hands over. Also the default of the backends: see `isAdaptive(_:)`.
-    package var adaptive = false
+    package var adaptive = true
+    /// The file has the key. Only then does it count in the digest.
+    var isAdaptiveExplicit = false
     package var docker: DockerSection?
     /// The sites of containers, which are also in `backends`, `orderedSites` and the frontends' routes.
     package var discovery = Discovery()
@@ -121,7 +123,8 @@ extension Configuration {
         Key(
             "adaptive", \.adaptive, .flag,
             "Adaptive balancing: avoids servers that fail, hang or lag although they pass their health checks, and retries GET and HEAD requests that meet one. A leader that loses packets hands over.",
-            onChange: .canary)
+            onChange: .canary
+        ).marking { $0.isAdaptiveExplicit = true }
         Key(
             "docker", optionalObject: \.docker, DockerSection.keyTable,
             "Serves Docker containers by their Traefik labels. Off by default.", onChange: .sample

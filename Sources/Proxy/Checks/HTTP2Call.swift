@@ -81,6 +81,6 @@ enum GRPCHealth {
         case let other?: return .failed("gRPC: status \(Array(other.utf8).printable)")
         }
         // Status (field 1) is 1 for SERVING.
-        return answer.body == [0, 0, 0, 0, 2, 8, 1] ? .passed("gRPC: serving") : .failed("gRPC: not serving")
+        return answer.body == [0, 0, 0, 0, 2, 8, 1] ? .passed("gRPC: serving") : .failed(ProbeView.notServingMark)
     }
 }

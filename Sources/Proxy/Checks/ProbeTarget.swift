@@ -138,6 +138,7 @@ public struct ProbeView: Sendable, Equatable {
     static let redisMasterMark = redisMark(role: "master")
     static let standbyMark = "standby: "
     static let noResponseMark = "no response"
+    static let notServingMark = "gRPC: not serving"
 
     static func statusMark(_ status: Int) -> String { "HTTP \(status)" }
     static func redisMark(role: String) -> String { "Redis is a \(role)" }
@@ -145,8 +146,10 @@ public struct ProbeView: Sendable, Equatable {
     /// Whether a failed check's reason says that the server accepted the connection, and then didn't respond in time.
     public static func isUnanswered(_ reason: String) -> Bool { reason.hasPrefix(noResponseMark) }
 
-    /// Whether a failed check's reason is status 503, by which the server says that it can't serve.
-    public static func isUnavailable(_ reason: String) -> Bool { reason.hasPrefix(statusMark(503)) }
+    /// Whether a failed check's reason is status 503 or gRPC's NOT_SERVING, by which the server says that it can't serve.
+    public static func isUnavailable(_ reason: String) -> Bool {
+        reason.hasPrefix(statusMark(503)) || reason.hasPrefix(notServingMark)
+    }
 
     public var isUnavailable: Bool { verdict == .down && Self.isUnavailable(reason) }
 

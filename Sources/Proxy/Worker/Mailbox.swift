@@ -21,6 +21,7 @@ struct ServerSlot: Sendable, Equatable {
     var failsCheck = false
     var mayBeBusy = false
     var lastResortSinceMs: Int64?
+    var isUnavailable = false
     var isCanary = false
     var mayBeRestarting = false
 }
@@ -31,6 +32,7 @@ struct BackendSlots: Sendable, Equatable {
     var servers: [ServerSlot]
     /// As in `BackendServers`.
     var lacksAddresses = false
+    var awaitsChecks = false
 }
 
 /// An update to one server.

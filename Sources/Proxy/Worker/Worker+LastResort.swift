@@ -3,8 +3,8 @@
 //
 // If these servers refuse connections or stop responding (`LastResort`), clients get 503 as if there were none.
 //
-// With `waitForServer`, the servers are first given that long to restart, because one that is starting may accept
-// requests and fail them. A server that answers its check with 503 is then no last resort at all (`ServerList`).
+// A server that answers its check with 503 is no last resort. With `waitForServer`, the others are first given that long
+// to restart, because one that is starting may accept requests and fail them.
 
 extension BackendSlots {
     /// A server that failed this much earlier than the last one has a fault of its own.
@@ -18,7 +18,7 @@ extension BackendSlots {
         let recent = eligible.filter { server in
             server.lastResortSinceMs.map { $0 >= latestMs -| Self.sameIncidentMs } ?? false
         }
-        return Set(recent.map(\.slot))
+        return Set(recent.filter { !$0.isUnavailable }.map(\.slot))
     }
 }
 

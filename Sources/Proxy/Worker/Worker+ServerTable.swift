@@ -7,6 +7,7 @@ extension Worker {
         let remaining = Set(table.map(\.slot))
         for backend in serverTable where backend.slot < backends.count && !remaining.contains(backend.slot) {
             stopAwaitingChecks(of: backend)
+            backends[backend.slot].awaitsChecks = false
         }
         serverTable = table
         for index in servers.indices { servers[index].isUsable = false }
@@ -156,6 +157,7 @@ extension Worker {
         backends[backend.slot].failingSinceMs =
             lastResorts.isEmpty ? nil : backends[backend.slot].failingSinceMs ?? nowMs
         backends[backend.slot].balancer.update(all, nowMs: nowMs, wallMs: System.wallMilliseconds())
+        backends[backend.slot].awaitsChecks = backend.awaitsChecks
         updateStick(backend)
         backends[backend.slot].newPercent = backend.servers.reduce(0) { max($0, $1.newPercent) }
         let isSingle =

@@ -31,7 +31,7 @@ extension Worker {
         /// If the server has a connection limit, the exchange now counts against it.
         case server(Int)
         /// The request waits in the backend's queue: every server is full or down, a descriptor is lacking, the backend
-        /// pauses before it reconnects, or the node is starting.
+        /// pauses before it reconnects, or its servers haven't been checked yet.
         case mustWait
         /// The request can't use every server, and waits for this full one.
         case awaits(Int)
@@ -77,7 +77,7 @@ extension Worker {
     private mutating func lastChoice(_ slot: ExchangeSlot, _ backend: Int) -> Choice {
         let tried = exchanges[slot].attempts.tried
         guard let backup = backends[backend].balancer.firstReserve(after: tried) else {
-            return isStarting && tried.isEmpty ? .mustWait : .none
+            return (isStarting || backends[backend].awaitsChecks) && tried.isEmpty ? .mustWait : .none
         }
         return mayAwaitOneServer(slot) ? .awaits(backup) : .mustWait
     }

@@ -147,6 +147,8 @@ struct BackendState {
     /// The backend uses one server at a time, and no connection to it is opened before `reconnectAtMs`.
     var isSingle = false
     var reconnectAtMs: UInt64 = 0
+    /// As in `BackendServers`.
+    var awaitsChecks = false
     /// During a deploy: the share of clients that belong to the new cohort. Otherwise 0.
     var newPercent: UInt8 = 0
     var takeovers = TakeoverBudget()

@@ -64,7 +64,7 @@ def sections(facts: Container[str], certificate: Config, blocklist: str) -> Conf
     }
     leadership: Config = {"fitnessHold": "10m", "checks": [CHECK | {"name": "own", "address": f"127.0.0.1:{LEADERSHIP_PORT}"}]}
     return {
-        "adaptive": True if "adaptive" in facts else None,
+        "adaptive": "adaptive" in facts,
         "certificates": [certificate],
         "docker": {"names": ["box.test"], "publishedPorts": True} if "docker" in facts else None,
         "resolvers": {"servers": [ROUTER]},

@@ -166,7 +166,7 @@ SECTIONS: dict[str, tuple[str, dict[str, Any], dict[str, Any]]] = {
     "backends[]": ("backends/0", {}, {
         "name": With("www", {"/frontends/0/backend": "other", "/frontends/1/backend": "other"}), "check": False,
         "tls": With({"verify": False}, {"servers": servers(SECURE)}), "servers": servers(OTHER, "b"),
-        "discover": {"name": "web.example", "port": 80}, "sendProxy": "v1", "stickCookie": "server", "adaptive": True,
+        "discover": {"name": "web.example", "port": 80}, "sendProxy": "v1", "stickCookie": "server", "adaptive": False,
         "hashOn": With("uri", {"balance": "hash"}), "hashBound": With("none", {"balance": "hash"}), "slowStart": "1s",
         "maxConnections": 50, "retries": {"max": 1}, "outlier": {}, "panicThreshold": "50%", "autoscale": SCALING,
         "timeouts": {"server": "7s"}, "rules": [{"path": "/rule", "answer": 403}], "compress": True,

@@ -31,7 +31,7 @@ import Testing
     }
 
     @Test(arguments: [
-        ("", "", false), ("adaptive: true,", "", true), ("", "adaptive: true", true),
+        ("", "", true), ("adaptive: false,", "", false), ("adaptive: false,", "adaptive: true", true),
         ("adaptive: true,", "adaptive: false", false), ("adaptive: true,", #"balance: "single""#, false),
     ])
     func aBackendOverridesTheTopLevel(top: String, backend: String, isAdaptive: Bool) throws {
@@ -68,16 +68,18 @@ import Testing
         #expect(entry.mayBeRestarting == expected)
     }
 
-    @Test(arguments: [("", true), (#"waitForServer: "20s""#, false)])
-    func aBackendThatWaitsBelievesA503(keys: String, failsOpen: Bool) throws {
+    /// Until this node's own check fails, the reason that the cluster has agreed on counts.
+    @Test(arguments: [
+        (CheckVerdict.down, true, "no response", true), (.down, false, "HTTP 503", false),
+        (.up, false, "HTTP 503", true), (.up, false, "gRPC: not serving", true), (.up, false, "HTTP 500", false),
+    ])
+    func aServerThatSaysNoIsBelieved(own: CheckVerdict, ownIs503: Bool, agreed: String, isUnavailable: Bool) throws {
         var table = BackendTable()
         _ = table.apply(
-            Entry(index: 1, term: 1, request: nil, command: .verdict(Self.server, .down, reason: "", atMs: 1)))
-        let list = ServerList(configuration: try load(backend: keys), table: table)
-        for isUnavailable in [true, false] {
-            let servers = list.table(version: 1, ownHealth: { _ in .down }, isUnavailable: { _ in isUnavailable })
-            #expect((servers.backends[0].servers[0].lastResortSinceMs != nil) == (failsOpen || !isUnavailable))
-        }
+            Entry(index: 1, term: 1, request: nil, command: .verdict(Self.server, .down, reason: agreed, atMs: 1)))
+        let list = ServerList(configuration: try load(""), table: table)
+        let servers = list.table(version: 1, ownHealth: { _ in own }, isUnavailable: { _ in ownIs503 })
+        #expect(servers.backends[0].servers[0].isUnavailable == isUnavailable)
     }
 
     @Test func drainsHold() throws {

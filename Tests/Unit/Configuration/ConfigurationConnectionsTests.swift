@@ -57,7 +57,7 @@ import Testing
         #expect(plain.backends[0].timeouts == nil && plain.backends[0].reuse == .safe)
         #expect(
             !plain.backends[0].resetsWhenDown && !plain.backends[0].abortsOnClose && !plain.backends[0].usesOneBackup)
-        #expect(plain.backends[0].hashBoundPercent == 125)
+        #expect(plain.backends[0].hashBoundPercent == 0)
         let changed = try Example.least.with(
             frontend: "clientScheme: \"https\"",
             backend:

@@ -114,6 +114,11 @@ import Testing
             // These two grow under a CPU limit only if the file lacks them.
             if path == "limits", key.name == "connections" { explicit.limits.areConnectionsExplicit.toggle() }
             if path == "backends[]", key.name == "queue" { explicit.backends[0].settings.isQueueExplicit.toggle() }
+            // This one counts in the digest only if the file has it.
+            if path == "", key.name == "adaptive" {
+                explicit.isAdaptiveExplicit = false
+                explicit.setDigests()
+            }
             // Equal dictionaries may be described in different orders.
             #expect(explicit.docker == plain.docker, "\(path).\(key.name) \(standard)")
             explicit.docker = plain.docker

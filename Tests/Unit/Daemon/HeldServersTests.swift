@@ -64,6 +64,18 @@ import Testing
         #expect(held == HeldServers())
     }
 
+    @Test(arguments: [Health.up, .down]) func aBackendWithoutFormerServersAwaitsItsFirstCheck(verdict: Health) throws {
+        let after = try two.load()
+        var held = HeldServers()
+        held.begin(from: try Example.least.load(), to: after, table: table([]))
+        func awaitsChecks(_ verdicts: [String: Health]) throws -> Bool {
+            let list = try servers(after, verdicts)
+            return held.complete(list.table(version: 2) { _ in .up }, of: list).backends[0].awaitsChecks
+        }
+        #expect(try awaitsChecks([:]))
+        #expect(try !awaitsChecks(["v1/v1_1": verdict]))
+    }
+
     @Test func serversThatAreAllDownAreDown() throws {
         let configuration = try load(Examples.full)
         var held = HeldServers()

@@ -202,6 +202,15 @@ import Testing
         #expect(try client.readMessage().text == "held" && server.requests.count == 1)
     }
 
+    @Test func aServerThatSaysNoLeavesNoLastResortFromAnEarlierIncident() throws {
+        let early = try TestServer.saying("early")
+        let last = try TestServer.saying("last")
+        var migrating = down(last.route, lastResortSinceMs: 900_000)
+        migrating.isUnavailable = true
+        let plane = try adaptive([down(early.route, lastResortSinceMs: 1), migrating])
+        #expect(try plane.get().status == 503 && early.requests.isEmpty && last.requests.isEmpty)
+    }
+
     @Test func theServersThatFailedLastServeUntilAnotherIsUsable() throws {
         let early = try TestServer.saying("early")
         let last = try TestServer.saying("last")

@@ -75,10 +75,9 @@ private final class Site {
     @Test(arguments: [false, true]) func clientsThatGiveUpAreAnOutage(isTuned: Bool) {
         let site = Site()
         site.fact.isLimited = isTuned
-        site.fact.lacksAdaptive = !isTuned
         site.run(20, served: 3, [.abandoned: 97, .gaveUp: 97])
         #expect(site.levels == [.outage] && site.text.contains("get no response: 97%"))
-        #expect(site.text.contains("`maxConnections`") != isTuned && site.text.contains("`adaptive") != isTuned)
+        #expect(site.text.contains("`maxConnections`") != isTuned)
     }
 
     @Test func oneClientThatKeepsTimingOutIsNoticed() {

@@ -53,9 +53,11 @@ import Testing
         #expect(backend([flaky, server("b", 100)]).map(\.what) == ["server web/a is avoided"])
     }
 
-    @Test(arguments: [(0, "HTTP 503", true), (3_000, "HTTP 500", true), (3_000, "HTTP 503", false)])
+    @Test(arguments: [
+        (0, "HTTP 503", false), (0, "no response", true), (3_000, "HTTP 500", true), (3_000, "HTTP 503", false),
+    ])
     func anOutageSaysWhetherRequestsAreStillTried(serverWaitMs: Int, reason: String, areTried: Bool) throws {
-        let configuration = try Example.least.with(backend: "adaptive: true, check: { path: \"/health\" }").load()
+        let configuration = try Example.least.with(backend: "check: { path: \"/health\" }").load()
         var fact = BackendFact(name: "web", servers: [.init(id: "a", isDown: true, reason: reason)])
         fact.outage = "all servers are down"
         fact.serverWaitMs = serverWaitMs
@@ -63,6 +65,7 @@ import Testing
             configuration.backends[0], of: configuration, [], ClusterMetrics(nodeCount: 1), now: Instant(nanoseconds: 1)
         )
         #expect(fact.outage?.contains("still tried") == areTried)
+        #expect(fact.outage?.contains("a liveness path instead, or set `panicThreshold`") == !areTried)
     }
 
     // MARK: The list

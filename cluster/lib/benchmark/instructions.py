@@ -101,7 +101,6 @@ def _production(frontends: list[dict[str, Any]], servers: list[str], directory: 
         ],
     }
     return {
-        "adaptive": True,
         "limits": {"requestBody": "100MiB"},
         "log": {"keep": "7d", "access": {"to": str(directory / "access.log")}},
         "frontends": [plain | sites, secure | sites | {"tls": secure["tls"] | {"hsts": "1d"}}],

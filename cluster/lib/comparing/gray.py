@@ -71,18 +71,15 @@ def publish(network: Network, number: int, address: str) -> None:
     (network.folder / "record").rename(network.folder / f"api{number}.test.1")
 
 
-class AdaptiveTriad(Triad):
+class TwoSiteTriad(Triad):
     sites = [SHOP, MEDIA]
-
-    def work(self) -> str:
-        return f"adaptive: true, {super().work()}"
 
 
 class TwoSiteKeepalived(Keepalived):
     sites = [SHOP, MEDIA]
 
 
-class ResolvingTriad(AdaptiveTriad):
+class ResolvingTriad(TwoSiteTriad):
     def work(self) -> str:
         text = super().work()
         for number in SHOP.apis:
@@ -133,8 +130,8 @@ def lose_ports(system: System, owner: str) -> None:
     system.network["apis"].run("ss", "--kill", "state", "established", "dst", address(owner)).expect()
 
 
-SYSTEMS = [AdaptiveTriad, TwoSiteKeepalived]
-RESOLVING = {AdaptiveTriad: ResolvingTriad, TwoSiteKeepalived: ResolvingKeepalived}
+SYSTEMS = [TwoSiteTriad, TwoSiteKeepalived]
+RESOLVING = {TwoSiteTriad: ResolvingTriad, TwoSiteKeepalived: ResolvingKeepalived}
 FAULTS = [
     dropping("backend", "it can't reach one of two backends", f"ip daddr {{ {', '.join(map(api_address, MEDIA.apis))} }}"),
     dropping("loss", "it loses 10% of its packets", "numgen random mod 10 0"),

@@ -76,7 +76,7 @@ struct ProxyFile {
         var lines = [
             #"cluster: "web","#, #"nodes: [{ id: "n1", address: "127.0.0.1" }],"#, #"data: "data","#,
             "gossip: { port: \(gossipPort)\(name == nil ? "" : #", keyFile: "gossip.key""#) },",
-            "status: { port: \(statusPort) },", "adaptive: true,",
+            "status: { port: \(statusPort) },",
         ]
         if let settings = Self.object(acme) { lines.append("acme: \(settings),") }
         var frontend = "name: \"\(name == nil ? "http" : "https")\", port: \(port)"

@@ -6,11 +6,6 @@ extension Configuration {
     package func isAdaptive(_ backend: Backend) -> Bool {
         (backend.adaptive ?? adaptive) && backend.settings.rules.balance != .single
     }
-
-    /// Whether the status should recommend the key when one of the backend's servers is worse than the others.
-    package func lacksAdaptive(_ backend: Backend) -> Bool {
-        !adaptive && backend.adaptive == nil && !backend.pinsRequests
-    }
 }
 
 extension Configuration.Backend {

@@ -22,6 +22,8 @@ extension Configuration {
         var panicThreshold: Int?
         /// nil: the top-level key decides.
         var adaptive: Bool?
+        /// A percentage, or 0 for no bound; nil: `hashOn` decides.
+        var hashBound: Int?
         package var minServers = 1
         /// nil without autoscaling.
         package var autoscale: ScalingRules?
@@ -109,10 +111,10 @@ extension Configuration {
                 onChange: .canary.consent(if: .altered, "move clients to servers that lack their sessions")
             ).unless { needsHash($0, "hashOn") }
             Key(
-                "hashBound", \.settings.rules.hashBoundPercent, .hashBound,
-                "For `balance: \"hash\"`: a server above this percentage of the average load passes requests to others. By default `\"125%\"`.",
+                "hashBound", optional: \.hashBound, .hashBound,
+                "For `balance: \"hash\"`: a server above this percentage of the average load passes requests to others. By default `\"125%\"` with `hashOn: \"uri\"`, and otherwise `\"none\"`.",
                 onChange: .canary
-            ).unless { needsHash($0, "hashBound") }
+            ) { .number($0 ?? 0) }.firstDefault { $0.hashBound == uriHashBound }.unless { needsHash($0, "hashBound") }
             Key(
                 "backups", \.settings.rules.usesOneBackup, .words("all", "first", "backups"),
                 "Whether all `backup` servers get requests when no regular server is available, or only the first usable one. Open connections stay on a backup, so use `balance: \"single\"` for a database.",
@@ -120,7 +122,7 @@ extension Configuration {
             )
             Key(
                 "slowStart", \.settings.rules.slowStartMs, .longDelay,
-                "The time over which a server that came up ramps up to its full weight. Off by default.",
+                "The time over which a server that came up ramps up to its full weight. With `balance: \"hash\"`, it needs a `hashBound`. Off by default.",
                 onChange: .harmless)
             Key(
                 "maxConnections", optional: \.maxConnections, .limit,
@@ -387,6 +389,9 @@ extension ConfigurationReader {
                     "the backend has only \(StatusText.count(servers.count, "server")), so `triad evacuate` refuses all its machines; write \(servers.count - 1) or less"
                 )
             }
+            // Another server can deliver the same URL, but lacks a client's session.
+            backend.settings.rules.hashBoundPercent =
+                backend.hashBound ?? (backend.hashOn == .uri ? Configuration.Backend.uriHashBound : 0)
             if let setting = fields.optional("http2"), backend.speaksHTTP2 {
                 backend.settings.tls?.protocols = ["h2"]
                 if backend.sendProxy != nil {

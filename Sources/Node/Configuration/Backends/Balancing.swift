@@ -4,10 +4,13 @@ import Gossip
 import Proxy
 
 extension Configuration.Backend {
+    /// The default of `hashBound` with `hashOn: "uri"`, in percent.
+    static let uriHashBound = 125
+
     /// Advice for the algorithm names of haproxy and nginx.
     static let otherBalances = [
         "source": "write balance: \"hash\", hashOn: \"source\"",
-        "ip_hash": "write balance: \"hash\", hashBound: \"none\"",
+        "ip_hash": "write balance: \"hash\"",
         "uri": "write balance: \"hash\", hashOn: \"uri\"", "least_conn": "write \"leastconn\"",
     ]
 

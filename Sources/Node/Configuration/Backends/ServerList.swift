@@ -333,10 +333,11 @@ package struct ServerList: Sendable, Equatable {
         entry.mayBeBusy = entry.failsCheck && (server.health != .down || ProbeView.isUnanswered(server.reason))
         let onlyFailsCheck = entry.failsCheck && server.servesInPanic && ownHealth != .drain
         entry.mayBeRestarting = awaitsRestarts[backend] && onlyFailsCheck
-        let isStartingUp = entry.mayBeRestarting && isUnavailable(server.name)
-        if failsOpen[backend], onlyFailsCheck, !isStartingUp {
+        if failsOpen[backend], onlyFailsCheck {
             // A failure that the cluster hasn't agreed on yet is the latest.
             entry.lastResortSinceMs = server.health == .down ? server.sinceMs : .max
+            entry.isUnavailable =
+                ownHealth == .down ? isUnavailable(server.name) : ProbeView.isUnavailable(server.reason)
         }
         return entry
     }

@@ -2,7 +2,8 @@
 //
 // Each section is serialized and hashed with SHA-256, without secrets and per-machine values. The serialization must be
 // stable across versions, or nodes of different versions would report false differences. So the original keys keep
-// their order, and a newer key is written only if its value isn't the default.
+// their order, and a newer key is written only if its value isn't the default. A key whose default has changed is written
+// as it was under its first default.
 
 import Gossip
 import Proxy
@@ -118,7 +119,8 @@ extension KeyTable {
             case .always: writer.digest(entry.key.digested(object))
             case .whereItMayStand: if entry.key.refusal(object) == nil { writer.digest(entry.key.digested(object)) }
             case .unlessDefault:
-                if !entry.key.isSame(object, initial) { writer.added(entry.key.name, entry.key.digested(object).word) }
+                if entry.key.isSame(object, initial) || entry.key.hasFirstDefault(object) { continue }
+                writer.added(entry.key.name, entry.key.digested(object).word)
             }
         }
         return .bytes(writer.bytes)
@@ -160,7 +162,7 @@ extension Configuration {
         sectionDigests = Section.allCases.map { section in
             var writer = ByteWriter()
             for key in Self.keyTable.keys where key.name == section.rawValue { writer.digest(key.digested(self)) }
-            if section == .backends, adaptive { writer.added("adaptive", "true") }
+            if section == .backends, adaptive, isAdaptiveExplicit { writer.added("adaptive", "true") }
             if section == .acme {
                 for site in orderedSites { writer.added(site.digestedOptions, site.names.joined(separator: ",")) }
             }

@@ -61,7 +61,6 @@ package enum ConfigurationManual {
           vip: { address: "10.0.0.100/32", interface: "eth0" },
           gossip: { keyFile: "gossip.key" },
           status: { tokenFile: "admin.token" },
-          adaptive: true,
           frontends: [ { name: "http", port: 80, backend: "api" } ],
           backends: [ {
             name: "api",

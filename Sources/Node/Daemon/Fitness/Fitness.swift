@@ -146,7 +146,7 @@ extension NodeView {
 
     func outlook(of member: MemberID, with fault: NetworkFault) -> VIPOutlook {
         guard owner == member else { return .unaffected }
-        if fault == .packetLoss, !configuration.adaptive { return .needsAdaptive }
+        if fault == .packetLoss, !configuration.adaptive { return .manual }
         if let length = core.pause(for: fault) { return .paused(length) }
         let hasBetter = members.contains { isAlive($0) && core.isFitter($0, than: member, now: now) }
         return hasBetter ? .unaffected : .noBetterNode

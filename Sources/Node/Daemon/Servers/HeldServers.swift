@@ -3,7 +3,7 @@
 // A server gets requests once a majority of the nodes finds it up. After a reload, none of a backend's servers may have
 // an agreed health yet (new servers, or a frontend's new backend). Nodes reload one after the other, so the backend
 // could be empty for minutes while the previous servers still work. Such a backend keeps the previous servers until one
-// of its own is up or all are down. Pure.
+// of its own is up or all are down. If it has no previous servers, its requests wait that long in the queue. Pure.
 
 import NodeConfiguration
 import NodeScout
@@ -11,7 +11,7 @@ import NodeSupport
 import Proxy
 
 struct HeldServers: Sendable, Equatable {
-    /// The previous servers that are held, by backend name.
+    /// The previous servers that are held, by backend name; empty for a backend whose requests wait.
     private(set) var byBackend: [String: [ServerEntry]] = [:]
     /// The host names of each backend. A server isn't in the list until its name is resolved.
     private var names: [String: [HostName]] = [:]
@@ -59,7 +59,7 @@ struct HeldServers: Sendable, Equatable {
             let former = plan.sources[index].lazy.map {
                 tables[$0, default: []].filter { $0.usable && $0.weight > 0 && $0.selection == .unrestricted }
             }
-            byBackend[name] = former.first { !$0.isEmpty }
+            byBackend[name] = former.first { !$0.isEmpty } ?? []
         }
     }
 
@@ -93,6 +93,7 @@ struct HeldServers: Sendable, Equatable {
         if isUndecided, !backend.servers.contains(where: { $0.usable && $0.weight > 0 }) {
             let ids = Set(own.map(\.name))
             backend.servers += former.filter { !ids.contains($0.id) }
+            backend.awaitsChecks = !backend.servers.contains { $0.usable && $0.weight > 0 }
         } else {
             byBackend[backend.name] = nil
             if byBackend.isEmpty { names = [:] }

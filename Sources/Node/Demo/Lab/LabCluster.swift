@@ -141,7 +141,6 @@ final class LabCluster {
               gossip: { keyFile: "gossip.key", \(options.gossip) },
               status: { tokenFile: "admin.token" },
               data: "data",
-              adaptive: true,
               \(leadership)
               \(options.extra)
               frontends: [ { name: "http", \(front), mode: "http", backend: "api" }\(options.forwardsInKernel ? kernel : "") ],

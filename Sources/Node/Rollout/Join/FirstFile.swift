@@ -99,8 +99,6 @@ package struct FirstFile {
     }
 
     private static let balancerKeys = """
-          // Avoids servers that fail, hang or lag, and retries GET and HEAD requests that meet one.
-          adaptive: true,
           // Failed requests stay on disk for this long, for `triad requests`. They include clients' addresses.
           log: { keep: "7d" },
           // With a VIP: the last node keeps serving when the majority is gone. See `triad manual failover`.

@@ -9,8 +9,6 @@ extension BackendFact {
     /// The number and the share of a server's responses from which retried errors are a problem.
     private static let retriedMin = (count: UInt64(5), share: 0.02)
 
-    var adaptiveAdvice: String { lacksAdaptive ? ", and `adaptive: true` avoids such servers automatically" : "" }
-
     var hiddenFaults: [Problem] {
         let ofServers = servers.compactMap { server -> Problem? in
             guard let text = avoidanceText(server) ?? retriesText(server) else { return nil }
@@ -50,9 +48,15 @@ extension BackendFact {
             + "stay in use; see whether the check is wrong or the servers are overloaded"
     }
 
-    /// With `waitForServer`, a server that answers its check with 503 gets no requests (`ServerList`).
-    private func mayBeLastResort(_ server: Server) -> Bool {
-        server.isDown && !(serverWaitMs > 0 && ProbeView.isUnavailable(server.reason))
+    /// What an outage of servers that only fail their checks means for requests.
+    private func lastResortText(isAdaptive: Bool) -> String {
+        let down = servers.filter(\.isDown)
+        if down.contains(where: { ProbeView.isUnavailable($0.reason) }) {
+            return
+                "; a server that reports itself unavailable gets no requests: if it can still serve, check a liveness path instead, "
+                + "or set `panicThreshold`"
+        }
+        return isAdaptive && !down.isEmpty ? "; requests are still tried on the last servers" : ""
     }
 
     /// Adds what the nodes report of adaptive balancing.
@@ -61,13 +65,9 @@ extension BackendFact {
         _ backend: Configuration.Backend, of configuration: Configuration, _ active: [ActiveServer],
         _ metrics: ClusterMetrics, now: Instant
     ) {
-        lacksAdaptive = configuration.lacksAdaptive(backend)
         hasStickyClients = backend.stickCookie != nil
         let isAdaptive = configuration.isAdaptive(backend)
-        if let why = outage, backend.gainsFromFailingOpen, servers.contains(where: mayBeLastResort) {
-            if isAdaptive { outage = "\(why); requests are still tried on the last servers" }
-            if lacksAdaptive { outage = "\(why); if only the checks fail, `adaptive: true` keeps the servers in use" }
-        }
+        if backend.gainsFromFailingOpen { outage = outage.map { $0 + lastResortText(isAdaptive: isAdaptive) } }
         guard isAdaptive else { return }
         avoidsSlowServers = !backend.pinsRequests
         let rows = active.map { metrics.freshRows(of: $0.name, now: now) }

@@ -91,11 +91,7 @@ extension BackendFact {
     private var overloadAdvice: String {
         let remedy = isLimited ? "" : ", or set `maxConnections` to the requests that one can handle at a time"
         return
-            "servers are overloaded or hang, so check their logs; if they are overloaded, add servers\(remedy)\(timelyAdvice)"
-    }
-
-    private var timelyAdvice: String {
-        lacksAdaptive ? "; with `adaptive: true`, more requests get a timely response" : ""
+            "servers are overloaded or hang, so check their logs; if they are overloaded, add servers\(remedy)"
     }
 
     // MARK: Causes
@@ -123,7 +119,7 @@ extension BackendFact {
         case .atServers(let statusErrors, let others): serverCause(statusErrors: statusErrors, others: others)
         case .noServer: "because \(pastCause); see the `server-down` events and its health checks"
         case .queue where isLimited:
-            "because \(pastCause); add servers, or raise the limit if they have spare capacity\(timelyAdvice)"
+            "because \(pastCause); add servers, or raise the limit if they have spare capacity"
         case .queue: "because \(pastCause); check the servers"
         }
     }

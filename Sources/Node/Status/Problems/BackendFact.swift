@@ -60,8 +60,6 @@ package struct BackendFact: Fact {
     var hasStickyClients = false
     /// Adaptive balancing decides which servers are slow. A comparison of medians is misled by a mix of fast and slow URLs.
     var avoidsSlowServers = false
-    /// The file doesn't have `adaptive`, and the backend could use it.
-    var lacksAdaptive = false
     /// `waitForServer`, in milliseconds; 0 without it.
     var serverWaitMs = 0
 
@@ -107,7 +105,7 @@ package struct BackendFact: Fact {
                 Problem(
                     .warning, .serverSlow, of: "\(name)/\(server.id)",
                     "server \(name)/\(server.id) is slow: its median response time is \(server.median), against \(server.others) "
-                        + "for the other servers; `triad drain \(name)/\(server.id)` takes it out of service\(adaptiveAdvice)"
+                        + "for the other servers; `triad drain \(name)/\(server.id)` takes it out of service"
                 ).linking(to: all)
             }
     }
@@ -155,7 +153,7 @@ package struct BackendFact: Fact {
             return "\(how); \(bad.isEmpty ? "" : "the health checks pass, so ")check the servers' logs"
         }
         return
-            "\(how); `triad drain \(name)/\(first.id)` takes \(bad.count == 1 ? "it" : "the first") out of service\(adaptiveAdvice)"
+            "\(how); `triad drain \(name)/\(first.id)` takes \(bad.count == 1 ? "it" : "the first") out of service"
     }
 
     // MARK: response times

@@ -8,7 +8,9 @@ import Proxy
 package enum VIPOutlook: Equatable, Sendable {
     /// The node doesn't own the VIP, or is about to hand over.
     case unaffected
-    case noBetterNode, needsAdaptive
+    case noBetterNode
+    /// The file turns `adaptive` off, so the VIP doesn't move by itself.
+    case manual
     /// Moves for such a fault pause for this long.
     case paused(Duration)
 
@@ -19,7 +21,7 @@ package enum VIPOutlook: Equatable, Sendable {
         case .paused(let length):
             "; the VIP has moved repeatedly for such a fault, so it stays until \(Quantity.text(length)) after the last move. "
                 + "`triad handover` moves it now"
-        case .needsAdaptive: "; `triad handover` moves the VIP away, and `adaptive: true` does that automatically"
+        case .manual: "; it keeps the VIP, because `adaptive` is off. `triad handover` moves it away"
         }
     }
 }

@@ -40,7 +40,7 @@ def triad(addresses: list[str], options: Options, is_adaptive: bool) -> str:
     if options.is_sticky:
         backend["stickCookie"] = "server"
         file["gossip"] = {"keyFile": "key"}
-    return json.dumps(file | {"adaptive": True} if is_adaptive else file)
+    return json.dumps(file | {"adaptive": is_adaptive})
 
 
 def haproxy(addresses: list[str], options: Options, is_tuned: bool) -> str:
