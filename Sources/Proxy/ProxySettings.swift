@@ -218,6 +218,8 @@ public struct BackendRules: Sendable, Equatable, BitwiseCopyable {
     public var resetsWhenDown = false
     /// Abort a request by closing its server connection when the client disconnects.
     public var abortsOnClose = false
+    /// Repair redirects to the server's own address, and those that leave HTTPS: see Worker+Redirects.
+    public var repairsRedirects = true
     /// While no server accepts connections, requests wait for `ProxyTimeouts.queueMs` instead of failing.
     public var waitsForServers = false
     /// Above 0, they wait this long, in milliseconds.

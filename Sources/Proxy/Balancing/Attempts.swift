@@ -6,12 +6,12 @@
 //                     any, to a backend with one server at a time      the queue, until the queue timeout
 //   staleConnection   repeatable                                       the same server, free eight times
 //   closed            repeatable                                       another server
-//   moved             idempotent, and its server is found down         another server, once
+//   moved             safe, and its server is found down               another server, once
 //                     GET or HEAD, after a 5xx or silence (Adaptive)   another server, once
 //
 // With `waitForServer`, that timeout replaces the queue's once a request has found no server, or has been refused.
 // Every other case gives up. A step that isn't free counts against `retries.max` and the retry budget. A request is
-// repeatable (RFC 9110, 9.2.2) if it is still complete in its buffer, and is idempotent or hasn't reached the server.
+// repeatable if it is still complete in its buffer, and hasn't reached the server or has a method that `mayRepeat` allows.
 // A server timeout is never retried, because the server may be working on the request.
 
 /// An attempt on a server that gave the client no response.
@@ -80,8 +80,23 @@ struct Attempts: BitwiseCopyable {
     /// An earlier attempt may have delivered the request.
     private(set) var hasReachedServer = false
     private(set) var hasMoved = false
+    /// A PUT or DELETE has used its one repetition.
+    private(set) var hasRepeatedWrite = false
     /// The request's wait ends after `Policy.serverWaitMs`.
     private(set) var awaitsServer = false
+
+    /// Whether a request that may have reached a server can be sent again (RFC 9110, 9.2.2). A write is repeated only once,
+    /// because it may be what crashes the servers, and each of them may execute it.
+    func mayRepeat(_ method: Method, _ policy: Policy) -> Bool {
+        method.isSafe || method.isIdempotent && !hasRepeatedWrite && policy.retriesMax > 0
+    }
+
+    /// Like `mayRepeat`, for a request that is about to be repeated.
+    mutating func takeRepetition(_ method: Method, _ policy: Policy) -> Bool {
+        guard mayRepeat(method, policy) else { return false }
+        hasRepeatedWrite = !method.isSafe
+        return true
+    }
 
     mutating func next(
         after failure: Failure, on server: Int32, _ policy: Policy, _ budget: inout RetryBudget, nowMs: UInt64

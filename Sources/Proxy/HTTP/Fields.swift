@@ -27,6 +27,8 @@ enum FieldName: UInt8 {
     case requestID, trace
     /// Strict-Transport-Security.
     case transportSecurity
+    /// Location and Refresh, in a response.
+    case redirect
 
     fileprivate var bit: UInt32 { 1 &<< UInt32(truncatingIfNeeded: rawValue) }
 }
@@ -116,13 +118,14 @@ struct FieldTable {
         var valueEnd = at
         while _slowPath(Bytes.isSpace(bytes[valueEnd - 1])), valueEnd > valueStart { valueEnd -= 1 }
         return Field(
-            name: name(bytes, start..<nameEnd), isOdd: isBare, start: Int32(truncatingIfNeeded: start),
+            name: name(bytes, start..<nameEnd, ofResponse), isOdd: isBare, start: Int32(truncatingIfNeeded: start),
             nameEnd: Int32(truncatingIfNeeded: nameEnd), valueStart: Int32(truncatingIfNeeded: valueStart),
             valueEnd: Int32(truncatingIfNeeded: valueEnd), end: Int32(truncatingIfNeeded: cursor))
     }
 
     /// Classifies a field name. Switching on the length first spares most names any comparison.
-    @inline(always) private static func name(_ bytes: Span<UInt8>, _ range: Range<Int>) -> FieldName {
+    @inline(always) private static func name(_ bytes: Span<UInt8>, _ range: Range<Int>, _ ofResponse: Bool) -> FieldName
+    {
         @inline(__always) func isName(_ literal: StaticString) -> Bool { Bytes.equal(bytes, range, literal) }
         if range.count > 12, let name = ClientFields.name(bytes, range) { return name }
         switch range.count {
@@ -134,7 +137,8 @@ struct FieldTable {
             if isName("accept") { return .accept }
             if isName("server") { return .server }
             return isName("expect") ? .expect : isName("cookie") ? .cookie : .other
-        case 7: return isName("upgrade") ? .upgrade : .other
+        case 7: return isName("upgrade") ? .upgrade : ofResponse && isName("refresh") ? .redirect : .other
+        case 8: return ofResponse && isName("location") ? .redirect : .other
         case 9: return isName("forwarded") ? .forwarded : .other
         case 10: return isName("connection") ? .connection : isName("keep-alive") ? .keepAlive : .other
         case 11: return isName("traceparent") ? .trace : .other

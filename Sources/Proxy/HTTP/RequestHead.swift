@@ -4,15 +4,20 @@
 // (Host), 7.6.2 (Max-Forwards), 9.3 (methods), 10.1.1 (Expect), 10.1.4 (TE). `HeadScan` finds the head's end first.
 
 enum Method: UInt8 {
-    case get, head, post, put, delete, options, trace, patch, other
+    case get, head, options, trace, query, put, delete, post, patch, other
 
-    /// Whether repeating the request has the same effect as sending it once (RFC 9110, 9.2.2).
-    var isIdempotent: Bool {
+    @inline(__always) var isGetOrHead: Bool { self == .get || self == .head }
+
+    /// Whether the request changes nothing (RFC 9110, 9.2.1; RFC 10008).
+    @inline(__always) var isSafe: Bool {
         switch self {
-        case .get, .head, .put, .delete, .options, .trace: true
-        case .post, .patch, .other: false
+        case .get, .head, .options, .trace, .query: true
+        case .put, .delete, .post, .patch, .other: false
         }
     }
+
+    /// Whether repeating the request has the same effect as sending it once (RFC 9110, 9.2.2).
+    @inline(__always) var isIdempotent: Bool { isSafe || self == .put || self == .delete }
 }
 
 struct RequestHead {
@@ -135,7 +140,7 @@ struct RequestHead {
         switch end {
         case 3: return isMethod("GET") ? .get : isMethod("PUT") ? .put : .other
         case 4: return isMethod("POST") ? .post : isMethod("HEAD") ? .head : .other
-        case 5: return isMethod("TRACE") ? .trace : isMethod("PATCH") ? .patch : .other
+        case 5: return isMethod("TRACE") ? .trace : isMethod("PATCH") ? .patch : isMethod("QUERY") ? .query : .other
         case 6: return isMethod("DELETE") ? .delete : .other
         case 7: return isMethod("OPTIONS") ? .options : .other
         default: return .other

@@ -6,7 +6,7 @@ enum RedirectHeader { case location, refresh }
 
 /// What a server may call itself in a redirect, and how its client has come.
 struct RedirectOrigin {
-    /// The client's Host and the server's, as `KeptTexts.host` and `sentHost`.
+    /// The client's Host as `KeptTexts.host`, and for a rule with `repairsLocation` the server's as `sentHost`.
     let hosts: KeptTexts
     let isClientSecure: Bool
     let server: SocketAddress
@@ -136,6 +136,21 @@ extension Rewrite {
         if header == .location { return value(after: "location:", in: bytes) }
         guard let refresh = value(after: "refresh:", in: bytes) else { return nil }
         return url(inRefresh: refresh, bytes)
+    }
+
+    /// The target that a client requests for a redirect that `origin` has written.
+    static func target(of header: RedirectHeader, in bytes: Span<UInt8>) -> Range<Int>? {
+        guard let url = url(of: header, in: bytes) else { return nil }
+        let start = Bytes.equal(bytes, url.prefix(3), "/./") ? url.lowerBound + 2 : url.lowerBound
+        return start..<(Bytes.find(UInt8(ascii: "#"), bytes, url) ?? url.upperBound)
+    }
+
+    /// The target in a request head that the proxy wrote.
+    static func target(ofRequest bytes: Span<UInt8>) -> Range<Int>? {
+        guard let methodEnd = Bytes.find(Bytes.space, bytes, 0..<bytes.count),
+            let end = Bytes.find(Bytes.space, bytes, methodEnd + 1..<bytes.count)
+        else { return nil }
+        return methodEnd + 1..<end
     }
 
     /// The URL in `5; url=URL`. Browsers also accept a comma, quotes around the URL, and a URL without `url=`.

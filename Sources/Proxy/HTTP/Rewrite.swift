@@ -290,7 +290,7 @@ enum Rewrite {
             case .other, .accept, .cookie, .expect, .host, .maxForwards, .server, .poweredBy, .via, .xForwardedFor,
                 .xForwardedProto, .xForwardedHost, .forwarded, .clientOther, .challenge, .credentials,
                 .transportSecurity,
-                .requestID, .trace:
+                .requestID, .trace, .redirect:
                 if head.nominates && isNominated(field, table, pool, from) { continue }
                 run.keep(field, &writer, pool, from)
             default: run.keep(field, &writer, pool, from)

@@ -42,7 +42,7 @@ enum SchemeMistake: UInt8, Sendable {
             if Bytes.equal(response, name, "location") { location = fields[index].value }
         }
         guard Bytes.equal(response, location.prefix(8), "https://"), let host = host(of: request),
-            let target = target(of: request)
+            let target = Rewrite.target(ofRequest: request)
         else { return false }
         let url = location.dropFirst(8)
         return url.prefix(host.count).elementsEqual(host) { response[$0] == request[$1] }
@@ -52,13 +52,6 @@ enum SchemeMistake: UInt8, Sendable {
     private static func has(_ text: StaticString, _ bytes: Span<UInt8>, at start: Int) -> Bool {
         let end = start +| text.utf8CodeUnitCount
         return end <= bytes.count && Bytes.equalExactly(bytes, start..<end, text)
-    }
-
-    private static func target(of request: Span<UInt8>) -> Range<Int>? {
-        guard let methodEnd = Bytes.find(Bytes.space, request, 0..<request.count),
-            let end = Bytes.find(Bytes.space, request, methodEnd + 1..<request.count)
-        else { return nil }
-        return methodEnd + 1..<end
     }
 
     private static func host(of request: Span<UInt8>) -> Range<Int>? {

@@ -66,9 +66,8 @@ struct Exchange: BitwiseCopyable {
     var isVersion10 = false
     var prefersHTML = false
     var isHeadMethod = false
-    var isIdempotent = false
-    /// The method is GET or HEAD.
-    var isSafe = false
+    /// The method that the server gets.
+    var method = Method.other
     /// The request's credentials authenticate the server connection itself (NTLM, Negotiate).
     var signsIn = false
     var upgrades = false
@@ -85,6 +84,7 @@ struct Exchange: BitwiseCopyable {
     /// The request is counted in `FrontendMetric.waiting`.
     var isWaiting = false
     var outcomeStage = OutcomeStage.none
+    var clientEOF = ClientEOF.none
     /// When the request was handed to its backend. Before that: when its collected body last made progress.
     var waitingSinceMs: UInt64 = 0
 

@@ -211,7 +211,7 @@ extension Worker {
     mutating func keepForRetry(_ slot: ExchangeSlot) -> Bool {
         let most = UInt64(backends[Int(exchanges[slot].backend)].rules.replayBytesMax)
         let framer = exchanges[slot].requestFramer
-        guard exchanges[slot].isIdempotent, framer.isDone || framer.kind == .length,
+        guard exchanges[slot].method.isIdempotent, framer.isDone || framer.kind == .length,
             !buffers.bodies.contains(exchanges[slot].request.buffer), framer.plainBytes <= most
         else { return false }
         let bodyBytes = exchanges[slot].bodyBytes + framer.plainBytes

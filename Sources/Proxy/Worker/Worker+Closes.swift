@@ -26,7 +26,9 @@ extension Worker {
     mutating func backOff(afterCloseBy server: Int, afterMs: UInt64, _ slot: ExchangeSlot) {
         let backend = Int(servers[server].backend)
         if backend >= 0 { balancing.backOffUnpinned(server, backend: backend, nowMs: nowMs) }
-        guard isPinned(slot, to: server) else { return }
+        // A write that waits for a restart must not lose its last attempt to a port whose application isn't listening yet.
+        let awaitsRestart = exchanges[slot].attempts.hasRepeatedWrite && exchanges[slot].attempts.awaitsServer
+        guard awaitsRestart || isPinned(slot, to: server) else { return }
         if afterMs <= Self.promptCloseMs {
             balancing.beginSilences(of: UInt8(afterMs * 3 / 2 + Self.silenceMarginMs), for: server, nowMs: nowMs)
         }

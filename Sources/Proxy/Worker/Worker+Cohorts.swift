@@ -40,8 +40,7 @@ extension Worker {
         }
         // A server may refuse the same URL without credentials, or with another method.
         exchanges[slot].resource = url ^ access
-        let isSafe = request.head.method == .get || request.head.method == .head
-        exchanges[slot].watch.path = isSafe && backends[backend].isAdaptive ? url : nil
+        exchanges[slot].watch.path = request.head.method.isGetOrHead && backends[backend].isAdaptive ? url : nil
     }
 
     /// Remembers what the established servers serve, and counts the new servers' 4xx that are no change from that.

@@ -35,29 +35,13 @@ extension Worker {
         }
         let connection = exchanges[slot].connection
         if readiness.contains(.hungUp), exchanges[slot].state == .queued { return abort(slot, .clientClosed) }
-        if connections[connection].channel.peerClosed {
-            if isAbandoned(slot) { return abort(slot, .clientClosed) }
-            noteClientEOF(slot)
-        }
+        if connections[connection].channel.peerClosed, !handleClientEOF(slot) { return }
         switch exchanges[slot].state {
         case .head: readRequest(connection)
         case .collecting: if !exchanges[slot].awaitsBodyMemory { collect(slot) }
         case .queued, .connecting: break
         case .exchanging: pump(slot)
         case .tunnel: pumpTunnel(slot)
-        }
-    }
-
-    /// Whether to abort the exchange now that its client has sent EOF. The client may still want the response, so a
-    /// forwarded request continues unless the backend has `abortsOnClose`. A queued request is always aborted. TCP
-    /// connections never are, because their protocols may half-close at any time.
-    private mutating func isAbandoned(_ slot: ExchangeSlot) -> Bool {
-        switch exchanges[slot].state {
-        case .queued: return !exchanges[slot].isTCP
-        case .connecting, .exchanging:
-            return !exchanges[slot].isTCP && exchanges[slot].link.isThere && !exchanges[slot].responseStarted
-                && backends[Int(exchanges[slot].backend)].rules.abortsOnClose
-        case .head, .collecting, .tunnel: return false
         }
     }
 

@@ -70,6 +70,7 @@ extension Worker {
 
     /// The server closed or reset the connection before a byte of its response.
     mutating func linkBroke(_ slot: ExchangeSlot, _ cause: ErrorCause, isReset: Bool = false) {
+        if exchanges[slot].clientEOF == .passedOn { return endAfterEOF(slot) }
         let link = exchanges[slot].link
         let server = Int(links[link].server)
         let isUntouched = links[link].channel.isUntouched
@@ -90,13 +91,22 @@ extension Worker {
         exchanges[slot].permitServer = permitServer
         let isRepeatable =
             exchanges[slot].request.hasBuffer
-            && (exchanges[slot].requestSent == 0 || exchanges[slot].isIdempotent || isUntouched)
+            && (exchanges[slot].requestSent == 0 || isUntouched || takeRepetition(slot, after: cause))
         var failure: Attempts.Failure =
             isStale ? .staleConnection(isRepeatable: isRepeatable) : .closed(isRepeatable: isRepeatable)
         if isStartingUp, isRepeatable { failure = .notConnected(hasTimedOut: false) }
         let step = nextStep(slot, after: failure, on: server)
         if step != .sameServer { blame(server, for: .closed(afterMs: afterMs), slot) }
         take(step, slot, from: server)
+    }
+
+    /// Whether a request that may have reached its server is sent again.
+    private mutating func takeRepetition(_ slot: ExchangeSlot, after cause: ErrorCause) -> Bool {
+        let method = exchanges[slot].method
+        // This node has cut the connection, so the server may still execute the request.
+        if cause == .serverDown { return method.isSafe }
+        let policy = retryPolicy(Int(exchanges[slot].backend))
+        return exchanges[slot].attempts.takeRepetition(method, policy)
     }
 
     /// Continues a request whose attempt has failed, and whose link is gone.

@@ -103,8 +103,7 @@ extension Worker {
         exchanges[slot].requestFramer = .empty
         exchanges[slot].awaitsContinue = false
         exchanges[slot].upgrades = false
-        exchanges[slot].isIdempotent = true
-        exchanges[slot].isSafe = true
+        exchanges[slot].method = .get
         awaitOutcome(slot)
         findServer(slot)
     }

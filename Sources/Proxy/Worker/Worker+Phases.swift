@@ -257,7 +257,7 @@ extension Worker {
     private mutating func beginBody(_ slot: ExchangeSlot, _ request: inout IncomingRequest) -> Bool {
         sampleRequest(slot, &request, status: 0)
         identifyResource(slot, &request)
-        if exchanges[slot].rules.repairsLocation { keepHosts(slot, request) }
+        noteRequestedURL(slot, &request)
         finishHead(slot, &request)
         findKey(slot, &request)
         findStick(slot, request.from)
@@ -294,8 +294,7 @@ extension Worker {
         exchanges[slot].keepsAlive = head.keepsAlive && !connections[exchanges[slot].connection].parent.isThere
         exchanges[slot].isVersion10 = head.minorVersion == 0
         exchanges[slot].isHeadMethod = head.method == .head
-        exchanges[slot].isIdempotent = head.method.isIdempotent
-        exchanges[slot].isSafe = head.method == .get || head.method == .head
+        exchanges[slot].method = head.method
         exchanges[slot].signsIn = head.signsIn
         exchanges[slot].upgrades = head.upgrades
         exchanges[slot].requestFramer = head.framing

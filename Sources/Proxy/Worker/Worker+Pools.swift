@@ -27,11 +27,26 @@ extension Worker {
         let backend = Int(exchanges[slot].backend)
         if backends[backend].rules.isBound || backends[backend].rules.speaksHTTP2 { return nil }
         while let link = takeNewestLink(server, backend: backend) {
-            // For a request that cannot be retried, check that the link is still open.
-            if isFresh(link), exchanges[slot].isIdempotent || links[link].channel.isQuiet { return link }
+            if isFresh(link), survivesIdleClose(slot) { return link }
+            let isRecent = nowMs - links[link].idleSinceMs < Self.surelyOpenMs
+            if isRecent, isFresh(link), links[link].channel.isQuiet { return link }
             closeLink(link)
+            // A new connection replaces this one. The others are older, and may still serve other requests.
+            if !isRecent, !survivesIdleClose(slot) { return nil }
         }
         return nil
+    }
+
+    /// Servers keep an idle connection open for at least this long. Gunicorn closes it after two seconds, without notice.
+    private static var surelyOpenMs: UInt64 { 1_000 }
+
+    /// Whether the request could be repeated if the server closed the connection just as it was sent.
+    @inline(__always) private mutating func survivesIdleClose(_ slot: ExchangeSlot) -> Bool {
+        guard exchanges[slot].requestFramer.isDone, exchanges[slot].framed == 0 else { return false }
+        let method = exchanges[slot].method
+        if method.isSafe { return true }
+        let policy = retryPolicy(Int(exchanges[slot].backend))
+        return exchanges[slot].attempts.mayRepeat(method, policy)
     }
 
     @inline(__always) private mutating func takeNewestLink(_ server: Int, backend: Int) -> LinkSlot? {

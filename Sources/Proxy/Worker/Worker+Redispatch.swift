@@ -1,7 +1,7 @@
 // Worker+Redispatch: takes a request away from a server whose connection still works, and sends it to another.
 //
 //   the server                           the requests that move
-//   is found down                        unanswered idempotent ones, and those that are still connecting
+//   is found down                        unanswered ones that change nothing, and those that are still connecting
 //   is silent (adaptive)                 unpinned ones for which `Adaptive.leavesSilentServer` holds
 //   responds with an error (adaptive)    unpinned ones for which `Adaptive.retriesError` holds
 //
@@ -75,11 +75,12 @@ extension Worker {
     /// The time that the workers get to install a change of health and report their requests.
     private static var reportingMs: UInt64 { 250 }
 
-    /// Moves an unanswered request if its server fails its health check. Returns whether it has moved.
+    /// Moves an unanswered request if its server fails its health check. Returns whether it has moved. A write stays,
+    /// because the server could still execute it after newer ones.
     mutating func leaveDownServer(_ slot: ExchangeSlot) -> Bool {
         // A failed check is no news about a last resort, which may well be working on the request.
         let mayBeAtWork = exchanges[slot].watch.isLastResort && !adaptive.isQuick(exchanges[slot].watch.path)
-        return !mayBeAtWork && waitsForDownServer(exchanges[slot].link) && exchanges[slot].isIdempotent
+        return !mayBeAtWork && waitsForDownServer(exchanges[slot].link) && exchanges[slot].method.isSafe
             && moveUnanswered(slot, .serverDown)
     }
 
@@ -113,10 +114,10 @@ extension Worker {
         return true
     }
 
-    /// Whether the request is still in its buffer, and the client has got nothing from its server.
+    /// Whether the request is still in its buffer, and its client is waiting and has got nothing from the server.
     private mutating func canResend(_ slot: ExchangeSlot) -> Bool {
         let isUnanswered = !exchanges[slot].hasResponseHead && exchanges[slot].interims == 0
-        return isUnanswered && exchanges[slot].request.hasBuffer
+        return isUnanswered && exchanges[slot].request.hasBuffer && exchanges[slot].clientEOF != .passedOn
     }
 
     /// Whether the client may have a session on its server that no other server knows.

@@ -25,6 +25,11 @@ extension Worker {
         else { return false }
         if response.head.status == 101 { return switchProtocols(slot, &response) }
         if response.head.isInterim { return forwardInterim(slot, &response) }
+        // Many servers report a request that they have cancelled as an error.
+        if response.head.isServerFault, exchanges[slot].clientEOF == .passedOn {
+            endAfterEOF(slot)
+            return false
+        }
         // Record the server's status and latency, for metrics, outlier detection and its rating.
         recordResponse(slot, response)
         // Report a server that wants HTTPS, or that redirects in a loop.
@@ -33,12 +38,14 @@ extension Worker {
         guard acceptResponse(slot, &response) else { return false }
         // If a login service has allowed the request, the request starts again and the response ends here.
         guard handleLoginResponse(slot, &response) else { return false }
+        // Keep what the repair of a redirect needs to know of the request, whose buffer is released next.
+        if fields.has(.redirect) { keepRequestedURL(slot) }
         // Set up the body's framing, and decide which of the two connections stay open.
         adoptResponse(slot, &response)
         // Write the head for the client.
         var head = writeResponseHead(slot, &response)
         // Repair a redirect, apply the header rules, and pass on renewed cookies.
-        guard changeResponse(slot, &head) else { return false }
+        guard changeResponse(slot, &head, status: response.head.status) else { return false }
         // Decide whether to compress the body, and say so in the head.
         compressResponse(slot, &response, &head)
         // Put the head before the body bytes that have already arrived, so that one send carries both.
@@ -269,7 +276,7 @@ extension Worker {
         }
         response.persistence = .switches
         var head = writeResponseHead(slot, &response)
-        guard changeResponse(slot, &head) else { return false }
+        guard changeResponse(slot, &head, status: response.head.status) else { return false }
         guard placeHead(slot, head, replacing: response.from) else { return false }
         exchanges[slot].rules.release(buffers)
         noteServerResponse(slot, status: 101)

@@ -56,27 +56,19 @@ extension Worker {
         }
     }
 
-    /// Keeps the Host of the client's head and that of the server's, for `repairsLocation`.
-    mutating func keepHosts(_ slot: ExchangeSlot, _ request: IncomingRequest) {
-        let asked = request.asked ?? ruleRequest(slot, request)
-        let sent = exchanges[slot].request.part(Int(exchanges[slot].lineStart)..<exchanges[slot].request.count)
-        let sentHost = buffers.bytes(sent) { Rewrite.value(after: "host:", in: $0) } ?? 0..<0
-        exchanges[slot].rules.hosts.keep(asked.head.part(asked.authority), in: KeptTexts.host, buffers)
-        exchanges[slot].rules.hosts.keep(sent.part(sentHost), in: KeptTexts.sentHost, buffers)
-        exchanges[slot].rules.isClientSecure = asked.isSecure
-    }
-
     /// Response phase: applies the rules to the written head of a server's response. If the result does not fit,
     /// `head` overflows. Returns false if the response has been replaced with an error.
-    @inline(__always) mutating func changeResponse(_ slot: ExchangeSlot, _ head: inout HeadWriter) -> Bool {
+    @inline(__always) mutating func changeResponse(_ slot: ExchangeSlot, _ head: inout HeadWriter, status: Int) -> Bool
+    {
         guard exchanges[slot].rules.isActive else { return true }
-        if exchanges[slot].rules.changesRedirects {
-            repairRedirect(slot, &head, in: .location)
-            repairRedirect(slot, &head, in: .refresh)
-        }
+        let isRedirect = fields.has(.redirect)
+        let isRepairedByRule = exchanges[slot].rules.changesRedirects
+        if isRedirect, isRepairedByRule { repairRedirects(slot, &head, status: status) }
         guard exchanges[slot].rules.replacements.isEmpty || head.overflowed || replaceValues(slot, &head) else {
             return false
         }
+        // Without such a rule, the replacements are written for the server's own text.
+        if isRedirect, !isRepairedByRule { repairRedirects(slot, &head, status: status) }
         changeHeaders(slot, &head)
         return true
     }
@@ -124,45 +116,5 @@ extension Worker {
         let (edits, cookies) = (exchanges[slot].rules.responseEdits, exchanges[slot].rules.cookies)
         if !edits.isEmpty { HeaderEdits(edits).apply(to: &head, buffers) }
         if !cookies.isEmpty { Rewrite.renew(cookies: cookies, in: &head, buffers) }
-    }
-
-    @inline(__always)
-    private mutating func repairRedirect(_ slot: ExchangeSlot, _ head: inout HeadWriter, in header: RedirectHeader) {
-        if !exchanges[slot].rules.hosts.isEmpty, !head.overflowed { changeOrigin(slot, &head, in: header) }
-        changeLocation(slot, &head, in: header, of: .backend)
-        changeLocation(slot, &head, in: header, of: .frontend)
-    }
-
-    /// Repairs the scheme and host of a redirect.
-    private mutating func changeOrigin(_ slot: ExchangeSlot, _ head: inout HeadWriter, in header: RedirectHeader) {
-        guard buffers.bytes(head.written(), { Rewrite.url(of: header, in: $0) }) != nil else { return }
-        let server = Int(links[exchanges[slot].link].server)
-        var changed = HeadWriter(buffers, buffers.acquire())
-        if let name = serverNames[server].host { for byte in name.utf8 { changed.append(buffers, byte: byte) } }
-        let origin = RedirectOrigin(
-            hosts: exchanges[slot].rules.hosts, isClientSecure: exchanges[slot].rules.isClientSecure,
-            server: servers[server].address, serverName: changed.written())
-        let start = changed.at
-        let isChanged = Rewrite.origin(head.written(), in: header, origin, buffers, into: &changed)
-        if isChanged { replace(&head, with: changed, from: start) }
-        buffers.release(changed.buffer)
-    }
-
-    /// Maps a redirect back under the prefix that the client used, if a rule has `locationPrefix`.
-    private mutating func changeLocation(
-        _ slot: ExchangeSlot, _ head: inout HeadWriter, in header: RedirectHeader, of stage: RuleStage
-    ) {
-        let kept = exchanges[slot].rules.locations[Int(stage.rawValue)]
-        guard !kept.isEmpty, !head.overflowed else { return }
-        var changed = HeadWriter(buffers, buffers.acquire())
-        let isChanged = Rewrite.location(head.written(), in: header, kept, buffers, into: &changed)
-        if isChanged { replace(&head, with: changed) }
-        buffers.release(changed.buffer)
-    }
-
-    private mutating func replace(_ head: inout HeadWriter, with changed: HeadWriter, from start: Int = 0) {
-        if changed.overflowed { return }
-        head.rewind(to: 0)
-        head.append(buffers, changed.written(from: start))
     }
 }

@@ -10,7 +10,7 @@ enum RuleStage: UInt8 { case frontend, backend }
 
 /// What rules have found out about a request. It outlasts a wait at a checkpoint, and a change of the configuration.
 struct RuleProgress: BitwiseCopyable {
-    /// A rule has seen the request, so the following may hold buffers.
+    /// A rule has seen the request, or its URL is kept. So the following may hold buffers.
     var isActive = false
     /// The request has waited at a checkpoint, and started again.
     var hasWaited = false
@@ -24,10 +24,12 @@ struct RuleProgress: BitwiseCopyable {
     var cookies = BufferRange()
     /// By `RuleStage`: the texts for mapping a redirect back.
     var locations = InlineArray<2, KeptTexts>(repeating: KeptTexts())
-    /// For a rule with `repairsLocation`: see `RedirectOrigin`.
+    /// A matching rule has `repairsLocation`.
     var repairsLocation = false
+    /// The URL that the client has asked for: see Worker+Redirects.
     var isClientSecure = false
     var hosts = KeptTexts()
+    var targetHash: UInt64 = 0
 
     @inline(__always) init() {}
 
@@ -36,7 +38,8 @@ struct RuleProgress: BitwiseCopyable {
         set { checkpoints[Int(stage.rawValue)] = newValue }
     }
 
-    @inline(__always) var changesRedirects: Bool { !hosts.isEmpty || !locations[0].isEmpty || !locations[1].isEmpty }
+    /// A rule asks for a repair of redirects.
+    @inline(__always) var changesRedirects: Bool { repairsLocation || !locations[0].isEmpty || !locations[1].isEmpty }
 
     /// An upper bound on the bytes that rules add to the response's head. For replacements it is an estimate.
     var growth: Int {

@@ -33,7 +33,8 @@ extension Worker {
         // A form redirects to its own page after a POST, and a long poll may do so after its wait.
         let isPrompt = nowMs &- exchanges[slot].waitingSinceMs < WaitLimits.promptMs
         let request = requestKept(slot)
-        guard exchanges[slot].isSafe, isPrompt, connections[exchanges[slot].connection].isSecure, request.hasBuffer
+        guard exchanges[slot].method.isGetOrHead, isPrompt, connections[exchanges[slot].connection].isSecure,
+            request.hasBuffer
         else { return false }
         return buffers.bytes(head) { response in
             buffers.bytes(request) { SchemeMistake.redirectsToItself(response, fields, request: $0) }

@@ -116,7 +116,6 @@ extension Worker {
 
     /// Sends the exchange's request to a server.
     mutating func send(_ slot: ExchangeSlot, to server: Int) {
-        // For a request that cannot be retried, `acquireIdleLink` first checks that the pooled connection is still open.
         if !exchanges[slot].isTCP, !exchanges[slot].sendsHeader,
             let link = acquireBoundLink(slot, server) ?? acquireIdleLink(server, for: slot)
         {
@@ -304,7 +303,7 @@ extension Worker {
         }
         let isGood =
             exchanges[slot].linkIsReusable && exchanges[slot].requestDone && !links[link].channel.peerClosed
-            && !links[link].channel.isReadable && !links[link].hasHeader
+            && !links[link].channel.isReadable && !links[link].hasHeader && exchanges[slot].clientEOF != .passedOn
         guard isGood, servers[server].isUsable, servers[server].epoch == links[link].epoch else {
             return closeLink(link)
         }

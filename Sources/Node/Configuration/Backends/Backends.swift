@@ -198,7 +198,12 @@ extension Configuration {
                     if: .becomes("reset"), "reset connections"))
             Key(
                 "abortOnClose", \.settings.rules.abortsOnClose, .flag,
-                "Aborts the request to the server when the client closes its connection.", onChange: .canary)
+                "Aborts a request of any method as soon as its client closes the connection, unless the response has begun.",
+                onChange: .canary)
+            Key(
+                "repairRedirects", \.settings.rules.repairsRedirects, .flag,
+                "Repairs redirects to the server's own address and port, and those to the request's host that leave HTTPS or name the server's port.",
+                onChange: .canary)
         }
     }
 

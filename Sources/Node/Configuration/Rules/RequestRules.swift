@@ -121,7 +121,7 @@ extension Configuration {
                 """, onChange: .sample)
             Key(
                 "rewriteLocation", \.rewritesLocation, .flag,
-                "Repairs redirects to the server's own address, or to `http://` behind HTTPS. It also reverses the rule's `stripPath` or `replacePath` in them, for an application under a sub-path.",
+                "Reverses the rule's `stripPath` or `replacePath` in redirects, for an application under a sub-path. It also repairs what `repairRedirects` does, and redirects to a `Host` that a rule has set.",
                 onChange: .canary
             )
             Key(
