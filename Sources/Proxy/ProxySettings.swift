@@ -203,11 +203,7 @@ public struct BackendRules: Sendable, Equatable, BitwiseCopyable {
     public var isAdaptive = false
     public var retries = RetrySettings()
     public var limits = BackendLimits()
-    /// A body up to this size is collected before a server is chosen (Worker+Bodies). At most `bufferedBytesLimit`.
-    public var bufferedBytesMax = 0
-    /// The largest Content-Length for which an idempotent request's body is kept for retries, while memory is ample.
-    /// 0: only a body that fits into one buffer with the head.
-    public var replayBytesMax = 0
+    public var keptBodies = KeptBodies()
     /// Overrides the server timeouts of `ProxySettings.timeouts`: `queueMs`, `connectMs`, `serverMs`, `tunnelMs`,
     /// `halfClosedMs`, `idleServerMs`.
     public var timeouts: ProxyTimeouts?
@@ -239,6 +235,15 @@ public struct BackendRules: Sendable, Equatable, BitwiseCopyable {
     public static let bufferedBytesLimit = 16 << 20
 
     public init() {}
+}
+
+/// The request bodies that a backend keeps in memory.
+public struct KeptBodies: Sendable, Equatable, BitwiseCopyable {
+    /// A body up to this size is collected before a server is chosen (Worker+Bodies). At most `bufferedBytesLimit`.
+    public var bufferedBytesMax = 0
+    /// The largest Content-Length for which an idempotent request's body is kept for retries, while memory is ample.
+    /// 0: only a body that fits into one buffer with the head.
+    public var replayBytesMax = 0
 }
 
 /// The values of `ProxyLimits` that a backend overrides.

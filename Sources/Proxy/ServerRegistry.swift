@@ -52,7 +52,7 @@ struct ServerRegistry: Sendable {
         peak = max(peak, named.values.reduce(0) { $0 + $1.count })
         var former: FormerSlots?
         let incomplete = Set(table.backends.lazy.filter(\.lacksAddresses).map(\.name))
-        let unchecked = Set(table.backends.lazy.filter(\.awaitsChecks).map(\.name))
+        let awaiting = Set(table.backends.lazy.filter(\.awaitsChecks).map(\.name))
         return backends.map { backend in
             guard let entries = named[backend.name] else {
                 return BackendSlots(slot: backend.slot, servers: [], lacksAddresses: true)
@@ -66,7 +66,7 @@ struct ServerRegistry: Sendable {
             translated[backend.name] = (entries, servers)
             return BackendSlots(
                 slot: backend.slot, servers: servers, lacksAddresses: incomplete.contains(backend.name),
-                awaitsChecks: unchecked.contains(backend.name))
+                awaitsChecks: awaiting.contains(backend.name))
         }
     }
 

@@ -31,10 +31,8 @@ package struct Configuration: Sendable, Equatable {
     package var source = ConfigurationSource()
     package var frontends: [Frontend] = []
     package var backends: [Backend] = []
-    /// A leader that loses packets hands over. Also the default of the backends: see `isAdaptive(_:)`.
-    package var adaptive = true
-    /// The file has the key. Only then does it count in the digest.
-    var isAdaptiveExplicit = false
+    /// nil if the file lacks the key.
+    var writtenAdaptive: Bool?
     package var docker: DockerSection?
     /// The sites of containers, which are also in `backends`, `orderedSites` and the frontends' routes.
     package var discovery = Discovery()
@@ -61,6 +59,12 @@ package struct Configuration: Sendable, Equatable {
     package var isBypassSearchComplete = true
     /// Warnings that only `triad check` prints. These settings are right in some networks, so nodes don't log them.
     package var advice: [ConfigurationError] = []
+
+    /// A leader that loses packets hands over. Also the default of the backends: see `isAdaptive(_:)`.
+    package var adaptive: Bool {
+        get { writtenAdaptive ?? true }
+        set { writtenAdaptive = newValue }
+    }
 
     /// The `MemberID.index` of the node with this id.
     package func index(of id: String) -> Int? { nodes.firstIndex { $0.id == id } }
@@ -123,8 +127,7 @@ extension Configuration {
         Key(
             "adaptive", \.adaptive, .flag,
             "Adaptive balancing: avoids servers that fail, hang or lag although they pass their health checks, and retries GET and HEAD requests that meet one. A leader that loses packets hands over.",
-            onChange: .canary
-        ).marking { $0.isAdaptiveExplicit = true }
+            onChange: .canary)
         Key(
             "docker", optionalObject: \.docker, DockerSection.keyTable,
             "Serves Docker containers by their Traefik labels. Off by default.", onChange: .sample

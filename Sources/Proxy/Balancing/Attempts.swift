@@ -11,7 +11,7 @@
 //
 // With `waitForServer`, that timeout replaces the queue's once a request has found no server, or has been refused.
 // Every other case gives up. A step that isn't free counts against `retries.max` and the retry budget. A request is
-// repeatable if it is still complete in its buffer, and hasn't reached the server or has a method that `mayRepeat` allows.
+// repeatable if it is still complete in its buffer, and is safe, hasn't reached the server, or passes `mayRepeatWrite`.
 // A server timeout is never retried, because the server may be working on the request.
 
 /// An attempt on a server that gave the client no response.
@@ -85,16 +85,14 @@ struct Attempts: BitwiseCopyable {
     /// The request's wait ends after `Policy.serverWaitMs`.
     private(set) var awaitsServer = false
 
-    /// Whether a request that may have reached a server can be sent again (RFC 9110, 9.2.2). A write is repeated only once,
-    /// because it may be what crashes the servers, and each of them may execute it.
-    func mayRepeat(_ method: Method, _ policy: Policy) -> Bool {
-        method.isSafe || method.isIdempotent && !hasRepeatedWrite && policy.retriesMax > 0
-    }
+    /// Whether a PUT or DELETE that may have reached a server can be sent again (RFC 9110, 9.2.2). It is repeated only
+    /// once, because it may be what crashes the servers, and each of them may execute it.
+    func mayRepeatWrite(_ policy: Policy) -> Bool { !hasRepeatedWrite && policy.retriesMax > 0 }
 
-    /// Like `mayRepeat`, for a request that is about to be repeated.
-    mutating func takeRepetition(_ method: Method, _ policy: Policy) -> Bool {
-        guard mayRepeat(method, policy) else { return false }
-        hasRepeatedWrite = !method.isSafe
+    /// Like `mayRepeatWrite`, for a write that is about to be repeated.
+    mutating func repeatWrite(_ policy: Policy) -> Bool {
+        guard mayRepeatWrite(policy) else { return false }
+        hasRepeatedWrite = true
         return true
     }
 

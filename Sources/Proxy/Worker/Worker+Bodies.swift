@@ -21,7 +21,7 @@ extension Worker {
 
     @inline(__always) mutating func collectsBody(_ slot: ExchangeSlot, _ request: inout IncomingRequest) -> Bool {
         if request.head.framing.isDone { return false }
-        let most = UInt64(backends[Int(exchanges[slot].backend)].rules.bufferedBytesMax)
+        let most = UInt64(backends[Int(exchanges[slot].backend)].rules.keptBodies.bufferedBytesMax)
         return most > 0 && request.head.framing.plainBytes <= most && !isConversation(request)
     }
 
@@ -65,7 +65,7 @@ extension Worker {
             buffers.release(&exchanges[slot].response)
         }
         let backend = Int(exchanges[slot].backend)
-        let collectedMax = UInt64(backends[backend].rules.bufferedBytesMax)
+        let collectedMax = UInt64(backends[backend].rules.keptBodies.bufferedBytesMax)
         while true {
             let framer = exchanges[slot].requestFramer
             let announced = exchanges[slot].bodyBytes + framer.plainBytes
@@ -121,7 +121,7 @@ extension Worker {
     /// The size that the collected body may reach.
     private mutating func largestBody(_ slot: ExchangeSlot) -> Int {
         let framer = exchanges[slot].requestFramer
-        let most = backends[Int(exchanges[slot].backend)].rules.bufferedBytesMax
+        let most = backends[Int(exchanges[slot].backend)].rules.keptBodies.bufferedBytesMax
         return framer.kind == .length ? min(Int(exchanges[slot].bodyBytes + framer.remaining), most) : most
     }
 
@@ -209,7 +209,7 @@ extension Worker {
     /// Moves `request` to a buffer that holds the whole request, so that it can be sent again. Returns false if the
     /// request is not eligible, or if memory is short.
     mutating func keepForRetry(_ slot: ExchangeSlot) -> Bool {
-        let most = UInt64(backends[Int(exchanges[slot].backend)].rules.replayBytesMax)
+        let most = UInt64(backends[Int(exchanges[slot].backend)].rules.keptBodies.replayBytesMax)
         let framer = exchanges[slot].requestFramer
         guard exchanges[slot].method.isIdempotent, framer.isDone || framer.kind == .length,
             !buffers.bodies.contains(exchanges[slot].request.buffer), framer.plainBytes <= most

@@ -91,7 +91,7 @@ extension Worker {
         exchanges[slot].permitServer = permitServer
         let isRepeatable =
             exchanges[slot].request.hasBuffer
-            && (exchanges[slot].requestSent == 0 || isUntouched || takeRepetition(slot, after: cause))
+            && (exchanges[slot].requestSent == 0 || isUntouched || isRepeated(slot, after: cause))
         var failure: Attempts.Failure =
             isStale ? .staleConnection(isRepeatable: isRepeatable) : .closed(isRepeatable: isRepeatable)
         if isStartingUp, isRepeatable { failure = .notConnected(hasTimedOut: false) }
@@ -101,12 +101,13 @@ extension Worker {
     }
 
     /// Whether a request that may have reached its server is sent again.
-    private mutating func takeRepetition(_ slot: ExchangeSlot, after cause: ErrorCause) -> Bool {
+    private mutating func isRepeated(_ slot: ExchangeSlot, after cause: ErrorCause) -> Bool {
         let method = exchanges[slot].method
-        // This node has cut the connection, so the server may still execute the request.
-        if cause == .serverDown { return method.isSafe }
+        if method.isSafe { return true }
+        // With `serverDown` this node has cut the connection, so the server may still execute the request.
+        guard method.isIdempotent, cause != .serverDown else { return false }
         let policy = retryPolicy(Int(exchanges[slot].backend))
-        return exchanges[slot].attempts.takeRepetition(method, policy)
+        return exchanges[slot].attempts.repeatWrite(policy)
     }
 
     /// Continues a request whose attempt has failed, and whose link is gone.

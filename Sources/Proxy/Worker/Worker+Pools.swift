@@ -45,8 +45,9 @@ extension Worker {
         guard exchanges[slot].requestFramer.isDone, exchanges[slot].framed == 0 else { return false }
         let method = exchanges[slot].method
         if method.isSafe { return true }
+        guard method.isIdempotent else { return false }
         let policy = retryPolicy(Int(exchanges[slot].backend))
-        return exchanges[slot].attempts.mayRepeat(method, policy)
+        return exchanges[slot].attempts.mayRepeatWrite(policy)
     }
 
     @inline(__always) private mutating func takeNewestLink(_ server: Int, backend: Int) -> LinkSlot? {

@@ -104,8 +104,8 @@ extension Worker {
         let keepsCookie = exchanges[slot].stick.isInBurst && !Rewrite.hasField("set-cookie", fields, buffers, from)
         let server = Int(keepsCookie ? exchanges[slot].stick.server : links[exchanges[slot].link].server)
         var order = CookieOrder(
-            name: backends[backend].stickName, isSecure: backends[backend].isStickSecure,
-            sameSite: backends[backend].stickSite)
+            name: backends[backend].stickName, isSecure: backends[backend].stickAttributes.isSecure,
+            sameSite: backends[backend].stickAttributes.sameSite)
         if Int(exchanges[slot].stick.server) != server || !exchanges[slot].stick.isFresh {
             order.value = backends[backend].stick.value(for: servers[server].key, nonce: cookieNonce())
         }

@@ -136,8 +136,7 @@ struct BackendState {
     var keyName = BufferRange()
     /// The name of the sticky cookie, stored in `host`'s buffer. Has no buffer if the backend has no sticky cookie.
     var stickName = BufferRange()
-    var isStickSecure = false
-    var stickSite = SameSite.lax
+    var stickAttributes = (isSecure: false, sameSite: SameSite.lax)
     /// The servers use TLS: see `Worker.securedBackends`.
     var isSecure = false
     var stickKeys: ContiguousArray<StickKey> = []
@@ -209,8 +208,8 @@ struct BackendState {
         balancer.setSlowStart(ms: UInt64(max(settings.slowStartMs, 0)))
         keyKind = settings.balance.usesKey ? RequestKey(settings.hashOn) : .none
         budget.adopt(settings.retries)
-        isStickSecure = settings.stickCookie?.isSecure ?? false
-        stickSite = settings.stickCookie?.sameSite ?? .lax
+        stickAttributes.isSecure = settings.stickCookie?.isSecure ?? false
+        stickAttributes.sameSite = settings.stickCookie?.sameSite ?? .lax
         stickKeys = ContiguousArray(settings.stickCookie?.keys ?? [])
     }
 }

@@ -186,14 +186,14 @@ final class WorkerStage {
     private static func backend(_ kind: Int) -> BackendSettings {
         var backend = BackendSettings(name: "\(kind)")
         backend.speaksHTTP2 = kind == 1 || kind == 3
-        if kind == 1 || kind == 2 { backend.bufferedBytesMax = 32 << 10 }
+        if kind == 1 || kind == 2 { backend.keptBodies.bufferedBytesMax = 32 << 10 }
         if kind == 2 || kind == 3 {
             var tls = TLSClientSettings(name: "a.example")
             (tls.trust, tls.protocols) = (.anyone, [kind == 3 ? "h2" : "http/1.1"])
             backend.tls = tls
         }
         if kind == 4 {
-            (backend.sendProxy, backend.replayBytesMax) = (.v2, 1 << 16)
+            (backend.sendProxy, backend.keptBodies.replayBytesMax) = (.v2, 1 << 16)
             backend.stickCookie = StickCookie(
                 name: "srv", keys: [StickKey(secret: [UInt8](repeating: 7, count: StickKey.bytes))])
         }

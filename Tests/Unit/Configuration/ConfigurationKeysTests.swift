@@ -116,7 +116,7 @@ import Testing
             if path == "backends[]", key.name == "queue" { explicit.backends[0].settings.isQueueExplicit.toggle() }
             // This one counts in the digest only if the file has it.
             if path == "", key.name == "adaptive" {
-                explicit.isAdaptiveExplicit = false
+                explicit.writtenAdaptive = nil
                 explicit.setDigests()
             }
             // Equal dictionaries may be described in different orders.

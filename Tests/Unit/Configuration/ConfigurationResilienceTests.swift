@@ -17,9 +17,9 @@ import Testing
         let settings = try Self.full.settings().backends[0]
         #expect(settings.retries.max == 3 && settings.retries.budgetPercent == 10 && settings.retries.perSecondMin == 5)
         #expect(settings.outlier == OutlierSettings(errors: 7, countsStatus: true))
-        #expect(settings.replayBytesMax == 64 << 10)
+        #expect(settings.keptBodies.replayBytesMax == 64 << 10)
         let plain = try Example.full.settings().backends[0]
-        #expect(plain.retries == RetrySettings() && plain.outlier == nil && plain.replayBytesMax == 0)
+        #expect(plain.retries == RetrySettings() && plain.outlier == nil && plain.keptBodies.replayBytesMax == 0)
         let short = try Self.full.with("{ errors: 7, statusErrors: true }", "{}").load()
         #expect(short.proxySettings(workers: 1).backends[0].outlier == OutlierSettings(errors: 5))
     }

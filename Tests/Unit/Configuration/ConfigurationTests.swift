@@ -35,7 +35,7 @@ import Testing
         #expect(backend.servers.map(\.weight) == [1, 3])
         #expect(backend.servers.map(\.address.description) == ["10.0.0.21:8080", "10.0.0.22:8080"])
         #expect(configuration.workers == 2)
-        #expect(configuration.timeouts == .init())
+        #expect(configuration.timeouts.proxy == ProxyTimeouts() && configuration.timeouts.drain == .seconds(5))
         var limits = ProxyLimits()
         limits.areConnectionsExplicit = true
         #expect(configuration.limits == limits)

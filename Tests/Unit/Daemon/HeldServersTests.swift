@@ -115,7 +115,7 @@ import Testing
         var held = HeldServers()
         held.begin(
             from: try before.load(), to: try after.load(), table: table([("api", [try self.route("api/api_1")])]))
-        #expect(Set(held.byBackend.keys) == ["api"])
+        #expect(held.byBackend.mapValues { $0.map(\.id) } == ["api": ["api/api_1"], "b": []])
     }
 
     @Test func aFrontendsNewBackendBeginsWithTheServersOfTheFormer() throws {

@@ -52,7 +52,7 @@ final class TraefikGuardTests {
         let backends = "{ name: 'nas', servers: ['10.0.0.5:5000'], rules: [\(rules)] }, { name: 'sso', servers: [] }"
         host.edit = {
             $0.replacing("port: \(port)", with: "port: \(port), \(frontend)")
-                .replacing("adaptive: true,", with: "backends: [\(backends)],")
+                .replacing(#"log: { keep: "7d" },"#, with: "backends: [\(backends)],")
         }
         return try host.convert().losses
     }
@@ -161,7 +161,7 @@ final class TraefikGuardTests {
         var host = host
         host.edit = {
             $0.replacing("frontends: [", with: "frontends: [{ name: 'side', port: 8080, \(keys) }, ")
-                .replacing("adaptive: true,", with: "backends: [{ name: 'side', servers: ['\(server)'] }],")
+                .replacing(#"log: { keep: "7d" },"#, with: "backends: [{ name: 'side', servers: ['\(server)'] }],")
         }
         return try host.convert().losses.filter(\.isDangerous)
     }
@@ -193,7 +193,7 @@ final class TraefikGuardTests {
         let backends = "{ name: 'nas', \(servers), rules: [{ \(Self.lan) }] }, { name: 'twin', \(servers) }"
         host.edit = {
             $0.replacing("port: 80", with: "port: 80, \(Self.route), backend: 'twin'")
-                .replacing("adaptive: true,", with: "backends: [\(backends)],")
+                .replacing(#"log: { keep: "7d" },"#, with: "backends: [\(backends)],")
         }
         #expect(try host.convert().losses.map { $0.reason.hasPrefix("backend twin lacks lan@file") } == [true])
     }

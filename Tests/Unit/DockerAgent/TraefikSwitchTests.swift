@@ -113,7 +113,7 @@ struct TraefikSwitchTests {
                 """)
         host.edit = {
             $0.replacing("port: 80", with: "port: 80, routes: [{ host: 'nas.example.com', backend: 'nas' }]")
-                .replacing("adaptive: true,", with: "backends: [{ name: 'nas', servers: ['10.0.0.5:80'] }],")
+                .replacing(#"log: { keep: "7d" },"#, with: "backends: [{ name: 'nas', servers: ['10.0.0.5:80'] }],")
         }
         #expect(try host.convert().losses.filter(\.isDangerous).map { $0.reason.contains(name) } == [true])
     }

@@ -12,8 +12,8 @@ import Testing
     }
 
     @Test func bufferingAndLimitsBecomeKeysOfTheBackend() throws {
-        #expect(try settings("option http-buffer-request").bufferedBytesMax == 16 << 10)
-        #expect(try settings("http-request wait-for-body time 1s").bufferedBytesMax == 16 << 10)
+        #expect(try settings("option http-buffer-request").keptBodies.bufferedBytesMax == 16 << 10)
+        #expect(try settings("http-request wait-for-body time 1s").keptBodies.bufferedBytesMax == 16 << 10)
         let limited = try settings("http-request deny deny_status 413 if { req.body_size gt 1000 }")
         #expect(limited.limits.requestBodyBytesMax == 1_000 && limited.requestRules.isEmpty)
     }
@@ -23,7 +23,7 @@ import Testing
         ("http-response replace-value Cache-Control ^public$ private", "replaceResponseHeaders"),
         (
             #"http-response replace-header Location ^http://10.0.0.21/(.*)$ https://%[hdr(host)]/\1"#,
-            "rewriteLocation: true"
+            "replaceResponseHeaders"
         ),
     ])
     func anUnconvertedLineNamesItsKey(line: String, key: String) throws {

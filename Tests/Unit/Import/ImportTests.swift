@@ -361,7 +361,9 @@ struct ImportTests: ImportSuite {
               server a 10.0.1.1:80
             """)
         let shared = result.notes.filter { $0.differs && $0.directive.hasPrefix("listen web … ") }
-        #expect(shared.count == (differs ? 3 : 0))
+        let general = shared.filter { $0.directive.contains("and all others") }.map(\.description)
+        #expect(shared.count - general.count == (differs ? 3 : 0))
+        #expect(general.count == 2 && general[0].contains("adaptive") && general[1].contains("repairRedirects"))
     }
 
     @Test func binds() throws {

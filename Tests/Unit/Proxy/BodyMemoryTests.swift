@@ -16,7 +16,7 @@ import Testing
         }
         let plane = try TestPlane([server.route], workers: workers) {
             $0.limits.bodyMemoryBytes = 4 << 20
-            $0.backends[0].bufferedBytesMax = 256 << 10
+            $0.backends[0].keptBodies.bufferedBytesMax = 256 << 10
             adjust(&$0)
         }
         return (server, plane)
@@ -42,7 +42,7 @@ import Testing
     }
 
     @Test func anAnnouncedLengthTakesNoMemoryBeforeItsBytesArrive() throws {
-        let (server, plane) = try site(workers: 1) { $0.backends[0].bufferedBytesMax = 16 << 20 }
+        let (server, plane) = try site(workers: 1) { $0.backends[0].keptBodies.bufferedBytesMax = 16 << 20 }
         let clients = try (0..<10).map { _ in
             let client = try plane.connect()
             try client.send("POST / HTTP/1.1\r\nHost: a\r\nContent-Length: 16000000\r\n\r\n")
@@ -69,7 +69,7 @@ import Testing
         let (server, plane) = try site(workers: 1) {
             $0.limits.bodyMemoryBytes = 64 << 20
             $0.limits.slowBodyMs = 3_600_000
-            $0.backends[0].bufferedBytesMax = 16 << 20
+            $0.backends[0].keptBodies.bufferedBytesMax = 16 << 20
         }
         let large = try (0..<10).map { _ in try plane.connect() }
         for client in large {
@@ -107,7 +107,7 @@ import Testing
     @Test(arguments: [0, 100, 1 << 20]) func theLimitOnABodyCountsNoChunkFraming(bufferedBytesMax: Int) throws {
         let (server, plane) = try site(workers: 1) {
             $0.limits.requestBodyBytesMax = 1_000
-            $0.backends[0].bufferedBytesMax = bufferedBytesMax
+            $0.backends[0].keptBodies.bufferedBytesMax = bufferedBytesMax
         }
         for (chunks, status) in [(1_000, 200), (1_001, 413)] {
             let client = try plane.connect()

@@ -125,7 +125,7 @@ import Testing
             ("POST", 60_000, 64 << 10, 502), ("PUT", 10_000, 0, 200), ("DELETE", 190_000, 192 << 10, 200),
         ] {
             let (breaking, counting) = try Self.pair()
-            let plane = try TestPlane([breaking.route]) { $0.backends[0].replayBytesMax = limit }
+            let plane = try TestPlane([breaking.route]) { $0.backends[0].keptBodies.replayBytesMax = limit }
             let wire = try plane.connect()
             let body = Self.body(count)
             try wire.send("\(method) / HTTP/1.1\r\nHost: a\r\nContent-Length: \(count)\r\n\r\n")
@@ -144,7 +144,7 @@ import Testing
 
     @Test("a chunked body is kept for replay only up to one buffer, as by default") func chunked() throws {
         let (breaking, counting) = try Self.pair()
-        let plane = try TestPlane([breaking.route]) { $0.backends[0].replayBytesMax = 64 << 10 }
+        let plane = try TestPlane([breaking.route]) { $0.backends[0].keptBodies.replayBytesMax = 64 << 10 }
         let wire = try plane.connect()
         try wire.send("PUT / HTTP/1.1\r\nHost: a\r\nTransfer-Encoding: chunked\r\n\r\n")
         #expect(eventually { breaking.connections == 1 })

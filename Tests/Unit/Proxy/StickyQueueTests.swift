@@ -120,16 +120,15 @@ import Testing
         withExtendedLifetime(held) {}
     }
 
-    @Test func impatientClientsLeaveAServerThatBeginsNoRequest() throws {
-        let site = try FullSite { $0.timeouts.queueMs = 4_000 }
+    @Test func clientsAlsoWaitForAServerThatHasBeenBlockedForTheQueueTimeout() throws {
+        let site = try FullSite { $0.timeouts.queueMs = 2_000 }
         let held = try site.hold(0)
-        var response: WireMessage?
-        let isServed = try eventually {
-            let impatient = try site.send("/", stuckTo: 0)
-            if impatient.hasArrivals(within: 500) { response = try impatient.readMessage() }
-            return response?["Set-Cookie"].count == 1
+        // Each request moves after half of the timeout, so the last one arrives after all of it.
+        for _ in 0..<4 {
+            let sent = ContinuousClock.now
+            #expect(try site.send("/", stuckTo: 0).readMessage()["X-Server"] == ["s1"])
+            #expect(sent.duration(to: .now) > .milliseconds(900))
         }
-        #expect(isServed && response?["X-Server"] == ["s1"])
         withExtendedLifetime(held) {}
     }
 

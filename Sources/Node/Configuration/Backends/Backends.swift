@@ -144,12 +144,12 @@ extension Configuration {
                 "retries", object: \.settings.rules.retries, RetrySettings.keyTable,
                 "Limits on retrying failed requests on other servers.", onChange: .canary)
             Key(
-                "bufferBody", \.settings.rules.bufferedBytesMax, .size(0...BackendRules.bufferedBytesLimit),
+                "bufferBody", \.settings.rules.keptBodies.bufferedBytesMax, .size(0...BackendRules.bufferedBytesLimit),
                 "Collects a request body up to this size (at most 16MiB) before a server is chosen, and sends it with its length. Larger bodies, gRPC and upgrades stream.",
                 onChange: .canary
             )
             Key(
-                "replayBody", \.settings.rules.replayBytesMax, .size(0...BackendRules.bufferedBytesLimit),
+                "replayBody", \.settings.rules.keptBodies.replayBytesMax, .size(0...BackendRules.bufferedBytesLimit),
                 "Keeps a streamed request body up to this size (at most 16MiB), so that it can be retried on another server.",
                 onChange: .canary
             )

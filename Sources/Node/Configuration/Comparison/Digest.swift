@@ -162,7 +162,7 @@ extension Configuration {
         sectionDigests = Section.allCases.map { section in
             var writer = ByteWriter()
             for key in Self.keyTable.keys where key.name == section.rawValue { writer.digest(key.digested(self)) }
-            if section == .backends, adaptive, isAdaptiveExplicit { writer.added("adaptive", "true") }
+            if section == .backends, writtenAdaptive == true { writer.added("adaptive", "true") }
             if section == .acme {
                 for site in orderedSites { writer.added(site.digestedOptions, site.names.joined(separator: ",")) }
             }

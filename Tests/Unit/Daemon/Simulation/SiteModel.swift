@@ -56,7 +56,6 @@ struct SiteModel {
             vip: {address: '10.0.0.100/24', interface: 'eth0'},
             leadership: {checks: [{name: 'own', type: 'tcp', address: '127.0.0.1:7200'}]},
             timeouts: {server: '\(timeoutMs)ms', drain: '1s'},
-            adaptive: true,
             alerts: {command: ['/bin/true']},
             frontends: [
               {name: 'http', port: 80, backend: 'shop', routes: [{path: '/app', backend: 'app'}],
