@@ -114,8 +114,8 @@ def test_linters_accept_the_packages(packages, tmp_path):
     assert "1 packages" in findings and re.findall("^triad.*", findings, re.MULTILINE) == []
     run("sh", "-c", f"cd {packages}/tree && md5sum --check", stdin=UNCHANGING).expect()
     run("dpkg-deb", "-f", packages / "new.deb", "Recommends", "Suggests").expect("libssl4", "libbrotli1", "curl", "jq")
-    run("dpkg-deb", "-f", packages / "new.deb", "Depends").expect("ca-certificates")
-    run("rpm", "-qp", "--requires", packages / "new.rpm").expect("ca-certificates")
+    run("dpkg-deb", "-f", packages / "new.deb", "Depends").expect("ca-certificates", "nftables")
+    run("rpm", "-qp", "--requires", packages / "new.rpm").expect("ca-certificates", "nftables")
     release = platform.freedesktop_os_release()
     if (release["ID"], release.get("VERSION_ID")) == ("debian", "12"):
         # RHEL 9 has glibc 2.34.
