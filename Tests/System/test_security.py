@@ -5,6 +5,7 @@ import http.client
 import json
 import os
 import re
+import select
 import signal
 import socket
 import threading
@@ -359,3 +360,18 @@ def test_scrapers_may_use_any_name_and_a_web_page_cannot_pass_for_one(cluster, n
         assert browser.run(DISGUISES) == [421] * 20
     finally:
         browser.close()
+
+
+def test_a_server_that_offers_no_challenge_gets_no_token(cluster):
+    body = b'{"ok":false,"text":"no such change; there are /admin/drain"}'
+    with cluster.client.entered(), socket.create_server(("127.0.0.1", 8084)) as server, ThreadPoolExecutor() as pool:
+        server.settimeout(TIMEOUT)
+        command = pool.submit(remote, cluster, "drain", "api/api_1", url="127.0.0.1")
+        heard = b""
+        while not command.done():
+            if select.select([server], [], [], 0.05)[0]:
+                with server.accept()[0] as connection:
+                    heard += connection.recv(65536)
+                    connection.sendall(b"HTTP/1.1 404 Not Found\r\nContent-Length: %d\r\n\r\n%s" % (len(body), body))
+    command.result().expect(code=1)
+    assert b"/admin/challenge" in heard and TOKEN.encode() not in heard

@@ -4,7 +4,6 @@ import Gossip
 package import NodeHTTPClient
 import NodeSupport
 import Proxy
-import Synchronization
 
 package struct HTTPClient {
     package var url: StatusURL
@@ -22,9 +21,7 @@ package struct HTTPClient {
         (self.url, self.timeoutMs, self.token) = (url, timeoutMs, token)
     }
 
-    private static let hasWarned = Atomic(false)
-
-    /// Without TLS, the request carries a proof of the token (`TokenProof`) if the node understands one.
+    /// Without TLS, the request carries a proof of the token (`TokenProof`), never the token itself.
     /// - Parameter body: nil sends a GET, else a POST of this JSON.
     package func send(_ path: String, body: [UInt8]? = nil) throws(HTTPError) -> HTTPAnswer {
         guard let token else { return try send(path, body, authorization: url.authorization) }
@@ -36,13 +33,6 @@ package struct HTTPClient {
             var problem = error
             problem.wasSent = false
             throw problem
-        }
-        if response.isUnknownAdminRoute {
-            if !url.isPrivate, !Self.hasWarned.exchange(true, ordering: .relaxed) {
-                Console.error(
-                    "warning: \(url.text) runs an earlier version of Triad, so the admin token is sent in clear text")
-            }
-            return try send(path, body, authorization: "Bearer \(token)")
         }
         guard response.status == 200 else { return response }
         let proof = TokenProof(
