@@ -96,3 +96,19 @@ def test_a_revocation_list_that_is_lost_during_a_reboot_stays_in_force(cluster, 
     node.write("triad.json5", node.file.read_text().replace('"name": "https"', '"name": "renamed"'))
     node.triad("reload").expect("frontend renamed admits revoked clients again")
     wait("the copy's removal", lambda: not any(node.folder.rglob("last-good-certificates")))
+
+
+def test_a_start_replaces_a_damaged_revocation_list_with_its_copy_or_fails(cluster, issuer):
+    (node,) = cluster.add_nodes(1)
+    node.write("shop.pem", dated(issuer, "shop", -DAY, 90 * DAY))
+    lines = issuer.revocation_list().splitlines(keepends=True)
+    node.write("clients.pem", issuer.root + "".join(lines))
+    cluster.start(vip=None, frontends=[HTTPS | {"tls": {"clientCA": "clients.pem"}}], certificates=[{"file": "shop.pem"}])
+    wait("the copy", lambda: any(node.folder.rglob("last-good-certificates")))
+    node.process.stop()
+    node.write("clients.pem", issuer.root + "".join(lines[:2] + lines[3:]))
+    node.start()
+    wait("the problem", lambda: node.reports("clientCA"))
+    node.process.stop()
+    next(node.folder.rglob("last-good-certificates")).unlink()
+    node.run(cluster.binary, "run", "--config", node.file).expect("clientCA", "a revocation list in it is damaged", code=1)

@@ -27,13 +27,10 @@ public struct AddressListParser: ~Copyable {
     private var records = 0
     private var announced = 0
     private var metadataLine = 0
-    private let isLenient: Bool
     /// Some line had an entry or a comment.
     public private(set) var hasContent = false
 
-    /// - Parameter isLenient: read an ambiguous line as its first column, where earlier versions did.
-    public init(isLenient: Bool = false) throws(SystemError) {
-        self.isLenient = isLenient
+    public init() throws(SystemError) {
         builder = try AddressSet.Builder(capacity: Self.networksMax)
     }
 
@@ -58,7 +55,7 @@ public struct AddressListParser: ~Copyable {
                     "announces more records than the \(records) in the file, so it is truncated; download the list again"
             )
         }
-        if let sizeLine, !hasOtherNumbers, !isLenient {
+        if let sizeLine, !hasOtherNumbers {
             throw ParseError(line: sizeLine, text: "has a number that may be the size of a network; \(Self.remedy)")
         }
         return builder.finish()
@@ -83,10 +80,6 @@ public struct AddressListParser: ~Copyable {
                 if meaning == .maybeSize { sizeLine = sizeLine ?? number }
             case .invalid: throw ParseError(line: number, text: Self.problem(line.span, first))
             case .unclear:
-                if isLenient, let network = Self.formerReading(line.span, first) {
-                    try add(network)
-                    break
-                }
                 throw ParseError(
                     line: number, text: "has several addresses, or an invalid range or netmask; \(Self.remedy)")
             }
@@ -108,15 +101,6 @@ public struct AddressListParser: ~Copyable {
             column = field(of: line, from: column.upperBound)
         }
         return AddressListEntry(columns: columns)
-    }
-
-    /// The first column, unless the second is an address or a prefix length, which no version has ignored.
-    private static func formerReading(_ line: Span<UInt8>, _ first: Range<Int>) -> Network? {
-        let next = field(of: line, after: first)
-        let sign = line[next.lowerBound]
-        let signBytes = sign == 0xe2 ? 3 : sign == UInt8(ascii: "-") ? 1 : 0
-        let second = next.count == signBytes ? field(of: line, from: next.upperBound) : next.dropFirst(signBytes)
-        return Network(line, second) != nil || sign == UInt8(ascii: "/") && !next.isEmpty ? nil : Network(line, first)
     }
 
     /// Turns dashes into the hyphens that a word processor has replaced.

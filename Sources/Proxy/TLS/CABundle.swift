@@ -67,7 +67,7 @@ public struct CABundle: Sendable, Equatable {
         let unknown = unknownContent.map {
             "\(file): it contains \($0), which has no effect; remove that, or replace it with a revocation list in PEM or DER"
         }
-        return [damage].compactMap(\.self) + unknown + expiryProblems(now: now)
+        return unknown + expiryProblems(now: now)
     }
 
     private func expiryProblems(now: Int) -> [String] {

@@ -96,19 +96,15 @@ import Testing
         #expect(try read(text.utf8).networks(isIPv6: false, notIn: .empty).map(\.prefix) == [32, 32, 32, 32])
     }
 
-    @Test func onlyAStartAcceptsTheAmbiguousLinesOfEarlierVersions() throws {
+    @Test func aStartWithoutACopyRefusesADamagedList() throws {
         let file = Example.least.with(frontend: "rules: [{ fromFile: \"list\", answer: 403 }]").placed(in: folder)
         func start() throws -> AddressFile {
             var reader = ConfigurationReader(file: file.file, for: .start) { file.environment[$0] }
             return try reader.read(Array(file.text.utf8)).get().source.addressFiles[0]
         }
-        for line in ["192.0.2.0,24", "192.0.2.0 bis 192.0.2.255"] {
-            folder.write("list", line)
-            #expect(try listed(start().list.set, "192.0.2.0", "192.0.2.1") == [true, false])
-            #expect(try start().problem?.contains("line 1") == true)
-            #expect(throws: (any Error).self) { try file.load() }
-        }
-        for line in ["192.0.2.1;192.0.2.2", "<html>", ""] {
+        folder.write("list", "192.0.2.0/24")
+        #expect(try start().problem == nil)
+        for line in ["192.0.2.0,24", "192.0.2.0 bis 192.0.2.255", "192.0.2.1;192.0.2.2", "<html>", ""] {
             folder.write("list", line)
             #expect(throws: (any Error).self) { try start() }
         }

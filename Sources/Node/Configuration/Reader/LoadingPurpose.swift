@@ -21,14 +21,10 @@ package enum LoadingPurpose: Sendable {
     enum Damage {
         /// The last good copy replaces the list.
         case addressList
-        /// An address list without such a copy is read as earlier versions did, so that an upgraded node starts.
-        case ambiguousAddressList
         /// The credentials in use stay. Without any, only certificate orders or alerts fail.
         case credentials
         /// The certificates or CAs in use stay.
         case certificates
-        /// The rest of the `clientCA` file is used, as earlier versions did. A running node keeps the file in use instead.
-        case revocationList
     }
 
     /// - Parameter isInUse: the node's present configuration uses the file in the same way.
@@ -36,7 +32,6 @@ package enum LoadingPurpose: Sendable {
         switch (self, damage) {
         case (.check, _): false
         case (.start, _): true
-        case (_, .revocationList): false
         case (.reload, _): damage == .addressList
         case (.renewal, _): true
         case (.revision(_, let writes), _):

@@ -19,7 +19,7 @@ package struct AddressFile: Sendable {
     package let path: String
     /// The file's state right before it was read.
     package let state: FileState
-    /// Why the file can't be used, if `list` has its last good copy or a lenient reading instead.
+    /// Why the file can't be used, if `list` has its last good copy instead.
     package var problem: String?
 
     private static let bytesMax = 256 << 20
@@ -44,7 +44,7 @@ package struct AddressFile: Sendable {
         }
     }
 
-    fileprivate static func parse(_ path: String, isLenient: Bool = false) throws(LoadError) -> AddressSet {
+    private static func parse(_ path: String) throws(LoadError) -> AddressSet {
         // Opening a pipe would block.
         if Disk.mode(of: path) != nil, !Disk.isRegularFile(path) {
             throw LoadError(text: "\(path) isn't a regular file; name a file with one address or network on each line")
@@ -53,7 +53,7 @@ package struct AddressFile: Sendable {
             let disk = Disk()
             let file = try disk.open(path, .read)
             defer { disk.close(file) }
-            var parser = try AddressListParser(isLenient: isLenient)
+            var parser = try AddressListParser()
             var (piece, total) = (try disk.readPiece(file), 0)
             if piece.prefix(2).contains(where: { $0 == 0 || $0 >= 0xfe }) {
                 // Windows PowerShell writes UTF-16.
@@ -109,23 +109,15 @@ extension ConfigurationReader {
             let list = AddressList(name: name, try AddressFile.read(resolve(name)))
             addressFiles.append(AddressFile(list: list, path: path, state: state))
         } catch {
-            let isInUse = inUse.paths.contains(path)
-            var set: AddressSet?
-            if purpose.excuses(.addressList, at: path, isInUse: isInUse) {
-                set = try? AddressFile.read(LastGoodLists(data: dataDirectory).copy(of: path))
-            }
-            let isCopy = set != nil
-            if !isCopy, purpose.excuses(.ambiguousAddressList, at: path, isInUse: isInUse) {
-                set = try? AddressFile.parse(resolve(name), isLenient: true)
-            }
-            guard let set else {
+            guard purpose.excuses(.addressList, at: path, isInUse: inUse.paths.contains(path)),
+                let set = try? AddressFile.read(LastGoodLists(data: dataDirectory).copy(of: path))
+            else {
                 report.add(setting, error.text, unreadableFile: error.unreadableFile)
                 return nil
             }
-            let problem = error.text + (isCopy ? "" : "; until then, such a line counts as its first column")
-            report.warn(setting, (isCopy ? "the last good copy of the list is used: " : "") + problem)
+            report.warn(setting, "the last good copy of the list is used: \(error.text)")
             addressFiles.append(
-                AddressFile(list: AddressList(name: name, set), path: path, state: state, problem: problem))
+                AddressFile(list: AddressList(name: name, set), path: path, state: state, problem: error.text))
         }
         return addressFiles.last?.list
     }

@@ -110,9 +110,7 @@ extension ConfigurationReader {
         watchedFiles.append(FileState(path))
         do throws(TLSError) {
             let caBundle = try CABundle(file: path)
-            guard isForClients, let problem = caBundle.damage,
-                !purpose.excuses(.revocationList, at: path, isInUse: false)
-            else { return .success(caBundle) }
+            guard isForClients, let problem = caBundle.damage else { return .success(caBundle) }
             return .failure(damage(of: path, problem, at: setting))
         } catch {
             return .failure(damage(of: path, error.description, unreadableFile: error.unreadableFile, at: setting))
