@@ -141,12 +141,13 @@ extension [ImportDraft.Rule] {
 extension ImportDraft.Frontend {
     mutating func arrange() -> ImportNote.Outcome? {
         var arranged = rules
+        let excess = isHTTP ? arranged.exemptRoutes() : nil
         let loss = arranged.arrange { rules in
             makeRoutes(&rules)
             groupRoutes(&rules)
         }
         rules = arranged
-        return loss
+        return loss ?? excess
     }
 
     /// Converts trailing backend selections to routes. Earlier ones must stay rules, because routes are evaluated last.

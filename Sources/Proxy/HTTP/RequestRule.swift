@@ -2,7 +2,8 @@
 //
 // A frontend's rules see the request as the client sent it, and a backend's as the frontend would send it on. In each
 // list, the first matching rule with a response or a backend decides who responds, and the first whose path change
-// applies decides the path. All matching rules apply their header changes.
+// applies decides the path. A later guard may still refuse the request (`heldRoutes`). All matching rules apply their
+// header changes.
 
 public struct RequestRule: Sendable, Equatable {
     /// All conditions must hold. If there are none, every request matches.
@@ -19,6 +20,8 @@ public struct RequestRule: Sendable, Equatable {
     public var forwardAuth: ForwardAuth?
     /// An index into `ProxySettings.backends`. Mutually exclusive with `answer`.
     public var backend: Int?
+    /// For a guard: the earlier rules with a backend whose requests it applies to. The other ones exempt theirs.
+    public var heldRoutes = RuleIndexes()
     public var path: PathChange?
     public var requestFields: [FieldChange] = []
     /// These also apply to responses that the proxy generates.

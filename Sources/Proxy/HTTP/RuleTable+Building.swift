@@ -15,6 +15,8 @@ extension RuleTable {
             var entry = Rule(backend: Int32(clamping: rule.backend.map(slots) ?? -1))
             entry.conditions = append(rule.conditions, &texts, pool)
             entry.effect = rule.effect
+            entry.heldRoutes = TablePart(heldRoutes.count..<heldRoutes.count + rule.heldRoutes.words.count)
+            heldRoutes += rule.heldRoutes.words
             entry.guarded =
                 rule.effect.controlsAccess ? append(rule.conditions, &texts, pool, widensPaths: true) : entry.conditions
             for (index, condition) in zip(entry.guarded, rule.conditions) where rule.effect.isGuard {

@@ -85,6 +85,8 @@ struct RuleTable {
         var limit: Int32 = -1
         var login: Int32 = -1
         var effect = RuleEffect.nothing
+        /// A range in `heldRoutes`.
+        var heldRoutes = TablePart()
         /// The rule does more than change headers.
         var steers = false
         /// Ranges in `changes`.
@@ -185,6 +187,8 @@ struct RuleTable {
     var exceptions: ContiguousArray<Range<Int>> = []
     var patterns: ContiguousArray<Pattern> = []
     var networks: ContiguousArray<Network> = []
+    /// The words of each guard's `RequestRule.heldRoutes`.
+    var heldRoutes: ContiguousArray<UInt64> = []
     var lists = AddressSets()
 
     /// An upper bound on the buffers that all texts need; the limits for all backends together are far lower. A buffer
@@ -216,9 +220,10 @@ struct RuleTable {
         _ list: RuleList, _ request: RuleRequest, _ fields: FieldTable, admitted: Int = -1, _ pool: borrowing BufferPool
     ) -> Verdict {
         var verdict = Verdict()
-        // An earlier rule has taken the request, so later guards don't apply.
-        var isExempt = false
+        // The rule that has taken the request in every reading; -1: none has.
+        var taker: Int32 = -1
         for index in list.rules.range where rules[index].steers {
+            let isExempt = taker >= 0 && !isHeld(by: rules[index].heldRoutes, in: list, verdict, taker: taker)
             let rule = rules[index]
             let isWanted = !isExempt || rule.path != nil && verdict.path == nil
             guard isWanted else { continue }
@@ -236,14 +241,28 @@ struct RuleTable {
                         (verdict.backend, verdict.answer) = (rule.backend, rule.answer)
                         verdict.decider = Int32(truncatingIfNeeded: index)
                     }
-                    isExempt =
+                    if taker < 0,
                         verdict.answer != nil || index >= list.lastGuard
-                        || fits(rule, by: .every, request, fields, pool)
+                            || fits(rule, by: .every, request, fields, pool)
+                    {
+                        taker = Int32(truncatingIfNeeded: index)
+                    }
                 }
             }
             if expressions.isExhausted { return Verdict(decider: Int32(truncatingIfNeeded: index), isExhausted: true) }
         }
         return verdict
+    }
+
+    /// Whether a guard applies to a request that an earlier rule has taken.
+    @inline(__always) private func isHeld(by routes: TablePart, in list: RuleList, _ verdict: Verdict, taker: Int32)
+        -> Bool
+    {
+        guard routes.count > 0, verdict.answer == nil else { return false }
+        // The two differ if the rule that chose the backend matches only some readings.
+        let chooser = Int(truncatingIfNeeded: verdict.decider &- list.rules.first)
+        return RuleIndexes.contains(chooser, heldRoutes, routes.range)
+            || RuleIndexes.contains(Int(truncatingIfNeeded: taker &- list.rules.first), heldRoutes, routes.range)
     }
 
     /// Whether a checkpoint that applies to a request also chooses its backend or path. Those follow the usual reading.

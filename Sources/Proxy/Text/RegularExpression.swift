@@ -50,6 +50,15 @@ public final class RegularExpression: Equatable, @unchecked Sendable {
         return (try? RegularExpression(text, ignoresCase: true)) ?? self
     }
 
+    /// Whether the pattern matches a text. Allocates, so workers use an `ExpressionTable`.
+    public func matches(_ subject: String) -> Bool {
+        var table = ExpressionTable()
+        let choices = table.append([self])
+        table.renewBudget()
+        let bytes = Array(subject.utf8)
+        return table.matches(choices, bytes.span)
+    }
+
     /// Puts a callout, which counts a step, wherever matching can resume after backtracking: behind each `|` and each
     /// quantifier.
     private static func withCallouts(_ text: String) -> String {

@@ -35,6 +35,7 @@ WORKING_DEPLOY_STAYS = Correction(
 SPELLING_CHOOSES_NO_SERVER = Correction(
     "0.2.1461", "Another spelling of a path, such as //api/x, evaded the route or rule for /api, and so the guards behind it."
 )
+GUARD_HOLDS_BELOW_A_ROUTE = Correction("0.2.1964", "A rule with a backend silently disabled the guards below it.")
 
 # By the name that `cluster/compare` prints. They cover the last two releases, which the detector is run against.
 TRADES: dict[str, Trade] = {

@@ -20,7 +20,7 @@ from harness import Config, wait
 from harness.manual import manual_keys
 from harness.network import TIMEOUT, run
 from keys import examples
-from releases.corrections import SPELLING_CHOOSES_NO_SERVER, WORKING_DEPLOY_STAYS
+from releases.corrections import GUARD_HOLDS_BELOW_A_ROUTE, SPELLING_CHOOSES_NO_SERVER, WORKING_DEPLOY_STAYS
 from releases.pair import Outcome, Pair, json_values
 from releases.side import REPORT_SECONDS, Response, Side
 
@@ -136,30 +136,37 @@ def requests(pair: Pair, chance: random.Random, sites: int) -> None:
         if not pair.command("reload"):
             continue
         plain = sorted(files.plain_paths([rewrites]))
+        held = re.findall(r"rules\[(\d+)\]: also applies", pair.new.triad("check", "triad.json5").text)
+        denials = {rules[int(index)]["answer"] for index in held}
         for _ in range(40):
             request = generated_requests.request(chance, ["http"])
             while not request.is_ordinary:
                 request = generated_requests.request(chance, ["http"])
             path = ordinary_spelling(chance, chance.choice(plain)).partition("?")[0]
-            compare_request(pair, replace(request, path=path))
+            compare_request(pair, replace(request, path=path), denials)
 
 
 def plain_spelling(path: str) -> str:
     return re.sub(r"(/\.?)+/", "/", re.sub(";[^/]*", "", path))
 
 
-def compare_request(pair: Pair, request: generated_requests.Request) -> None:
+def compare_request(pair: Pair, request: generated_requests.Request, denials: set[int]) -> None:
+    """`denials` has the statuses of the guards that `triad check` names as applying below a rule with a backend."""
+
     def meaning(response: Response) -> object:
         path, _, query = response.body.partition("?")
         return (plain_spelling(unquote(path)), query) if response.is_served else response.status
 
     old, new = pair.old.send(request.head(0)), pair.new.send(request.head(0))
     plain = pair.old.send(replace(request, path=plain_spelling(request.path)).head(0))
+    correction = GUARD_HOLDS_BELOW_A_ROUTE if new.status in denials else None
+    if correction is None and meaning(new) == meaning(plain):
+        correction = SPELLING_CHOOSES_NO_SERVER
     pair.judge(
         f"{request.method} {request.path}",
         Outcome(old.is_served, str(old)),
         Outcome(meaning(new) == meaning(old), str(new)),
-        unless=SPELLING_CHOOSES_NO_SERVER if meaning(new) == meaning(plain) else None,
+        unless=correction,
     )
 
 

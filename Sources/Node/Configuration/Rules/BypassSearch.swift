@@ -138,7 +138,7 @@ struct BypassSearch {
         return found
     }
 
-    /// A rule that matches doesn't apply if an earlier one has chosen a backend, as for an ACME path on another server.
+    /// A rule that matches doesn't apply if an earlier one exempts the request, as for an ACME path on another server.
     private static func applies(_ number: Int, in trace: DryRun.Trace) -> Bool {
         guard case .forwarded = trace.outcome else { return trace.matchingRules.contains(number) }
         return trace.checkpoints.contains(number)

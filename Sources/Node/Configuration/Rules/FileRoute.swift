@@ -92,7 +92,7 @@ package struct FileRoute: Sendable {
     package var ruleIndex: Int? { if case .rule(let index) = choice { index } else { nil } }
     /// The same rule, if it is a request rule.
     package var choosingRule: RequestRule? { isTCP ? nil : ruleIndex.map { entrance.settings.requestRules[$0] } }
-    /// How many of the frontend's rules the requests pass. Later guards don't apply to them.
+    /// How many of the frontend's rules the requests pass before their backend is chosen.
     package var passedCount: Int { ruleIndex.map { $0 + 1 } ?? .max }
     /// The frontend's rules that change the path or request headers, or have a login.
     package var changingRules: [RequestRule] { shared.changingRules }
@@ -100,8 +100,10 @@ package struct FileRoute: Sendable {
     package var rewritingRules: [RequestRule] { shared.rewritingRules }
     /// The frontend's guards that the requests meet.
     package var passedGuards: [RequestRule] {
-        let passed = shared.guardIndexes.prefix { $0 < passedCount }
-        return isTCP ? [] : passed.map { shared.frontend.settings.requestRules[$0] }
+        if isTCP { return [] }
+        let rules = shared.frontend.settings.requestRules
+        let passed = shared.guardIndexes.filter { $0 < passedCount || rules[$0].heldRoutes.contains(passedCount - 1) }
+        return passed.map { rules[$0] }
     }
     /// Whether the frontend has a guard, even one that the requests don't meet.
     package var hasFrontendGuards: Bool { !shared.guardIndexes.isEmpty }

@@ -41,7 +41,7 @@ package struct GuardFinding: Sendable, Equatable {
         var guardedBackend: String?
     }
 
-    package enum Extent: Sendable { case whole, part, endings }
+    package enum Extent: Sendable { case whole, part }
 
     package enum IdleCause: Sendable, Hashable {
         /// `login` is the index of the login's rule, if it is known.
@@ -90,9 +90,6 @@ package struct GuardFinding: Sendable, Equatable {
         case .bypassed(.unverifiedUser(let header)):
             return "can be bypassed, because no login verifies \(header) for requests through \(frontend); "
                 + "add it to copyHeaders of an earlier forwardAuth"
-        case .shadowed(let rule, .endings):
-            return "doesn't apply to all of its paths, because rules[\(rule)] handles some endings first; "
-                + "move it before that rule"
         case .shadowed(let rule, let extent):
             let effect = extent == .whole ? "never applies" : "doesn't apply to all of its hosts and paths"
             return "\(effect), because rules[\(rule)] handles those requests first; move it before that rule"
@@ -121,7 +118,6 @@ extension GuardFinding {
     /// The findings of a guard that have one topic share a warning, because they have one remedy.
     private enum Topic: Hashable {
         case routing(Owner)
-        case endings
         case rewrittenExemption
         case rewrittenPath
         case other(Kind)
@@ -129,7 +125,6 @@ extension GuardFinding {
 
     private var topic: Topic {
         switch kind {
-        case .shadowed(_, .endings): .endings
         case .shadowed: .routing(owner)
         case .bypassed(.request): .routing(entrance.map(Owner.frontend) ?? owner)
         case .bypassed(.rewrittenExemption): .rewrittenExemption

@@ -82,7 +82,7 @@ extension ConfigurationReader {
         report.warnOfGuardFindings(from: start)
     }
 
-    private mutating func elements(_ list: Setting?) -> [Setting] { list?.elements("a list", &report) ?? [] }
+    mutating func elements(_ list: Setting?) -> [Setting] { list?.elements("a list", &report) ?? [] }
 
     private mutating func checkRules(_ list: RuleList) {
         var deciding: [Int] = []
@@ -92,6 +92,7 @@ extension ConfigurationReader {
                 checkSyntax(origin)
                 if rule.effect.controlsAccess { checkCase(origin) }
                 if !deciding.isEmpty { checkShadows(of: index, in: list, after: deciding) }
+                warn(ofGuard: index, holding: rule.heldRoutes, list.origins)
             }
             // A request that an earlier rule denies needs no further guard.
             if rule.backend != nil || rule.answer != nil && !rule.effect.isGuard, rule.exceptions.isEmpty {
@@ -103,15 +104,12 @@ extension ConfigurationReader {
     /// Finds the earlier rules that handle requests of a guard.
     private mutating func checkShadows(of index: Int, in list: RuleList, after deciding: [Int]) {
         let cases = list.rules[index].cases
-        for earlier in deciding {
+        for earlier in deciding where !list.rules[index].heldRoutes.contains(earlier) {
             let rule = list.rules[earlier]
-            if cases.contains(where: rule.covers) {
-                let isWhole = cases.allSatisfy(rule.covers)
-                report.record(.shadowed(by: earlier, isWhole ? .whole : .part), of: index, in: list)
-                if isWhole { return }
-            } else if rule.routesBySuffix(below: list.rules[index]) {
-                report.record(.shadowed(by: earlier, .endings), of: index, in: list)
-            }
+            guard cases.contains(where: rule.covers) else { continue }
+            let isWhole = cases.allSatisfy(rule.covers)
+            report.record(.shadowed(by: earlier, isWhole ? .whole : .part), of: index, in: list)
+            if isWhole { return }
         }
     }
 
@@ -353,18 +351,6 @@ extension RequestRule {
             return PathChange(from: prefixes[0], to: prefixes[1])
         }
         return nil
-    }
-
-    /// Whether this rule sends paths to a backend by their ending alone, also below the prefix that the guard protects.
-    fileprivate func routesBySuffix(below guarding: RequestRule) -> Bool {
-        guard backend != nil, guarding.rateLimit == nil, conditions.count == 1,
-            case .text(.path, let endings) = conditions[0]
-        else { return false }
-        return endings.contains { $0.fit == .end }
-            && guarding.conditions.contains {
-                guard case .text(.path, let patterns) = $0 else { return false }
-                return patterns.contains { [.segments, .beginning].contains($0.fit) && $0.text != "/" }
-            }
     }
 
     /// Whether this guard of all paths exempts a prefix that the other rule rewrites to one that isn't exempt.

@@ -27,6 +27,19 @@ struct PatternExample {
         return example.hasReadLetter
     }
 
+    /// The text with which every match begins, in some case: `/admin` for `^/admin(/|$)`. nil if that isn't obvious.
+    static func prefix(of pattern: String) -> String? {
+        let anchored = pattern.trimmingPrefix("(?i)").trimmingPrefix("(?-i)")
+        guard anchored.hasPrefix("^/") else { return nil }
+        var example = PatternExample(rest: anchored)
+        _ = example.sequence()
+        // Another alternative follows.
+        guard example.rest.isEmpty else { return nil }
+        let literal = anchored.dropFirst().prefix { $0.isASCII && ($0.isLetter || $0.isNumber || "/-_".contains($0)) }
+        let isLastOptional = anchored[literal.endIndex...].first.map { "*?{".contains($0) } ?? false
+        return String(literal.dropLast(isLastOptional ? 1 : 0))
+    }
+
     /// Reads up to the end of the group, and returns the text for one of its alternatives.
     private mutating func alternatives() -> String {
         var text = sequence()

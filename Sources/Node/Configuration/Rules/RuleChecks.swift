@@ -15,7 +15,8 @@ extension ConfigurationReader {
         guard let setting else { return [] }
         let example = "a list of rules: rules: [{ path: \"/old\", redirect: \"/new\" }]"
         guard let elements = setting.elements(example, &report) else { return [] }
-        var (rules, isDecided) = ([Configuration.RequestRule](), false)
+        var rules: [Configuration.RequestRule] = []
+        var catchAll: Configuration.RequestRule?
         for element in elements {
             if ofBackend, let setting = element.member("backend") {
                 report.add(setting, "can't be chosen by a backend's rule; move the rule to a frontend")
@@ -24,19 +25,19 @@ extension ConfigurationReader {
             guard let rule = requestRule(element, backends, ofPolicy: ofPolicy) else { continue }
             // The target of a backend's redirect may belong to another backend.
             if !ofBackend { checkCircle(rule, element) }
-            if isDecided, rule.isDecision {
+            if let catchAll, rule.isDecision, catchAll.backend == nil || !rule.deniesSome {
                 report.add(
                     element, "is unreachable, because an earlier rule handles every request; move it before that rule")
             }
             if rule.rateLimit != nil || rule.forwardAuth != nil { checkReached(rule, after: rules, element) }
-            isDecided = isDecided || rule.isCommon && rule.isDecision
+            if catchAll == nil, rule.decidesAll { catchAll = rule }
             rules.append(rule)
         }
         checkSize(rules.map(\.settings), setting)
         return rules
     }
 
-    /// Rejects a rate limit or login that would never apply, because an earlier rule has handled its requests.
+    /// Rejects a rate limit or login that would never apply, because an earlier rule responds to its requests.
     private mutating func checkReached(
         _ rule: Configuration.RequestRule, after earlier: [Configuration.RequestRule], _ setting: Setting
     ) {
@@ -46,7 +47,7 @@ extension ConfigurationReader {
             wider == pattern || wider.subtree.fit == .beginning && wider.subtree.covers(pattern)
         }
         let index = earlier.firstIndex {
-            $0.isDecision && $0.unless.isEmpty && $0.conditions.exceptions.isEmpty
+            $0.isDecision && $0.backend == nil && $0.unless.isEmpty && $0.conditions.exceptions.isEmpty
                 && $0.conditions.settings.allSatisfy { wider in own.contains { $0.implies(wider, by: isSameOrBelow) } }
         }
         guard let index, !(rule.isDecision && earlier[index].isCommon) else { return }

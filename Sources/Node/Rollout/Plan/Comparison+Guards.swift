@@ -11,7 +11,8 @@ extension Comparison {
     func guardChanges(in difference: ConfigurationDifference) -> [Plan.Change] {
         let found = newBypasses(in: difference)
         // The search tries example requests, and has none for a regular expression, a header or a host that is gone.
-        let suspected = found.isEmpty ? (unguardedWays + rewritesToGuardedPaths).prefix(Self.guardLinesMax) : []
+        let suspected =
+            found.isEmpty ? (unguardedWays + newExemptions + rewritesToGuardedPaths).prefix(Self.guardLinesMax) : []
         return (found + suspected + exposedServers + uncertifiedClients).map {
             Plan.Change($0, can: Impact.weakensGuard)
         }
@@ -66,6 +67,24 @@ extension Comparison {
             .map {
                 "frontend \($0.frontend) would have a new way to backend \(name), without the guards of today's ways"
             }
+        }
+        return Set(texts).sorted()
+    }
+
+    /// The rules with a backend that would meet fewer guards. Even a wider guard can turn such a rule into an exemption.
+    private var newExemptions: [String] {
+        let holding = old.configuration.frontends.filter {
+            $0.settings.requestRules.contains { !$0.heldRoutes.isEmpty }
+        }
+        let names = Set(holding.map(\.name))
+        func isConcerned(_ way: FileRoute) -> Bool { way.choosingRule != nil && names.contains(way.frontend) }
+        let before = Dictionary(
+            old.routes.filter(isConcerned).map { ($0.identity, $0.passedGuards.count) }, uniquingKeysWith: min)
+        let texts = new.routes.filter(isConcerned).compactMap { way -> String? in
+            guard let rule = way.ruleIndex, way.passedGuards.count < before[way.identity, default: 0] else {
+                return nil
+            }
+            return "frontends[\(way.frontend)].rules[\(rule)]: its requests would meet fewer guards"
         }
         return Set(texts).sorted()
     }
@@ -231,6 +250,7 @@ extension RequestRule {
         var rule = self
         rule.conditions.removeAll { if case .text(.host, _) = $0 { true } else { false } }
         rule.backend = nil
+        rule.heldRoutes = RuleIndexes()
         return rule
     }
 
