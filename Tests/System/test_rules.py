@@ -87,6 +87,32 @@ def receive(connection, end):
     return data
 
 
+def test_a_guard_holds_below_a_route_but_spares_plain_exemptions(stage):
+    wiki, shop, preflight = "Host: wiki.example", "Host: shop.example", ("-X", "OPTIONS")
+    stage.node.write("users", "ann:{PLAIN}a\n")
+    routes = [{"pathIs": "/callback"}, {"path": "/.well-known/acme-challenge"}, {"method": "OPTIONS"}, {"host": "shop.example"}]
+    login, password = {"host": "wiki.example", "forwardAuth": AUTH}, {"path": "/api", "users": "users"}
+    rules = [route | {"backend": "api"} for route in routes] + [login]
+    stage.start([*rules, password, {"pathMatches": "^/secret", "answer": 403}])
+    for version in VERSIONS:
+        for target, host, more, status in [
+            ("/callback", wiki, (), 200),
+            ("/.well-known/acme-challenge/a", wiki, (), 200),
+            ("/page", wiki, (), 302),
+            ("/page", shop, (), 200),
+            ("/api/a", shop, (), 401),
+            ("/api/a", shop, ("-u", "ann:a"), 200),
+            ("/api/a", "Host: other.example", preflight, 401),
+            ("/SECRET", shop, (), 403),
+        ]:
+            assert stage.get(target, host, version=version, more=more).status == status, (target, host, more)
+    stage.node.triad("explain", "http://shop.example/SECRET").expect("response 403 (rule 7)")
+    stage.node.triad("check", stage.node.file).expect('add unless: [{ method: "OPTIONS" }, { host: "shop.example" }]')
+    stage.node.reload(frontends=stage.frontends([*rules, password | {"unless": {"method": "OPTIONS"}}])).expect()
+    # The application has no handler for OPTIONS.
+    assert [stage.get("/api/a", shop, more=more).status for more in (preflight, ())] == [501, 401]
+
+
 def test_patterns_match_and_their_captures_stay_text(stage):
     origin = {"Origin": r"^(https://[a-z]+\.example)$"}
     stage.start(

@@ -39,7 +39,7 @@ extension ImportText {
     }
 
     static func text(_ rule: ImportDraft.Rule, isTCP: Bool = false) -> String {
-        var object = conditions(rule.match.conditions, isTCP: isTCP)
+        var object = conditions(rule.match.conditions, isTCP: isTCP, keepsCase: rule.effect.controlsAccess)
         object.add(["unless": rule.match.unless.map { conditions($0) }.oneOrMore])
         object.members += isTCP && !rule.members.isEmpty ? ["reject: true"] : rule.members
         object.add(["backend": rule.backend])
@@ -57,7 +57,15 @@ extension ImportText {
         return "\(object.json5)," + comment(route.label)
     }
 
-    private static func conditions(_ all: Configuration.Conditions, isTCP: Bool = false) -> ImportObject {
+    /// - Parameter keepsCase: the conditions are a guard's, whose `pathMatches` would also match in another case.
+    private static func conditions(
+        _ all: Configuration.Conditions, isTCP: Bool = false, keepsCase: Bool = false
+    ) -> ImportObject {
+        func path(_ pattern: String) -> String {
+            // An option such as `(*UTF)` must come first.
+            let isSettled = ["(?i)", "(?-i)", "(*"].contains(where: pattern.hasPrefix)
+            return keepsCase && !isSettled && pattern.contains(where: \.isLetter) ? "(?-i)\(pattern)" : pattern
+        }
         func choices(_ all: [(name: String, texts: [String])]) -> ImportObject? {
             ImportObject(quoting: all.map { ($0.name, $0.texts.oneOrMore ?? true) }).unlessEmpty
         }
@@ -67,7 +75,7 @@ extension ImportText {
             "alpn": isTCP ? all.headers.flatMap(\.texts).oneOrMore : nil,
             "header": isTCP ? nil : choices(all.headers.map { ($0.name, $0.texts) }),
             "query": choices(all.parameters.map { ($0.name, $0.texts) }),
-            "pathMatches": all.pathPatterns.map(\.text).oneOrMore,
+            "pathMatches": all.pathPatterns.map { path($0.text) }.oneOrMore,
             "hostMatches": all.hostPatterns.map(\.text).oneOrMore,
             "scheme": all.scheme?.rawValue,
             "headerMatches": choices(all.headerPatterns.map { ($0.name, $0.expressions.map(\.text)) }),

@@ -22,6 +22,7 @@ extension RuleTable {
             for (index, condition) in zip(entry.guarded, rule.conditions) where rule.effect.isGuard {
                 conditions[index].guardsEnd = Self.examinesEnd(condition)
             }
+            if rule.effect.controlsAccess { widenExpressions(of: rule, entry) }
             let first = exceptions.count
             for group in rule.exceptions { exceptions.append(append(group, &texts, pool)) }
             entry.exceptions = first..<exceptions.count
@@ -177,6 +178,18 @@ extension RuleTable {
         let indices = Array(entry.conditions) + exceptions[entry.exceptions].joined()
         for case (let index, .expression(.path, let choices)) in zip(indices, rule.allConditions) {
             conditions[index].choicesInAnyCase = TablePart(expressions.append(choices.map(\.inAnyCase)))
+        }
+    }
+
+    /// Lets a guard's `pathMatches` match in any case too.
+    private mutating func widenExpressions(of rule: RequestRule, _ entry: Rule) {
+        for (index, condition) in zip(entry.guarded, rule.conditions) {
+            // A rule that is its own exception denies only the paths whose readings disagree, and case isn't among those.
+            guard case .expression(.path, let choices) = condition, !rule.exceptions.contains([condition]) else {
+                continue
+            }
+            conditions[index].ignoresCase = true
+            conditions[index].choicesInAnyCase = TablePart(expressions.append(choices.flatMap(\.asWrittenOrInAnyCase)))
         }
     }
 

@@ -88,7 +88,7 @@ extension RuleTable {
             return false
         case .path:
             var condition = condition
-            if request.ignoresCase {
+            if request.ignoresCase || readers == .any && condition.ignoresCase {
                 condition.ignoresCase = true
                 if !condition.choicesInAnyCase.range.isEmpty { condition.choices = condition.choicesInAnyCase.range }
             }

@@ -48,7 +48,7 @@ struct RuleTable {
         var name = BufferRange()
         /// A range in `patterns`, `expressions` or `networks`, of which one must match.
         var choices = 0..<0
-        /// Replaces `choices` for `RuleRequest.ignoresCase`, unless it is empty.
+        /// Replaces `choices` for `RuleRequest.ignoresCase`, and with `ignoresCase` for `Readers.any`, unless it is empty.
         var choicesInAnyCase = TablePart()
         var isExpression = false
         var isSecure = false

@@ -50,6 +50,17 @@ public final class RegularExpression: Equatable, @unchecked Sendable {
         return (try? RegularExpression(text, ignoresCase: true)) ?? self
     }
 
+    /// Patterns that together match what this one or `inAnyCase` does. Usually one suffices, which halves the work.
+    var asWrittenOrInAnyCase: [RegularExpression] {
+        if text.hasPrefix("(?i)") || text.hasPrefix("(?-i)") { return [self] }
+        let wider = inAnyCase
+        if wider === self { return [self] }
+        // With a negation, or without backtracking, a pattern may match less when it ignores case.
+        let marks = ["(?", "(*", "[^", ":^", "\\P", "\\p", "*+", "++", "?+", "}+"]
+        let plain = text.replacing("(?:", with: "(").replacing("[^/]", with: ".")
+        return marks.contains { plain.contains($0) } ? [self, wider] : [wider]
+    }
+
     /// Whether the pattern matches a text. Allocates, so workers use an `ExpressionTable`.
     public func matches(_ subject: String) -> Bool {
         var table = ExpressionTable()

@@ -84,7 +84,8 @@ extension Configuration {
                     "pathMatches", \.conditions.pathPatterns, .patterns(),
                     """
                     Matches the decoded path, without the query, against a regular expression (PCRE2): `"^/u/([0-9]+)$"`.
-                    It is case-sensitive unless it begins with `(?i)`.
+                    It is case-sensitive unless it begins with `(?i)`. In a guard that controls access, it also matches in any
+                    other case unless it begins with `(?-i)`.
                     """, onChange: .condition),
                 Key(
                     "hostMatches", \.conditions.hostPatterns, .patterns(ignoresCase: true),

@@ -90,7 +90,6 @@ extension ConfigurationReader {
             checkVariables(origin)
             if rule.effect.isGuard {
                 checkSyntax(origin)
-                if rule.effect.controlsAccess { checkCase(origin) }
                 if !deciding.isEmpty { checkShadows(of: index, in: list, after: deciding) }
                 warn(ofGuard: index, holding: rule.heldRoutes, list.origins)
             }
@@ -178,18 +177,6 @@ extension ConfigurationReader {
         }
         for (origin, text) in texts(rule.member("hostMatches")) where text.contains("://") || Self.endsWithPort(text) {
             report.warn(origin, "matches no host, because it sees neither scheme nor port; remove them")
-        }
-    }
-
-    /// Warns of a pattern that `/Admin` passes, although the guard's other path keys would cover it.
-    private mutating func checkCase(_ rule: Setting) {
-        for (origin, text) in texts(rule.member("pathMatches")) {
-            let isSettled = ["(?i", "(?-i"].contains { text.contains($0) }
-            guard !isSettled, PatternExample.hasLiteralLetter(text) else { continue }
-            report.warn(
-                origin,
-                "can be bypassed in upper or lower case if the servers ignore case, as Express and ASP.NET do; "
-                    + "begin the pattern with (?i), or with (?-i) if they don't")
         }
     }
 

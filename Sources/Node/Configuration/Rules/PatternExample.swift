@@ -9,7 +9,6 @@ struct PatternExample {
     private var rest: Substring
     private var alternative = 0
     private var barsRead = 0
-    private var hasReadLetter = false
 
     private init(rest: Substring) { self.rest = rest }
 
@@ -18,13 +17,6 @@ struct PatternExample {
         var example = PatternExample(rest: pattern)
         example.alternative = alternative
         return example.alternatives()
-    }
-
-    /// Whether any alternative has a letter outside of classes, escapes, the names of groups and negative assertions.
-    static func hasLiteralLetter(_ pattern: String) -> Bool {
-        var example = PatternExample(rest: pattern[...])
-        _ = example.alternatives()
-        return example.hasReadLetter
     }
 
     /// The text with which every match begins, in some case: `/admin` for `^/admin(/|$)`. nil if that isn't obvious.
@@ -55,7 +47,6 @@ struct PatternExample {
     private mutating func sequence() -> String {
         var text = ""
         while let next = rest.first, next != "|", next != ")" {
-            if next.isASCII, next.isLetter { hasReadLetter = true }
             let piece = atom()
             text += String(repeating: piece, count: min(repetitions(), Self.textMax / max(piece.count, 1)))
         }
@@ -93,12 +84,8 @@ struct PatternExample {
     }
 
     private mutating func group() -> String {
-        let isNegative = ["?!", "?<!"].contains(where: rest.hasPrefix)
-        if isNegative || ["?=", "?<="].contains(where: rest.hasPrefix) {
-            let hadReadLetter = hasReadLetter
+        if ["?!", "?<!", "?=", "?<="].contains(where: rest.hasPrefix) {
             _ = alternatives()
-            // A text in another case meets a negative assertion all the more.
-            if isNegative { hasReadLetter = hadReadLetter }
             return ""
         }
         if rest.hasPrefix("?") {
