@@ -222,7 +222,36 @@ import Testing
         let moved = try plan(office, #"{ path: "/office", redirect: "https://office.example/" }, "# + office)
         #expect(!moved.needsConsent && !moved.warnings.isEmpty, "\(moved.text)")
         let routed = try plan(office, #"{ path: "/office", backend: "web" }, "# + office)
-        #expect(routed.text.contains("! frontends[http].rules[1]: a new way"), "\(routed.text)")
+        #expect(routed.text.contains("also applies") && !routed.text.contains("a new way"), "\(routed.text)")
+    }
+
+    @Test func aWiderGuardMustNotTurnARuleIntoAnExemption() throws {
+        let rules = #"rules: [{ host: "a.example", backend: "open" }, { path: "/admin", answer: 403 }],"#
+        let base = Self.base.replacing("port: 81,", with: "port: 81, \(rules)")
+        let wider = try plan(#"path: "/admin", "#, "", in: base)
+        #expect(wider.text.contains("! frontends[public].rules[0]: its requests would meet fewer"), "\(wider.text)")
+        #expect(try !plan(#""/admin""#, #"["/admin", "/staff"]"#, in: base).needsConsent)
+    }
+
+    @Test(arguments: [
+        (#"{ pathEnds: ".css", backend: "twin" }"#, "chooses by the end of the path"),
+        (#"{ pathMatches: "^/(en|de)/(.*)", replacePath: "/{2}" }"#, "is rewritten to a path"),
+        (#"{ pathIs: "/stats", backend: "staff" }"#, "trailing slash"),
+    ])
+    func aDetourNeedsConsentOnce(rule: String, warning: String) throws {
+        let backends = """
+            { name: "staff", servers: ["10.0.0.22:80"], rules: [{ notFrom: ["10.0.0.0/8"], answer: 403 }] },
+            { name: "twin", servers: ["10.0.0.22:80"] },
+            """
+        let frontend =
+            #"routes: [{ path: "/admin", backend: "staff" }, { path: "/t", backend: "twin" }], rules: [/*rule*/],"#
+        let base = Self.base.replacing("backends: [", with: "backends: [ \(backends)")
+            .replacing("port: 81,", with: "port: 81, \(frontend)")
+        let opened = try plan("/*rule*/", rule, in: base)
+        #expect(opened.text.contains("! backends[staff].rules[0]: a new way"), "\(opened.text)")
+        #expect(opened.text.contains(warning), "\(opened.text)")
+        let known = try plan(#""twin""#, #""double""#, in: base.replacing("/*rule*/", with: rule))
+        #expect(!known.needsConsent && known.warnings.isEmpty, "\(known.text)")
     }
 
     /// Both guards of backend `web` have one bypass each.

@@ -22,6 +22,8 @@ struct GuardLineage {
                     .bypassed(
                         .request(
                             url: "", .init(host: way.host, path: way.path, prefix: way.prefix, backend: way.backend)))
+                case .bypassed(.detour(let detour, _, let backend)):
+                    .bypassed(.detour(detour, url: "", backend: backend))
                 case .idle(.precedesLogin(let header, _)): .idle(.precedesLogin(header: header, login: nil))
                 default: kind
                 }
@@ -87,14 +89,18 @@ struct GuardLineage {
         case .bypassed(.rewrittenPath(let path, let rule)):
             return former(rule).map { .bypassed(.rewrittenPath(path, by: $0)) }
         case .bypassed(.request(let url, let way)):
-            var backends = successors.filter { $0.new == way.backend }.map(\.old)
-            if let origin = origins[.backend(way.backend)] { backends.append(origin.name) }
-            return backends.map { backend in
+            return formerNames(ofBackend: way.backend).map { backend in
                 var way = way
                 way.backend = backend
                 return .bypassed(.request(url: url, way))
             }
+        case .bypassed(.detour(let detour, let url, let backend)):
+            return formerNames(ofBackend: backend).map { .bypassed(.detour(detour, url: url, backend: $0)) }
         case .bypassed(.forgedClient), .bypassed(.unverifiedUser), .idle: return [finding.kind]
         }
+    }
+
+    private func formerNames(ofBackend name: String) -> [String] {
+        successors.filter { $0.new == name }.map(\.old) + [origins[.backend(name)]?.name].compactMap(\.self)
     }
 }

@@ -1,20 +1,13 @@
 // BypassSearch+Detours: finds the requests that reach a guarded resource of a server under another path, which takes
 // another route or misses the guard. Pure.
 //
-// The data plane refuses none of them, because the same paths are ordinary on other sites. So they get a warning.
+// The data plane refuses none of them, because the same paths are ordinary on other sites. So they become findings.
 
 import Proxy
 
 extension BypassSearch {
     struct Detour {
-        enum Kind: Hashable {
-            /// A rule chooses another backend by the end of the path.
-            case suffix
-            /// A rule rewrites the path to the guarded one.
-            case rewrite
-            /// The guarded backend has only the path without its trailing slash.
-            case slash
-        }
+        typealias Kind = GuardFinding.Detour
 
         let kind: Kind
         let passed: GuardPlace

@@ -23,10 +23,21 @@ package struct GuardFinding: Sendable, Equatable {
 
     package enum Bypass: Sendable, Hashable {
         case request(url: String, Way)
+        case detour(Detour, url: String, backend: String)
         case rewrittenExemption(by: Int)
         case rewrittenPath(String, by: Int)
         case forgedClient(header: String)
         case unverifiedUser(header: String)
+    }
+
+    /// How a request reaches a guarded resource of a server under another path.
+    package enum Detour: Sendable {
+        /// A rule chooses another backend by the end of the path.
+        case suffix
+        /// A rule rewrites the path to the guarded one.
+        case rewrite
+        /// The guarded backend has only the path without its trailing slash.
+        case slash
     }
 
     /// How a request gets from a frontend to a backend.
@@ -80,6 +91,8 @@ package struct GuardFinding: Sendable, Equatable {
             }
             return "can be bypassed: \(url) reaches the same path of backend \"\(way.backend)\" through \(frontend) "
                 + "without it; move the rule to that backend's rules"
+        case .bypassed(.detour(let detour, let url, let backend)):
+            return "can be bypassed: \(url) \(Self.text(of: detour, through: backend))"
         case .bypassed(.rewrittenExemption(let rule)):
             return "can be bypassed, because rules[\(rule)] rewrites the exempt paths to guarded ones; \(move)"
         case .bypassed(.rewrittenPath(let path, let rule)):
@@ -112,6 +125,19 @@ package struct GuardFinding: Sendable, Equatable {
                 + "move that change to this backend's rules"
         }
     }
+
+    private static func text(of detour: Detour, through backend: String) -> String {
+        let reached = "reaches the same server through backend \"\(backend)\""
+        return switch detour {
+        case .rewrite:
+            "is rewritten to a path that this rule guards, but \(reached) without it; "
+                + "guard all such URLs in the frontend's rules"
+        case .suffix:
+            "\(reached), which a rule chooses by the end of the path; "
+                + "limit that rule to a public path or host, or give that backend this guard too"
+        case .slash: "\(reached), and many servers ignore the trailing slash; send that path to this backend too"
+        }
+    }
 }
 
 extension GuardFinding {
@@ -129,7 +155,7 @@ extension GuardFinding {
         case .bypassed(.request): .routing(entrance.map(Owner.frontend) ?? owner)
         case .bypassed(.rewrittenExemption): .rewrittenExemption
         case .bypassed(.rewrittenPath): .rewrittenPath
-        case .bypassed(.forgedClient), .bypassed(.unverifiedUser), .idle: .other(kind)
+        case .bypassed(.detour), .bypassed(.forgedClient), .bypassed(.unverifiedUser), .idle: .other(kind)
         }
     }
 

@@ -16,10 +16,11 @@ extension ConfigurationReader {
         let routesByBackend = Dictionary(grouping: routes, by: \.backendIndex)
         let start = report.guardFindings.count
         let backendRules = backends.map { $0.backend.requestRules.isEmpty ? [] : elements($0.rules) }
-        for (index, backend) in backends.enumerated() where !backend.backend.requestRules.isEmpty {
-            let list = RuleList(
-                owner: .backend(backend.backend.name), rules: settings[index].requestRules,
-                origins: backendRules[index])
+        let backendLists = backends.indices.map {
+            RuleList(
+                owner: .backend(backends[$0].backend.name), rules: settings[$0].requestRules, origins: backendRules[$0])
+        }
+        for (index, list) in backendLists.enumerated() where !list.rules.isEmpty {
             checkArrival(list, through: routesByBackend[index] ?? [])
             checkRules(list)
             checkRewrites(list)
@@ -42,35 +43,19 @@ extension ConfigurationReader {
                 in: lists[bypass.passed.frontend], entrance: bypass.frontend)
         }
         report.isBypassSearchComplete = search.isComplete
-        report.warnOfGuardFindings(from: start)
         let findings = Dictionary(grouping: report.guardFindings, by: \.key)
         for detour in search.detours() {
-            let origin =
+            let (list, rule) =
                 switch detour.passed {
-                case .frontend(let index, let rule): lists[index].origins.dropFirst(rule).first
-                case .backend(let index, let rule): backendRules[index].dropFirst(rule).first
+                case .frontend(let index, let rule): (lists[index], rule)
+                case .backend(let index, let rule): (backendLists[index], rule)
                 }
-            guard let origin, !findings[origin.path, default: []].contains(where: { detour.kind.repeats($0.kind) })
+            guard list.indices.contains(rule),
+                !findings[list.origins[rule].path, default: []].contains(where: { detour.kind.repeats($0.kind) })
             else { continue }
-            warn(of: detour, at: origin)
+            report.record(.bypassed(.detour(detour.kind, url: detour.url, backend: detour.backend)), of: rule, in: list)
         }
-    }
-
-    // WHY no `GuardFinding`: a new finding needs consent, and released versions apply such a file without it.
-    private mutating func warn(of detour: BypassSearch.Detour, at origin: Setting) {
-        let reached = "reaches the same server through backend \"\(detour.backend)\""
-        let way =
-            switch detour.kind {
-            case .rewrite:
-                "is rewritten to a path that this rule guards, but \(reached) without it; "
-                    + "guard all such URLs in the frontend's rules"
-            case .suffix:
-                "\(reached), which a rule chooses by the end of the path; "
-                    + "limit that rule to a public path or host, or give that backend this guard too"
-            case .slash:
-                "\(reached), and many servers ignore the trailing slash; send that path to this backend too"
-            }
-        report.warn(origin, "can be bypassed: \(detour.url) \(way)")
+        report.warnOfGuardFindings(from: start)
     }
 
     mutating func checkGuards(ofPolicy rules: [RequestRule], _ setting: Setting) {
@@ -294,14 +279,14 @@ extension ConfigurationReader {
     }
 }
 
-extension BypassSearch.Detour.Kind {
+extension GuardFinding.Detour {
     /// Whether the warning of a guard's finding already describes such a detour.
     fileprivate func repeats(_ finding: GuardFinding.Kind) -> Bool {
         switch finding {
         case .shadowed: self == .suffix
         case .bypassed(.rewrittenPath), .bypassed(.rewrittenExemption): self == .rewrite
         case .bypassed(.request(_, let way)): self == .rewrite && !way.prefix.isEmpty
-        case .bypassed(.forgedClient), .bypassed(.unverifiedUser), .idle: false
+        case .bypassed(.detour), .bypassed(.forgedClient), .bypassed(.unverifiedUser), .idle: false
         }
     }
 }
