@@ -22,7 +22,13 @@ from harness.network import run
 
 pytestmark = [pytest.mark.needs("haproxy"), pytest.mark.busy]
 FILES, SLOW_FILES, REQUESTS = 50, 2000, 120
-RARE_FILES = {"port-in-a-bare-host": 54041089, "route-by-allowed-characters": 54041417, "inexact-query-route": 54235843}
+RARE_FILES = {
+    "port-in-a-bare-host": 54041089,
+    "route-by-allowed-characters": 54041417,
+    "inexact-query-route": 54235843,
+    "rewrite-by-query": 40540206679,
+    "denial-by-address-below-a-route": 155,
+}
 PORTS = {name: port for port, name in enumerate(["a", "b", "c", "d", "web", "other"], 20_001)}
 VARIABLES = PORTS | {name: f"127.0.0.1:{PORTS[name]}" for name in "abcd"}
 # By part of the request, the text of the note that announces its normalization.

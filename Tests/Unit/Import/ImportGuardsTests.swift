@@ -125,6 +125,25 @@ import Testing
         #expect(try "\(outcome(result, "use_backend"))".contains("a=1;debug=…, gets 403"))
     }
 
+    @Test func aSemicolonInTheQueryIsDeniedOrReported() throws {
+        let rewrite = try convert(site(#"http-request replace-path ^/open/(.*) /\1 if { urlp(team) 7 }"#))
+        #expect(try rules(rewrite).first == #"query: { "team": "7" }, unless: { query: { "team": "7" } }, answer: 403"#)
+        #expect(try fate(rewrite, "http-request") == "differs")
+        #expect(try fate(try convert(site("use_backend a if { urlp(team) 7 }")), "use_backend") == "differs")
+    }
+
+    @Test(arguments: [
+        ("{ method POST }", #"unless: { method: "POST" }, answer: 403"#),
+        ("{ method POST } !{ path_beg /x/ }", #"from: ["0.0.0.0/0", "::/0"]"#),
+    ])
+    func aDenialSparesTheRequestsOfEarlierRoutes(condition: String, expected: String) throws {
+        let lines = "use_backend b if \(condition)\n  use_backend a if { path_beg /a/ } { path_len gt 9 }"
+        let result = try convert(site(lines, a: "http-request del-header X-User"))
+        #expect(try rules(result).contains { $0.contains(expected) }, "\(result.text ?? "")")
+        let converted = try load(result).frontends[0].settings.requestRules
+        #expect(converted.count == 2 && converted[1].heldRoutes.isEmpty)
+    }
+
     @Test("requests that a lost route might take to a guarded backend are denied") func lostRoutes() throws {
         let line = "use_backend a if { path_beg /a/ } { path_len gt 9 }"
         #expect(try rules(try convert(site(line))).isEmpty)

@@ -39,7 +39,8 @@ extension HAProxyRules {
 
         func condition(_ context: HAProxyScope) -> HAProxyCondition {
             var (words, context) = (rule.words, context)
-            (context.selectsBackend, context.isResponse) = (true, false)
+            context.purpose = .selectsBackend
+            context.isResponse = false
             context.bounds =
                 backend?.refuses == true ? [.above] : hasGuards ? [.above, .below] : isProtected ? [.below] : []
             var condition = HAProxyCondition(words.removeCondition(), rule.acls, context)

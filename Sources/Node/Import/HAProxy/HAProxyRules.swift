@@ -98,6 +98,7 @@ struct HAProxyRules {
         var early = context
         early.writesCertificate = action.writesCertificate
         early.isGuard = action.denies || action.isGuard && !context.isResponse
+        if action.rewrite != nil { early.purpose = .rewritesPath }
         early.isRefusal = action.members == [HAProxyAction.refused]
         early.bounds =
             action.spares ? [.below] : action.isGuard || action.answers || !action.removals.isEmpty ? [.above] : []

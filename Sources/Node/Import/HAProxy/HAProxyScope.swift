@@ -11,6 +11,9 @@ struct HAProxyScope {
         case field(String)
     }
 
+    /// What the line of the condition does.
+    enum Purpose { case selectsBackend, rewritesPath, other }
+
     var port: UInt16 = 0
     /// nil: every address.
     var address: SocketAddress?
@@ -30,8 +33,7 @@ struct HAProxyScope {
     var isGuard = false
     /// The rule belongs to a backend, so it sees the headers that Triad writes.
     var isOfBackend = false
-    /// The condition belongs to `use_backend`.
-    var selectsBackend = false
+    var purpose = Purpose.other
     /// The frontend's routes compare the Host header as haproxy does, and not the name in it.
     var routesByHeader = false
     /// The approximations of a test that its rule relies on. They decide which differences matter.
@@ -55,6 +57,8 @@ struct HAProxyScope {
     /// The assumed result of the request at a checkpoint; nil if the rule can't become one.
     var passesCheckpoint: Bool?
     var open: HAProxyFile = { _ in nil }
+
+    var selectsBackend: Bool { purpose == .selectsBackend }
 
     func hasChanged(_ part: Part) -> Bool {
         guard case .field(let name) = part else { return changed.contains(part) }

@@ -112,11 +112,13 @@ extension HAProxyTest {
         }
         // haproxy also splits the query at `;`. Among rules, only guards and exceptions allow for that.
         let isRelied = context.selectsBackend ? !context.bounds.isEmpty : context.bounds == [.above] && !context.isGuard
-        if isRelied {
+        if isRelied || context.purpose == .rewritesPath {
             test.fragile = test.above
             test.slip = "a query that servers read in several ways, such as a=1;\(name)=…, gets 403"
+        } else if context.bounds.isEmpty {
+            test.slip = "`;` doesn't begin a parameter, so ?a=1;\(name)=… doesn't match"
         }
-        if context.bounds.contains(.above) {
+        if context.bounds.contains(.above) || context.purpose == .rewritesPath {
             test.addSlip("a second `?` doesn't begin a parameter, so ?a=1?\(name)=… doesn't match")
         }
         return test
