@@ -51,7 +51,9 @@ enum Commands {
         Group("Manage certificates and bans", [CertificatesCommand.command] + BanCommands.all),
         Group(
             "Reboot and upgrade machines",
-            EvacuateCommands.all + [AdminCommands.handover, RestartCommand.command, DataCheck.command]),
+            EvacuateCommands.all + [
+                AdminCommands.handover, RestartCommand.command(survey: DockerCommand.loopbackSurvey), DataCheck.command,
+            ]),
         Group(
             "Handle an incident", repeating: [EventsCommand.command, RequestsCommand.command],
             [WatchCommand.command, AdminCommands.retry, AdminCommands.forceLeader]),

@@ -1,7 +1,7 @@
 // DockerCommand: `triad docker`, the agent on a Docker host, and its dry run.
 
 import NodeAdminAPI
-import NodeCommands
+package import NodeCommands
 package import NodeSupport
 import Proxy
 
@@ -29,8 +29,7 @@ package enum DockerCommand {
         if arguments.has("check"), arguments.has("print") {
             throw UsageError("--print can't be combined with --check; save its output, and pass that to --config")
         }
-        let location = Environment.variable("DOCKER_HOST").flatMap { $0.isEmpty ? nil : $0 }
-        let engine = try Engine(location ?? Engine.standard)
+        let engine = try localEngine()
         let cluster = try ClusterLink(arguments)
         System.raiseDescriptorLimit()
         do {
@@ -43,5 +42,20 @@ package enum DockerCommand {
             Console.error("triad docker: \(error)")
             return 1
         }
+    }
+
+    package static let loopbackSurvey: UpgradeReview.ContainerSurvey = { arguments in
+        let cluster = try ClusterLink(arguments)
+        try cluster.client.loadToken()
+        let check = try SwitchCheck(try localEngine())
+        return (
+            try check.statuses(on: cluster, avoidingLoopback: false),
+            try check.statuses(on: cluster, avoidingLoopback: true)
+        )
+    }
+
+    private static func localEngine() throws(UsageError) -> Engine {
+        let location = Environment.variable("DOCKER_HOST").flatMap { $0.isEmpty ? nil : $0 }
+        return try Engine(location ?? Engine.standard)
     }
 }

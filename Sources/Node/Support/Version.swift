@@ -11,7 +11,7 @@ package enum Version {
     package static let number = number(of: text)
 
     /// 0 unless the text is three dot-separated numbers.
-    static func number(of text: String) -> UInt64 {
+    package static func number(of text: String) -> UInt64 {
         let parts = text.split(separator: ".", omittingEmptySubsequences: false).map { UInt64($0) ?? .max }
         guard parts.count == 3, parts.allSatisfy({ $0 < 1 << 20 }) else { return 0 }
         return parts.reduce(0) { $0 << 20 | $1 }

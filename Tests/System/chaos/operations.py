@@ -494,7 +494,7 @@ def downgrade_and_upgrade(world: World, extent: str) -> None:
     if world.owner() is owner:
         hand_over(world, nodes[0])
     time.sleep(2)
-    restart_with(world.binary)
+    restart_with(world.binary, "--yes")
     if removes_key:
         agree(world, {LAST_NODE})
 
