@@ -389,6 +389,7 @@ final class ClusterWorld {
             fencing: settings.fencing, hasVIP: settings.hasVIP, digest: 7,
             leadership: rules(roster), servers: settings.servers)
         made.wireVersion = nodes[node].wireVersion
+        made.assumedWireVersion = WireVersion.oldest
         #if TRIAD_BREAKAGES
             made.breakage = settings.breakage
         #endif

@@ -41,7 +41,9 @@ public enum WireVersion {
     public static let members = 5
     /// The first version with documents.
     public static let documents = 4
-    /// The version assumed for a node that announces none. This code reads all versions from here to `current`.
+    /// The version assumed for a node that hasn't announced one: that of the oldest release that may run beside this one.
+    public static let assumed = 9
+    /// This code reads all versions from here to `current`.
     public static let oldest = 1
 }
 
@@ -129,7 +131,7 @@ extension Member {
     /// back.
     public var wireVersion: Int {
         let lowest = configuration.roster.voters.filter { $0 != me }.map {
-            peers[$0.index].wireVersion ?? WireVersion.oldest
+            peers[$0.index].wireVersion ?? configuration.assumedWireVersion
         }.min()
         return max(table.wireVersion, min(configuration.wireVersion, lowest ?? configuration.wireVersion))
     }

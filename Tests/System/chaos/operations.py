@@ -363,7 +363,6 @@ def block_udp(world: World) -> None:
 @operation(3, ["alone", "handover", "kill", "apply"])
 def deploy(world: World, meanwhile: str) -> None:
     """Deploys the other version. The command is killed, something else happens, and the same command finishes the deploy."""
-    # A first deploy needs to know the version of every node.
     unless(not world.is_current or world.has("away") or world.has("failing"))
     address = f"{ROUTER}:{RELEASES['blue' if 'green' in world.facts else 'green']}"
     words = ["deploy", "release", address, "--steps", "50%", "--step-time", "2s", "--watch", "1s"]

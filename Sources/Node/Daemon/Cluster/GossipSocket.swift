@@ -89,9 +89,6 @@ final class GossipSocket {
         addresses.name(named, newcomers: newcomers)
     }
 
-    /// Whether the member speaks wire version 5 or later; nil: it hasn't sent anything yet.
-    func knowsNames(_ member: MemberID) -> Bool? { envelope.knowsNames(member) }
-
     /// Signs with the first key, and accepts datagrams signed with any of them.
     func use(keys: [[UInt8]]) { envelope.use(keys: keys) }
 

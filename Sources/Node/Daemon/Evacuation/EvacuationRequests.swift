@@ -156,9 +156,7 @@ final class EvacuationRequests: Component {
         }
         let present = heardSinceRequest.map(\.member) + [view.me]
         let unsettled = view.members.filter {
-            view.isAlive($0)
-                && (!present.contains($0) || view.freshMetrics(of: $0) == nil
-                    || !view.isKnown($0, toSupport: WireVersion.evacuations))
+            view.isAlive($0) && !(present.contains($0) && hasCurrentMetrics($0, view))
         }
         guard isDue || unsettled.isEmpty else { return call }
         let machine = MachineContents(call.record, view)
@@ -175,6 +173,13 @@ final class EvacuationRequests: Component {
         guard isDue || !present.contains(where: { mayDelayMove($0, view) }) else { return call }
         call.phase = .granting
         return propose(.grant(record(for: call, machine, view), basis: view.table.evacuationBasis), for: call)
+    }
+
+    /// Those of a node's previous run would hide that it has just started.
+    private func hasCurrentMetrics(_ member: MemberID, _ view: NodeView) -> Bool {
+        let isOfCurrentRun =
+            member == view.me || view.telemetry.metrics.boot(of: member.index) == view.boots[member.index]
+        return isOfCurrentRun && view.freshMetrics(of: member) != nil
     }
 
     /// A node that has just started can make the next leader wait for the VIP (Ownership.swift).

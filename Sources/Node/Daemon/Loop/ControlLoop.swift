@@ -279,11 +279,9 @@ final class ControlLoop {
                 feed(.ended(sender))
             }
             feed(.message(message, from: sender, boot: boot))
-            // The exact wire version comes with the metrics a second later, but a new cluster needs a lower bound now.
-            if peek({ $0.core.wireVersion(of: sender) }) == nil, let isNamed = gossip.knowsNames(sender),
-                isNamed || peek({ $0.core.isRecovering })
-            {
-                feed(.speaks(sender, boot: boot, version: isNamed ? WireVersion.members : WireVersion.oldest))
+            // The exact wire version comes with the metrics a second later, but a new cluster needs one now.
+            if peek({ $0.core.wireVersion(of: sender) }) == nil {
+                feed(.speaks(sender, boot: boot, version: WireVersion.assumed))
             }
             drain()
         }

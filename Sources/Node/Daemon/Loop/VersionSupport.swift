@@ -25,7 +25,7 @@ extension NodeView {
         return own >= version
     }
 
-    /// Until the first metrics of a node's run arrive, the core knows only a lower bound of its version.
+    /// Until the first metrics of a node's run arrive, the core only assumes its version.
     private func isKnown(_ member: MemberID, toPrecede version: Int) -> Bool {
         guard let own = core.wireVersion(of: member) else { return false }
         return own < version && metrics(of: member)?[.wireVersion] == UInt64(own)

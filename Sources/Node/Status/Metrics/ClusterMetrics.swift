@@ -175,6 +175,9 @@ package struct ClusterMetrics: Sendable {
 
     package func totals(of node: Int) -> PeerRow<NodeField>? { nodes[node].totals }
 
+    /// The run of a node that its rows are from.
+    package func boot(of node: Int) -> UInt64 { nodes[node].boot }
+
     func metrics(of server: String, at node: Int) -> PeerRow<ServerField>? { nodes[node].servers[server] }
 
     /// The rows that the nodes have just sent about a server.

@@ -25,6 +25,16 @@ import Testing
         #expect(try cluster.start("n1").dataPlane.bans.count == 1)
     }
 
+    @Test func twoNodesBanAfterAPowerCutThatTheThirdNeverReturnsFrom() throws {
+        let cluster = try SimulatedCluster.settled()
+        for node in cluster.nodes { node.kill() }
+        for id in ["n1", "n2"] { _ = try cluster.start(id) }
+        try cluster.run("a leader") { cluster["n1"].view.leader != nil && cluster["n1"].view.hasCaughtUp }
+        let ban = try BanRequest(.ban(durationMs: 0, note: ""), [BanRequest.network("192.0.2.7")])
+        #expect(try cluster.request(.bans(ban)).status == 200)
+        try cluster.run { cluster["n2"].dataPlane.bans.count == 1 }
+    }
+
     @Test func onlyTenBansAMinuteAreEvents() throws {
         let bench = try ComponentBench()
         bench.component = Bans(bench.node.dataPlane, bench.node.process)
