@@ -44,8 +44,8 @@ enum ApplyCommands {
         name: "apply", summary: "check a configuration file and apply it on all nodes", positionals: file,
         options: options + [withFiles] + safeguardOptions,
         details: [
-            "Shows the plan, and prompts if the change can do harm, such as locking clients out or weakening a guard; a script needs --yes for that.",
-            "Only a terminal is asked before nodes join or leave; --if-revision protects a script from an outdated file.",
+            "Shows the plan, and prompts if the change can do harm, such as locking clients out, weakening a guard or removing nodes;",
+            "a script needs --yes for that. --if-revision protects a script from an outdated file.",
             "Then every reachable node checks the file, a standby node serves one client in twenty with it (the canary), and all nodes",
             "reload. Unreachable nodes follow when they are back. Ctrl-C cancels. - reads the file from standard input.",
         ],

@@ -146,7 +146,7 @@ struct ClientOrder {
         Console.out(Printable.lines(response.text))
         // The plan is void once somebody else has changed the configuration.
         ifRevision = response.json["revision"].integer
-        // An outdated copy of the file would remove nodes. Scripts change members without --yes, so only a person is asked.
+        // A person is also asked before nodes join, which an outdated file may cause.
         let members = plan["changes"].elements.filter { $0["kind"].text == "members" }.compactMap { $0["text"].text }
         guard plan["needsConsent"].flag || !members.isEmpty && Console.canAsk, !acceptsPlan else { return .accepted }
         acceptsPlan = Console.canAsk && Console.ask(question(changing: members))

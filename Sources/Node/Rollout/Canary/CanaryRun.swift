@@ -76,7 +76,7 @@ struct CanaryRun: ChangeProcedure {
     ///   - outdated: the nodes whose version doesn't count logins.
     init(_ session: CanarySession, on node: String? = nil, plan: Plan? = nil, outdated: [String] = []) {
         (self.session, chosenNode, self.outdated) = (session, node, outdated)
-        let accepted = plan?.changes.filter(\.isDisruptive).map(\.kind) ?? []
+        let accepted = plan?.changes.filter { $0.isDisruptive && $0.kind != .members }.map(\.kind) ?? []
         comparesRefusals = accepted.isEmpty
         comparesLogins = !accepted.contains(.loginRequired)
         opensRoutes = plan?.changes.contains { $0.kind == .allowed } ?? false

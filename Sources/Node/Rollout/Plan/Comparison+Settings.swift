@@ -175,9 +175,15 @@ extension Comparison {
         // The configuration in use has an empty entry for each free member index.
         let (leaving, joining) = (before.subtracting(after).subtracting([""]), after.subtracting(before))
         let alone = after.count == 1 ? ", so the VIP would have no standby node" : ""
-        return [(leaving, "leave the cluster\(alone)"), (joining, "join the cluster")].filter { !$0.0.isEmpty }.map {
-            Plan.Change(kind: .members, text: "\($0.sorted().listed) would \($1)")
+        var changes: [Plan.Change] = []
+        if !leaving.isEmpty {
+            let text = "\(leaving.sorted().listed) would leave the cluster\(alone)"
+            changes.append(Plan.Change(kind: .members, text: text, isDisruptive: true))
         }
+        if !joining.isEmpty {
+            changes.append(Plan.Change(kind: .members, text: "\(joining.sorted().listed) would join the cluster"))
+        }
+        return changes
     }
 
     /// A server that takes the place of one with another id.
