@@ -13,7 +13,8 @@ extension Worker {
     ) -> Bool {
         guard frontends[frontend].limitsSources, !isExempt(peer, from: frontend) else { return true }
         let (maximum, rate) = (sourceLimits[frontend].connections, sourceLimits[frontend].connectionRate)
-        guard maximum != nil || rate != nil else { return true }
+        // A trusted proxy's connections carry many clients, whose requests `admitRequest` counts.
+        guard maximum != nil || rate != nil, !isTrusted(peer, by: frontend) else { return true }
         let source = source(frontend, peer)
         // Check the connection limit first, so that a refused connection does not use up the source's rate allowance.
         if let maximum {

@@ -97,6 +97,25 @@ import Testing
         for _ in 0..<6 { #expect(try open.get().status == 200) }
     }
 
+    @Test("a trusted proxy opens any number of connections, and each of its clients has a request rate")
+    func trustedProxy() throws {
+        let server = try TestServer.saying("good")
+        let plane = try TestPlane([server.route]) {
+            var limits = SourceLimits()
+            limits.connections = 1
+            limits.connectionRate = SourceRate(events: 1, seconds: 3_600, burst: 1)
+            limits.requestRate = SourceRate(events: 1, seconds: 3_600, burst: 1)
+            $0.frontends[0].sources = limits
+            $0.frontends[0].trustedProxies = [Self.loopback]
+        }
+        let wires = try (0..<4).map { _ in try plane.connect() }
+        let statuses = try zip(wires, [1, 2, 3, 1]).map { wire, client in
+            try wire.send("GET / HTTP/1.1\r\nHost: a\r\nX-Forwarded-For: 192.0.2.\(client)\r\n\r\n")
+            return try wire.readMessage().status
+        }
+        #expect(statuses == [200, 200, 200, 429])
+    }
+
     @Test("connections of a TCP frontend are limited, too; with a PROXY header, by the client it names")
     func streams() throws {
         let server = try TestServer { wire, _, _ in try wire.send(wire.read(1)) }

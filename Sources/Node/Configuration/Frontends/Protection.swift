@@ -64,7 +64,7 @@ extension Configuration {
 
         static let keyTable = KeyTable(
             "frontends[].perSource",
-            "Rate limits and connection limits per client address, counted by each node. Set at least one of `connections`, `connectionRate` and `requestRate`.",
+            "Rate limits and connection limits per client address, counted by each node. The connections of `trustedProxies` aren't counted. Set at least one of `connections`, `connectionRate` and `requestRate`.",
             PerSource()
         ) {
             Key(

@@ -19,7 +19,8 @@ extension Comparison {
             let traced = entries.map { (entry: $0, trace: new.dryRun.run($0.request) { _ in true }) }
             let byClient = Dictionary(grouping: traced, by: \.trace.client).mapValues { $0.map(\.entry) }
             let byPeer = Dictionary(
-                grouping: entries.filter { $0.request.traits.contains(.opensConnection) }, by: \.request.peer)
+                grouping: entries.filter { $0.request.traits.contains(.opensConnection) }, by: \.request.peer
+            ).filter { peer, _ in !frontend.trustedProxies.contains { $0.contains(peer) } }
             var changes = [
                 change(byClient, frontend, "request", "get 429 because of perSource.requestRate", total) {
                     perSource($0, $1, \.requestRate, frontend)

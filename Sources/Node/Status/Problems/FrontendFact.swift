@@ -63,7 +63,7 @@ struct FrontendFact: Fact {
                     + "the service's log"
             case .sources:
                 "nearly all new connections are closed at once: perSource limits refused \(StatusText.part(failed, of: requests)); "
-                    + "if clients come through a proxy or a CDN, add it to exemptSources"
+                    + "if clients come through a proxy or a CDN, add it to trustedProxies or exemptSources"
             case .malformed:
                 "nearly all requests are refused as malformed or too large: \(part); the `refusal` events give the reasons"
             }
