@@ -296,9 +296,9 @@ struct BodyFramer: BitwiseCopyable, Equatable {
 
     // MARK: - Names that trailers of requests may not have
 
-    private static let namesOfHeads: InlineArray<9, UInt64> = [
+    private static let namesOfHeads: InlineArray<10, UInt64> = [
         hash("content-length"), hash("transfer-encoding"), hash("host"), hash("connection"), hash("upgrade"),
-        hash("expect"), hash("forwarded"), hash("authorization"), hash("x-request-id"),
+        hash("expect"), hash("forwarded"), hash("authorization"), hash("x-request-id"), hash(ClientFields.realIP),
     ]
     /// Hashes of forbidden name prefixes.
     private static let familiesOfHeads: InlineArray<2, UInt64> = [

@@ -5,6 +5,7 @@
 // Names are compared in that folded form.
 
 enum ClientFields {
+    static let realIP: StaticString = "x-real-ip"
     /// Prefixes of such names. `Forwarded` is a single name, not a prefix.
     static let forwarded: StaticString = "x-forwarded-"
     static let certificate: StaticString = "x-client-cert-"

@@ -10,7 +10,7 @@ enum FieldName: UInt8 {
     case other
     case host, connection, contentLength, transferEncoding, expect, upgrade, te, maxForwards, accept, date
     case cookie
-    case xForwardedFor, xForwardedProto, xForwardedHost, forwarded
+    case xForwardedFor, xForwardedProto, xForwardedHost, forwarded, realIP
     /// Other client information headers (`ClientFields`), accepted only from a trusted proxy.
     case clientOther
     /// WWW-Authenticate and Authorization.
@@ -139,7 +139,9 @@ struct FieldTable {
             return isName("expect") ? .expect : isName("cookie") ? .cookie : .other
         case 7: return isName("upgrade") ? .upgrade : ofResponse && isName("refresh") ? .redirect : .other
         case 8: return ofResponse && isName("location") ? .redirect : .other
-        case 9: return isName("forwarded") ? .forwarded : .other
+        case 9:
+            if ClientFields.begins(bytes, range, ClientFields.realIP) { return isName("x-real-ip") ? .realIP : .hop }
+            return isName("forwarded") ? .forwarded : .other
         case 10: return isName("connection") ? .connection : isName("keep-alive") ? .keepAlive : .other
         case 11: return isName("traceparent") ? .trace : .other
         case 12:

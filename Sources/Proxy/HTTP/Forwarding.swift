@@ -30,13 +30,14 @@ public struct ProxyFields: OptionSet, Sendable, BitwiseCopyable {
     public static let forwarded = ProxyFields(rawValue: 8)
     /// X-Forwarded-Port and the like.
     public static let others = ProxyFields(rawValue: 16)
+    public static let realIP = ProxyFields(rawValue: 32)
 
     /// Infers from a request which headers its proxy wrote.
     /// - Parameters:
     ///   - found: which of X-Forwarded-For and Forwarded the request has.
     ///   - host: the value of the Host header.
     init(of found: ProxyFields, style: ForwardedStyle, _ bytes: Span<UInt8>, host: Range<Int>) {
-        self = [.xFor, .xProto, .others, .forwarded]
+        self = [.xFor, .xProto, .others, .forwarded, .realIP]
         // A proxy writes only one of the two. Assume that it is the one that the frontend is configured to read.
         if found == [.xFor, .forwarded] { remove(style == .rfc7239 ? .xFor : .forwarded) }
         // A fully qualified Host is the name that the client requested. Otherwise the proxy replaced it with Triad's
@@ -104,8 +105,8 @@ struct FieldPolicy: BitwiseCopyable {
             written
             ?? ProxyFields(of: found, style: style, bytes, host: head.authority.isEmpty ? head.host : head.authority)
         if trustsPeer { return chain.client ?? peer }
-        // The PROXY header supplies the address, and its sender appends to neither list.
-        believed.subtract([.xFor, .forwarded])
+        // The PROXY header supplies the address, and its sender passes on the addresses that the client claims.
+        believed.subtract([.xFor, .forwarded, .realIP])
         return peer
     }
 

@@ -128,6 +128,7 @@ enum Rewrite {
                 kept.formUnion(proxyField)
                 run.keep(field, &writer, pool, from)
             case .clientOther where !policy.believed.contains(.others): continue
+            case .realIP where !policy.believed.contains(.realIP): continue
             case .maxForwards where head.maxForwards >= 0: continue
             case .host where writesHost: continue
             case .upgrade where !head.upgrades: continue
@@ -135,7 +136,7 @@ enum Rewrite {
             case .expect where head.minorVersion == 0: continue
             case .requestID: if !policy.writesID { run.keep(field, &writer, pool, from) }
             case .other, .accept, .cookie, .date, .via, .server, .poweredBy, .maxForwards, .challenge, .credentials,
-                .transportSecurity, .trace, .clientOther:
+                .transportSecurity, .trace, .clientOther, .realIP:
                 if head.nominates && isNominated(field, table, pool, from) { continue }
                 if field.name == .cookie, request.ownCookie.hasBuffer {
                     run.flush(&writer, pool, from)
@@ -289,8 +290,7 @@ enum Rewrite {
             case .other where cookie.name.hasBuffer && setsCookie(field, cookie.name, pool, from): continue
             case .other, .accept, .cookie, .expect, .host, .maxForwards, .server, .poweredBy, .via, .xForwardedFor,
                 .xForwardedProto, .xForwardedHost, .forwarded, .clientOther, .challenge, .credentials,
-                .transportSecurity,
-                .requestID, .trace, .redirect:
+                .transportSecurity, .requestID, .trace, .realIP, .redirect:
                 if head.nominates && isNominated(field, table, pool, from) { continue }
                 run.keep(field, &writer, pool, from)
             default: run.keep(field, &writer, pool, from)

@@ -53,9 +53,8 @@ extension RuleTable {
         switch field.name {
         case .accept, .cookie, .credentials, .date, .via, .trace: true
         case .other:
-            // Services also read the URL and the client's address from the headers that nginx set-ups use.
+            // Services also read the URL from the headers that nginx set-ups use.
             !ClientFields.begins(bytes, field.nameRange, "x-original-")
-                && !ClientFields.begins(bytes, field.nameRange, "x-real-ip")
                 && !Bytes.equal(bytes, field.nameRange, "trailer")
         default: false
         }

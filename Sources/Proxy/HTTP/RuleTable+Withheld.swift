@@ -44,8 +44,9 @@ extension RuleTable {
         case .hop:
             Bytes.equal(bytes, field.nameRange, "proxy-connection") || Bytes.equal(bytes, field.nameRange, "proxy")
         case .clientOther where !request.policy.believed.contains(.others): false
+        case .realIP where !request.policy.believed.contains(.realIP): false
         case .other, .accept, .cookie, .date, .via, .server, .poweredBy, .maxForwards, .challenge, .credentials,
-            .transportSecurity, .trace, .clientOther:
+            .transportSecurity, .trace, .clientOther, .realIP:
             request.head.nominates && fields.isNominated(bytes, field.nameRange)
         default: false
         }

@@ -51,6 +51,7 @@ import Testing
         }
         #expect(try read("mode: \"http\"") == nil)
         #expect(try read("trustedHeaders: [\"X-Forwarded-For\", \"X-Forwarded-*\"]") == [.xFor, .others])
+        #expect(try read("trustedHeaders: [\"X-Real-IP\"]") == [.realIP])
     }
 
     /// haproxy's `errorfile` has a whole response.

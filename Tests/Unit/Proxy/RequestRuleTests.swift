@@ -143,6 +143,26 @@ import Testing
         #expect(try wire.readMessage().status == 403)
     }
 
+    @Test("X-Real-IP reaches a server only from a proxy that is trusted for it", arguments: [false, true])
+    func realIP(isTrusted: Bool) throws {
+        for listed in [nil, [.xFor], [.xFor, .realIP]] as [ProxyFields?] {
+            let server = try TestServer.saying("served")
+            let plane = try TestPlane([server.route]) {
+                $0.frontends[0].trustedProxies = isTrusted ? [Network("127.0.0.0/8")].compactMap(\.self) : []
+                $0.frontends[0].proxyFields = listed
+            }
+            let wire = try plane.connect()
+            try wire.send("GET / HTTP/1.1\r\nHost: a\r\nx-REAL-ip: 1\r\nX_Real_IP: 2\r\nx.real-ip: 3\r\n\r\n")
+            #expect(try wire.readMessage().status == 200)
+            let request = try #require(server.requests.first)
+            #expect(request["x-real-ip"] == (isTrusted && listed != [.xFor] ? ["1"] : []))
+            #expect(request["x_real_ip"].isEmpty && request["x.real-ip"].isEmpty)
+            try wire.send(
+                "POST / HTTP/1.1\r\nHost: a\r\nTransfer-Encoding: chunked\r\n\r\n0\r\nX-Real-IP: 4\r\n\r\n")
+            #expect(try wire.readMessage().status == 400)
+        }
+    }
+
     struct Case: Sendable, CustomTestStringConvertible {
         let conditions: [RuleCondition]
         let head: String

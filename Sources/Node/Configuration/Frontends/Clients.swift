@@ -31,7 +31,7 @@ extension Form where Value == ProxyFields {
         fields(
             [
                 ("X-Forwarded-For", .xFor), ("X-Forwarded-Proto", .xProto), ("X-Forwarded-Host", .xHost),
-                ("X-Forwarded-*", .others), ("Forwarded", .forwarded),
+                ("X-Forwarded-*", .others), ("Forwarded", .forwarded), ("X-Real-IP", .realIP),
             ], "the headers that the trusted proxies set: [\"X-Forwarded-For\"]")
     }
 }
