@@ -257,13 +257,25 @@ def test_a_server_restarts_in_a_shared_network_stack_without_a_failure(docker):
 
 
 @stand_in_only
-def test_a_server_in_the_hosts_network_may_bind_any_of_its_addresses(docker):
+def test_a_server_in_the_hosts_network_may_bind_any_of_its_addresses_but_loopback_needs_a_key(cluster, docker):
     engine = docker.alone()
-    for port, address in enumerate(["172.17.0.1", "127.0.0.1", "::1", "::"], 7000):
+    (node,) = cluster.nodes
+    for port, address in enumerate(["172.17.0.1", "::", "127.0.0.1", "::1"], 7000):
         name = f"site{port}"
         server = engine.host.spawn(name, *SERVER, name, f"{address}:{port}")
         engine.api.add(name, labels(name), "", [port], pid=server.popen.pid, network="host")
-        wait(f"the site at {address}", lambda: docker.get(f"{name}.apps.test") == name)
+    wait("the site on the bridge", lambda: docker.get("site7000.apps.test") == "site7000")
+    # The server on :: takes only IPv6, of which the host has no other address than loopback.
+    for port in (7001, 7002, 7003):
+        wait("the remedy", lambda: f"only loopback reaches its port {port}" in node.triad("containers").out)
+
+    digest = node.status()["state"]["configDigest"]
+    section = json.loads(node.file.read_text())["docker"] | {"avoidLoopback": False}
+    node.apply(docker=section).expect("docker.avoidLoopback: true -> false", code=1)
+    node.reload(docker=section).expect("changed docker.avoidLoopback to false")
+    assert node.status()["state"]["configDigest"] == digest
+    for port in range(7000, 7004):
+        wait(f"the site on {port}", lambda: docker.get(f"site{port}.apps.test") == f"site{port}")
 
 
 @stand_in_only

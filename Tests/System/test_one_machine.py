@@ -129,6 +129,7 @@ def test_a_removed_containers_path_stays_closed_when_the_compose_node_grows(clus
         return {(one["container"], one["host"], one["state"]) for one in node.status()["containers"]}
 
     first = add_machine(cluster)
+    first.ip("link add docker0 type bridge", "address add 172.17.0.1/32 dev docker0", "link set docker0 up")
     with closing(StandIn(cluster, first)) as engine:
         first.spawn("socket", "socat", f"UNIX-LISTEN:{first.root}/run/docker.sock,fork,mode=600", f"UNIX:{engine.api.path}")
         guard = ["routers.web.middlewares=lan", "middlewares.lan.ipallowlist.sourcerange=192.0.2.0/24"]

@@ -109,6 +109,13 @@ import Testing
             guard let standard = key.standard else { continue }
             let plain = try read(try file(section, "", for: key))
             var explicit = try read(try file(section, "\(key.name): \(standard)", for: key))
+            // Its digest has the baseline of the versions whose default is false.
+            if key.name == "avoidLoopback" {
+                let off = try read(try file(section, "avoidLoopback: false", for: key))
+                #expect([plain, explicit, off].map(\.docker?.avoidsLoopback) == [true, true, false])
+                #expect(off.digest == plain.digest && explicit.digest != plain.digest)
+                continue
+            }
             // This key has no effect, so any value gets a warning.
             if key.name == "ownRecords" { explicit.warnings.removeAll { $0.path.hasSuffix(".ownRecords") } }
             // These two grow under a CPU limit only if the file lacks them.

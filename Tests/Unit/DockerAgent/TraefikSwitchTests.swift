@@ -47,9 +47,13 @@ struct TraefikSwitchTests {
         var host = TraefikHost()
         let labels = "{ 'traefik.enable': 'true', 'traefik.http.routers.home.rule': 'Host(`home.example.com`)' }"
         host.others = ["{ Names: ['/home'], HostConfig: { NetworkMode: 'host' }, Labels: \(labels) }"]
-        try expectGuard(in: "avoidLoopback: true,", of: host)
+        let printed = try host.convert()
+        #expect(!printed.text.contains("avoidLoopback") && printed.losses.isEmpty)
+        var edited = host
+        edited.edit = { $0.replacing("docker: {", with: "docker: { avoidLoopback: false,") }
+        #expect(try edited.convert().losses.map(\.kind) == [.guard])
         host.settings = "{ NetworkMode: 'host' }"
-        #expect(try !host.convert().text.contains("avoidLoopback"))
+        #expect(try host.convert().text.contains("avoidLoopback: false"))
     }
 
     @Test func aPortStaysInItsAddressFamily() throws {

@@ -22,6 +22,9 @@ extension Configuration {
             if differs { parts.append("changed \(section.rawValue)") }
         }
         if adaptive != after.adaptive { parts.append("changed adaptive to \(after.adaptive)") }
+        if let old = docker, let new = after.docker, old.avoidsLoopback != new.avoidsLoopback {
+            parts.append("changed docker.avoidLoopback to \(new.avoidsLoopback)")
+        }
         if resolvers != after.resolvers { parts.append("changed resolvers") }
         if gossip.keys != after.gossip.keys { parts.append("changed the gossip keys") }
         if let old = acme.dns, let new = after.acme.dns, old.credentials != new.credentials {

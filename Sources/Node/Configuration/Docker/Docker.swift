@@ -69,8 +69,13 @@ extension Configuration {
         package var relayPorts: ClosedRange<UInt16> = 20_000...20_999
         package var relayClients: [Network] = []
         package var usesPublishedPorts = false
-        package var avoidsLoopback = false
+        /// `avoidLoopback` as the file has it. WHY two flags: only a written `true` is part of the digest, as in the
+        /// versions whose default is `false`.
+        private var hasAvoidLoopback = false
+        private var saysAvoidLoopback = false
         package var defaults = LabelDefaults()
+
+        package var avoidsLoopback: Bool { saysAvoidLoopback || !hasAvoidLoopback }
 
         package init() {}
 
@@ -148,9 +153,11 @@ extension Configuration {
                 "Connects directly to a container's fixed published port instead of the relay, which saves CPU. While its agent can't report, the port's next owner may get its requests.",
                 onChange: .trial.consent(if: .enabled, "send requests to the next owner of a port"))
             Key(
-                "avoidLoopback", \.avoidsLoopback, .flag,
+                "avoidLoopback", \.saysAvoidLoopback,
+                Form(.flag, written: { _ in "true" }, digested: { .flag($0) }, read: { $0.flag(&$1.report) }),
                 "Connects to a container on the host's network from the address of Docker's bridge, never from loopback, which some applications trust without a password.",
-                onChange: .trial.consent(if: .changed, "change the address that containers see"))
+                onChange: .trial.consent(if: .changed, "change the address that containers see")
+            ).marking { $0.hasAvoidLoopback = true }
         }
 
         private static func digested(_ policies: [String: Policy]) -> DigestValue {

@@ -280,6 +280,19 @@ struct Inspection: Sendable, Equatable {
         return all.filter { !$0.needsRelay || isRelayable && $0.address.unusableKind == nil }
     }
 
+    /// Why a port of the host's network stays closed although a server listens on it; nil unless
+    /// `docker.avoidLoopback` is the cause.
+    func loopbackObstacle(
+        at port: UInt16, _ settings: AgentReply, bound: [SocketAddress], targets: [Target]
+    ) -> String? {
+        func needsLoopback(_ listener: SocketAddress) -> Bool {
+            listener.isLoopback || listener.isAny && !targets.contains { $0.address.isIPv6 == listener.isIPv6 }
+        }
+        guard settings.avoidsLoopback, !bound.isEmpty, bound.allSatisfy(needsLoopback) else { return nil }
+        return "only loopback reaches its port \(port); let its server listen on the address of Docker's bridge, "
+            + "or set docker.avoidLoopback: false"
+    }
+
     /// The ports that have yet to accept a connection.
     var awaitedPorts: [UInt16] {
         container.state == .running && failure == nil ? ports.filter { accepted[$0] == nil } : []

@@ -184,6 +184,10 @@ struct Survey: Sendable {
                         (accepted[port], doubts[port]) = (target, nil)
                     } catch { doubts[port] = error.text }
                 }
+                if accepted[port] == nil, doubts[port] == nil, known.container.usesHostNetwork {
+                    let bound = SocketInodes.addresses(withPort: port)
+                    doubts[port] = known.loopbackObstacle(at: port, settings, bound: bound, targets: all)
+                }
             }
             do {
                 if accepted != known.accepted { containers[id] = try inspect(id) }

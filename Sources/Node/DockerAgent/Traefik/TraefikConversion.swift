@@ -149,13 +149,13 @@ struct TraefikConversion {
 
     /// `docker.avoidLoopback`. From its own network, Traefik reaches the host's through Docker's bridge.
     private func avoidLoopback() -> PrintedValue? {
-        if setup.container.usesHostNetwork { return nil }
+        if setup.container.usesHostNetwork { return .flag(false) }
         for name in setup.applications.filter(\.isHostNetworkSite).map(\.name) {
             setup.keep(.guard, "the address that container \(name) sees (docker.avoidLoopback)") {
-                $0["docker"]["avoidLoopback"].flag
+                $0["docker"]["avoidLoopback"].isMissing || $0["docker"]["avoidLoopback"].flag
             }
         }
-        return .flag(true)
+        return nil
     }
 
     /// `docker.loginServices`: the containers that `forwardauth` queries, and that the agent wouldn't report.

@@ -152,8 +152,6 @@ package struct FirstFile {
             // Certificates come from Let's Encrypt.
             acme: \(email.map { "{ email: \($0.debugDescription) }" } ?? "true"),
             ordersPerHour: \(ordersPerHour),
-            // Containers on the host's network don't see clients as 127.0.0.1, which some trust without a password.
-            avoidLoopback: true,
             // For middlewares=lan-only@file: policies: { "lan-only": [{ notFrom: ["10.0.0.0/8"], answer: 403 }] },
           },
         """
