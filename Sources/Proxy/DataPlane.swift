@@ -37,26 +37,6 @@ public final class DataPlane: Sendable {
     let threads: [WorkerThread]
     private let shared = Mutex(Shared())
 
-    private struct Shared {
-        var servers = ServerRegistry()
-        var slots = SlotRegistry()
-        var listenerWatch = ListenerWatch()
-        /// The most recently published table.
-        var table: ServerTable?
-        /// As in `Mail`.
-        var tableVersion = 0
-        var isRunning = false
-        var bans = AddressSet.empty
-        var forwarded = ForwardedTraffic()
-        var reassignments = SlotReassignments()
-
-        var names: LogNames {
-            let (frontends, backends) = slots.names
-            func bytes(_ names: [String]) -> [[UInt8]] { names.map { Array($0.utf8) } }
-            return LogNames(frontends: bytes(frontends), backends: bytes(backends), servers: servers.idBytes)
-        }
-    }
-
     /// Binds every frontend's address; nothing is accepted before `start`.
     /// - Parameter cores: as in `DefaultLimits`.
     /// - Throws: the problem (port in use, no permission, unsupported address family) and its remedy.
@@ -127,7 +107,19 @@ public final class DataPlane: Sendable {
         let ruled = settings.backends.indices.flatMap { settings.backends[$0].requestRules.flatMap(\.backends) }
         precondition(ruled.allSatisfy(settings.backends.indices.contains))
         try checkPages(settings)
-        let settings = budget.applied(to: defaults.applied(to: settings))
+        try install(settings, table, opensPorts: shared.withLock { $0.arePortsOpen })
+    }
+
+    /// Closes the ports as if all frontends were removed, whatever settings follow, or opens them again.
+    /// - Throws: like `apply`.
+    public func setPortsOpen(_ areOpen: Bool) throws(ProxyError) {
+        guard let settings = shared.withLock({ $0.settings }) else { return }
+        try install(settings, nil, opensPorts: areOpen)
+    }
+
+    private func install(_ configured: ProxySettings, _ table: ServerTable?, opensPorts: Bool) throws(ProxyError) {
+        var settings = budget.applied(to: defaults.applied(to: configured))
+        if !opensPorts { settings.frontends = [] }
         let usage = usage
         try shared.withLock { shared throws(ProxyError) in
             if settings.accessLog != nil {
@@ -138,6 +130,8 @@ public final class DataPlane: Sendable {
                 }
             }
             try shared.slots.adopt(settings, workers: mailboxes.count, usage: usage)
+            shared.settings = configured
+            shared.arePortsOpen = opensPorts
             resetReassigned(&shared)
             if let table, table.version > shared.table?.version ?? 0 { shared.table = table }
             let backends = assignServers(&shared)

@@ -80,6 +80,19 @@ def test_five_nodes_become_three_without_the_owner(cluster, nodes):
     wait("the members to fall silent", lambda: not removed.status()["quorum"])
     assert removed.reports("n5 doesn't belong", "it was removed") and not removed.reports("unreachable")
 
+    def serves():
+        return "API #" in cluster.client.get(f"http://{removed.address}/")
+
+    def probe(path):
+        return removed.run("curl", "-so", "/dev/null", "-w", "%{http_code}", f"{removed.url}/{path}").out
+
+    wait("the closed port", lambda: ":80 " not in removed.run("ss", "-ltn").out)
+    assert [probe("health"), probe("ready")] == ["503", "503"]
+    reload(nodes, *nodes)
+    cluster.wait_until_healthy(nodes)
+    wait("the open port", serves)
+    assert probe("health") == "200"
+
 
 def test_old_files_partitions_and_empty_disks_disturb_nobody(cluster, nodes):
     n1, n2, n3, n4, n5 = cluster.start()

@@ -19,7 +19,7 @@ enum StatusRoute: Sendable, Equatable {
 /// One rendering of a report.
 package struct StatusView: Sendable, Equatable {
     enum Kind: Sendable {
-        case json, ready, metrics, page, csv, events, live, bans, timeline
+        case json, health, ready, metrics, page, csv, events, live, bans, timeline
     }
 
     var kind: Kind
@@ -33,12 +33,16 @@ package struct StatusView: Sendable, Equatable {
 
     static let (json, page) = (StatusView(kind: .json), StatusView(kind: .page))
     static let (events, live) = (StatusView(kind: .events), StatusView(kind: .live))
+    package static let health = StatusView(kind: .health)
     package static let (ready, metrics, csv) = (
         StatusView(kind: .ready), StatusView(kind: .metrics), StatusView(kind: .csv)
     )
 
     /// The view needs no report. An event stream must also start at once, so that it misses and repeats no event.
-    package var isBrief: Bool { kind == .ready || kind == .events }
+    package var isBrief: Bool { isProbe || kind == .events }
+
+    /// Load balancers poll it, so anybody may.
+    var isProbe: Bool { kind == .health || kind == .ready }
 
     /// The response continues until the client disconnects.
     var isStream: Bool { kind == .events || kind == .live }
@@ -87,11 +91,7 @@ extension StatusRoute {
             self = .reply(StatusResponse(405, "use GET here", fields: ["Allow: GET, HEAD"]))
             return
         }
-        guard let view else {
-            self = .reply(StatusResponse(200, "ok"))
-            return
-        }
-        switch view == .ready ? .allowed : access.toRead(caller, host: request.isBrowser ? request.host : nil) {
+        switch view.isProbe ? .allowed : access.toRead(caller, host: request.isBrowser ? request.host : nil) {
         case .allowed where view.kind == .bans && !caller.isKnown:
             self = .reply(
                 StatusResponse(
@@ -105,11 +105,11 @@ extension StatusRoute {
         }
     }
 
-    /// The view for each path. `/health` has none: any response shows that the process is running.
-    private static let views: [String: StatusView?] = [
+    /// The view for each path.
+    private static let views: [String: StatusView] = [
         "/": .page, "/stats": .page, "/status": .json, "/metrics": .metrics, "/events": .events, "/ready": .ready,
         "/live": .live, "/stats;csv": .csv, "/;csv": .csv, "/stats;csv;norefresh": .csv,
-        "/health": StatusView?.none,
+        "/health": .health,
         "/bans": StatusView(kind: .bans), "/timeline": StatusView(kind: .timeline),
     ]
 
@@ -149,6 +149,7 @@ extension StatusView {
         case .timeline:
             let body = report.timeline.json(sinceMs: sinceMs, untilMs: untilMs, problems: report.timelineProblems)
             return StatusResponse(200, type: "application/json", body: body + [10])
+        case .health: return Self.health(nil)
         case .ready: return Self.ready(report.unready)
         case .metrics:
             return StatusResponse(
@@ -164,6 +165,11 @@ extension StatusView {
             return StatusResponse(200, type: "text/event-stream", body: body)
         case .events: return start(with: whole.events)
         }
+    }
+
+    /// - Parameter why: why the node accepts no clients; nil if it does.
+    package static func health(_ why: String?) -> StatusResponse {
+        why.map { StatusResponse(503, $0) } ?? StatusResponse(200, "ok")
     }
 
     /// - Parameter why: why the node isn't ready; nil if it is.

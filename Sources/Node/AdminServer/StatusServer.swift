@@ -136,7 +136,7 @@ package final class StatusServer {
     /// Answers those whose view was taken.
     package func respond(_ view: StatusView, _ response: StatusResponse, now: UInt64) {
         answers += 1
-        makeRoom(for: response.body.count)
+        if !view.isProbe { makeRoom(for: response.body.count) }
         for slot in connections.indices where connections[slot].phase == .takenView(view) {
             if view.isStream {
                 startStream(slot, view, response, now: now)

@@ -60,7 +60,7 @@ enum StatusFuzz {
             case .change(let change): throw FuzzFinding(description: "\(change) without the token")
             case .view(let view):
                 let isOpen =
-                    view == .ready || access.user == nil && (!request.isBrowser || access.names.has(request.host))
+                    view.isProbe || access.user == nil && (!request.isBrowser || access.names.has(request.host))
                 try require(isOpen && !view.seesClients, "\(view) is served without authentication")
             case .reply(let response):
                 let head = response.head(keepsAlive: true)

@@ -99,6 +99,15 @@ extension NodeView {
     /// Neither the cluster nor this node's file lists it.
     var wasRemoved: Bool { !roster.votes(me) && !file.nodes.contains { $0.id == node.id } }
 
+    /// The cluster doesn't list this node, and isn't adding it either: a node that joins hears the members.
+    var isExcluded: Bool { wasRemoved || !roster.votes(me) && !hasQuorum }
+
+    /// Why `/health` fails.
+    var unhealthy: String? {
+        if isExcluded { return "this node doesn't belong to the cluster" }
+        return workers.arePortsOpen ? nil : "the frontends' ports are closed"
+    }
+
     /// nil: all ports are bound, and all peers reach this node at its agreed address.
     var addressFact: AddressFact? {
         guard let gossip = addresses.gossip else { return nil }

@@ -1,5 +1,5 @@
-// Workers: supervises the proxy's worker threads. It tells them when to drain, checks once a second that they accept
-// clients, and logs the failures that they report.
+// Workers: supervises the proxy's worker threads. It tells them when to drain, closes the ports of a removed node, checks
+// once a second that they accept clients, and logs the failures that they report.
 
 import Glibc
 import Gossip
@@ -10,8 +10,10 @@ import Proxy
 struct WorkerState {
     var areResponsive = true
     var closedFrontends: [StalledFrontend] = []
+    /// false on a node that was removed from the cluster, and until it has its ports back.
+    var arePortsOpen = true
 
-    var acceptClients: Bool { areResponsive && closedFrontends.isEmpty }
+    var acceptClients: Bool { areResponsive && closedFrontends.isEmpty && arePortsOpen }
 }
 
 final class Workers: Component {
@@ -32,12 +34,17 @@ final class Workers: Component {
     /// The seconds since the last pause; nil: no shortage is logged.
     private var calm: Int?
     private var logError: String?
+    private var portError: String?
 
     init(_ dataPlane: any DataPlaneDriver, _ output: Output<WorkerState>) {
         (self.dataPlane, _state) = (dataPlane, output)
     }
 
     override func step(_ event: NodeEvent, _ view: NodeView) {
+        switch event {
+        case .started, .secondElapsed, .core(.membersChanged): followMembership(view)
+        default: break
+        }
         switch event {
         case .started where dataPlane.connectionsServable < view.configuration.limits.connectionsMax:
             log(
@@ -85,6 +92,22 @@ final class Workers: Component {
     override func addStatus(to report: inout StatusReport, _ view: NodeView) {
         report.refusals = refusals.latest.map {
             StatusEvent(atMs: $0.atMs, node: view.node.id, kind: $0.notice.event.rawValue, text: $0.notice.text)
+        }
+    }
+
+    /// A removed node gets no further revisions or bans. Its ports stay open while clients of a VIP may still arrive.
+    private func followMembership(_ view: NodeView) {
+        let shouldBeOpen = !view.isExcluded || view.core.holdsAddress || view.formerOwner.drain != nil
+        guard shouldBeOpen != state.arePortsOpen else { return }
+        do {
+            try dataPlane.setPortsOpen(shouldBeOpen)
+            state.arePortsOpen = shouldBeOpen
+            portError = nil
+            let text = shouldBeOpen ? "are open again" : "are closed, because this node doesn't belong to the cluster"
+            record(.listener, "the frontends' ports \(text)", level: shouldBeOpen ? .info : .warning)
+        } catch {
+            guard assign("\(error)", to: &portError) else { return }
+            record(.listener, "the frontends' ports can't be opened again: \(error)", level: .error)
         }
     }
 

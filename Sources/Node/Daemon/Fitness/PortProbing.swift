@@ -177,7 +177,8 @@ final class PortProbing: Component {
         let reports = received.map { (node: view.name($0.key), report: $0.value.report) }
         // A lost link or listener is reported, and makes this node unfit, for exactly as long as it lasts.
         let served = targets.filter { target in
-            view.links.areUp && !view.workers.closedFrontends.contains { $0.name == target.frontend }
+            view.links.areUp && view.workers.arePortsOpen
+                && !view.workers.closedFrontends.contains { $0.name == target.frontend }
         }
         let hasLapsed = tenure?.lapsedAt.map { $0.duration(to: view.now) <= Self.lapseShadow } ?? false
         let isEstablished =

@@ -110,7 +110,7 @@ private struct WaitingPort: ~Copyable {
                 server.handle(token, readiness, now: now, reactor: reactor)
             }
             for view in server.drainViews(where: { _ in true }) {
-                server.respond(view, StatusResponse(503, text), now: now)
+                server.respond(view, view == .health ? StatusView.health(nil) : StatusResponse(503, text), now: now)
             }
             for (ticket, _) in server.drainAdminRequests() { server.answer(ticket, status: 503, text: text, now: now) }
             server.tick(now: now, reactor: reactor)

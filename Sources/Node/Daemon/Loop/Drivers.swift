@@ -103,6 +103,7 @@ protocol DataPlaneDriver: AnyObject, Sendable {
     var logProblem: String? { get }
     var bans: AddressSet { get set }
     func apply(_ settings: ProxySettings, _ table: ServerTable?) throws(ProxyError)
+    func setPortsOpen(_ areOpen: Bool) throws(ProxyError)
     func publish(_ table: ServerTable)
     func renew(_ lease: SessionLease)
     func answer(_ challenges: [HTTPChallenge])

@@ -4,6 +4,7 @@
 // thread adds the rest (ReportDraft) and renders it.
 
 import Gossip
+import NodeAdminAPI
 import NodeAdminServer
 import NodeConfiguration
 import NodeStatus
@@ -57,9 +58,7 @@ final class Reporting: Component {
         // A new event stream starts with all events so far, and must get each only once.
         if !unpublished.isEmpty { port.publish(exchange(&unpublished, with: []), now: view.now.nanoseconds) }
         for brief in port.drainViews(where: \.isBrief) {
-            let unready = view.turnsClientsAway ? "this node is evacuated" : view.unready
-            let response = brief == .ready ? StatusView.ready(unready) : brief.start(with: view.log.events)
-            port.respond(brief, response, now: view.now.nanoseconds)
+            port.respond(brief, response(to: brief, view), now: view.now.nanoseconds)
         }
         guard !reporter.isBusy else { return }
         let isStale = isPageStale || max(view.roles.leader.since, view.roles.owner.since) > pageShownAt
@@ -67,6 +66,16 @@ final class Reporting: Component {
         if !pages.isEmpty { (isPageStale, pageShownAt) = (false, view.now) }
         batch = (port.drainViews { _ in true }, pages)
         if !batch.views.isEmpty || !pages.isEmpty { emit(.collectStatus(StatusReport(view))) }
+    }
+
+    private func response(to brief: StatusView, _ view: NodeView) -> StatusResponse {
+        switch brief {
+        case .health: StatusView.health(view.unhealthy)
+        case .ready where view.turnsClientsAway: StatusView.ready("this node is evacuated")
+        // Commands recognize a node without a quorum by its text.
+        case .ready: StatusView.ready(view.hasQuorum ? view.unhealthy ?? view.unready : view.unready)
+        default: brief.start(with: view.log.events)
+        }
     }
 
     private func collect(_ view: NodeView) {

@@ -1,8 +1,9 @@
-// RemovedNodesTests: a removed node is a problem until it stops or is a member again.
+// RemovedNodesTests: a removed node serves nobody, and is a problem until it stops or is a member again.
 
 import Testing
 
 @testable import Gossip
+@testable import NodeAdminServer
 @testable import NodeDaemon
 
 @Suite struct RemovedNodesTests {
@@ -27,5 +28,31 @@ import Testing
         #expect(try reported() == ["n2"])
         try list(nodes: 3)
         #expect(try reported() == [])
+    }
+
+    @Test(arguments: [["n1", "n2", "n3"], ["n1", "n2"]])
+    func aRemovedNodeClosesItsPortsUntilItIsListedAgain(edited: [String]) throws {
+        let cluster = try SimulatedCluster.settled()
+        func list(nodes count: Int) {
+            for id in edited {
+                cluster[id].write("triad.json5", SimulatedCluster.text(nodes: count))
+                cluster[id].send(.reloadSignal)
+            }
+        }
+        func probes() throws -> [Int?] {
+            try [StatusView.health, .ready].map { view in
+                cluster["n3"].statusPort.get(view)
+                try cluster.run { cluster["n3"].statusPort.page != nil }
+                return cluster["n3"].statusPort.page?.status
+            }
+        }
+        #expect(try probes() == [200, 200])
+        list(nodes: 1)
+        try cluster.run("closed ports") { !cluster["n3"].dataPlane.arePortsOpen }
+        #expect(try probes() == [503, 503] && cluster["n1"].dataPlane.arePortsOpen)
+        list(nodes: 3)
+        try cluster.run("three members") { cluster["n3"].view.roster.voters.count == 3 }
+        try cluster.run("open ports") { cluster["n3"].dataPlane.arePortsOpen }
+        #expect(try probes()[0] == 200)
     }
 }

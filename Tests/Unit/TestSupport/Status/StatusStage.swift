@@ -22,7 +22,7 @@ struct StatusStage: ~Copyable {
     private var clients: [Int32] = []
     private(set) var received: [[UInt8]] = []
     private(set) var closed: [Bool] = []
-    /// Views are left to the test.
+    /// Views other than `/health` are left to the test.
     var holdsViews = false
     /// Clients that read nothing.
     var idleReaders: Set<Int> = []
@@ -98,7 +98,7 @@ struct StatusStage: ~Copyable {
             }
         }
         if let deadline = server.deadline, deadline <= now { server.tick(now: now, reactor: reactor) }
-        for view in holdsViews ? [] : server.drainViews(where: { _ in true }) {
+        for view in server.drainViews(where: { [holdsViews] in !holdsViews || $0 == .health }) {
             server.respond(view, view.response(report), now: now)
         }
         for (ticket, request) in server.drainAdminRequests() { asked.append((ticket, request)) }

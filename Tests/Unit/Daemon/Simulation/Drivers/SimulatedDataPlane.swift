@@ -32,6 +32,7 @@ final class SimulatedDataPlane: DataPlaneDriver, @unchecked Sendable {
     private(set) var challenges: [HTTPChallenge] = []
     private(set) var isDraining = false
     private(set) var isStarting = true
+    private(set) var arePortsOpen = true
     private var isReporting = false
     private var reports: [ConnectionReport] = []
     /// The names of the calls that leave no other state.
@@ -44,6 +45,11 @@ final class SimulatedDataPlane: DataPlaneDriver, @unchecked Sendable {
     }
 
     var totals: Tally<WorkerMetric> { metrics.totals }
+
+    func setPortsOpen(_ areOpen: Bool) throws(ProxyError) {
+        if areOpen, let applyError { throw ProxyError(applyError) }
+        arePortsOpen = areOpen
+    }
 
     func servers(of backend: String) -> [ServerEntry] { table.backends.first { $0.name == backend }?.servers ?? [] }
 
