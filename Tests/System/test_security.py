@@ -375,3 +375,17 @@ def test_a_server_that_offers_no_challenge_gets_no_token(cluster):
                     connection.sendall(b"HTTP/1.1 404 Not Found\r\nContent-Length: %d\r\n\r\n%s" % (len(body), body))
     command.result().expect(code=1)
     assert b"/admin/challenge" in heard and TOKEN.encode() not in heard
+
+
+def test_a_public_address_reads_the_status_only_with_a_token_or_as_a_listed_reader(cluster, node):
+    public = "203.0.113.7"
+    cluster.client.ip(f"address add {public}/32 dev eth0", f"route add {node.address} dev eth0 src {public}")
+    node.ip(f"route add {public} dev eth0")
+    url = f"http://{node.address}:8084"
+    for path in ("", "status", "metrics", "timeline"):
+        refusal = cluster.client.get(f"{url}/{path}")
+        assert all(word in refusal for word in (public, "status.readers", "status.user")), refusal
+    assert cluster.client.get(f"{url}/health").strip() == "ok"
+    remote(cluster, "status").expect("leader")
+    node.reload(status=cluster.config["status"] | {"readers": ["203.0.113.0/24"]}).expect("changed status")
+    assert "triad_" in cluster.client.get(f"{url}/metrics")

@@ -148,3 +148,8 @@ extension SocketAddress {
     /// The client's identity for the status port's limits. An IPv6 client can choose from at least a /64.
     var source: SocketAddress { SocketAddress(high: high, low: 0, port: 0, isIPv6: isIPv6) }
 }
+
+extension StatusConnection {
+    /// The client's address; nil if it is this machine's.
+    var remote: SocketAddress? { origin?.hasMachineAddress == true ? nil : origin?.client ?? .nowhere }
+}

@@ -6,6 +6,7 @@ package import NodeAdminAPI
 import NodeConfiguration
 package import NodeStatus
 import NodeSupport
+import Proxy
 
 /// What to do with a request.
 enum StatusRoute: Sendable, Equatable {
@@ -65,7 +66,8 @@ package struct StatusView: Sendable, Equatable {
 }
 
 extension StatusRoute {
-    init(_ request: StatusRequest, _ access: StatusAccess, caller: StatusAccess.Caller) {
+    /// - Parameter client: as in `StatusAccess.toRead`.
+    init(_ request: StatusRequest, _ access: StatusAccess, caller: StatusAccess.Caller, from client: SocketAddress?) {
         let sealed: [String: ChangeRequest.Verb] = [ChangeRequest.nodesPath: .question, ChangeRequest.joinPath: .join]
         if let verb = sealed[request.path], request.method == "POST" {
             self = .change(.configuration(ChangeRequest(verb: verb, body: request.body)))
@@ -91,7 +93,8 @@ extension StatusRoute {
             self = .reply(StatusResponse(405, "use GET here", fields: ["Allow: GET, HEAD"]))
             return
         }
-        switch view.isProbe ? .allowed : access.toRead(caller, host: request.isBrowser ? request.host : nil) {
+        let host = request.isBrowser ? request.host : nil
+        switch view.isProbe ? .allowed : access.toRead(caller, from: client, host: host) {
         case .allowed where view.kind == .bans && !caller.isKnown:
             self = .reply(
                 StatusResponse(

@@ -450,7 +450,7 @@ package final class StatusServer {
         connections[slot].origin?.user = String(request.user.cut(toBytes: 64))
         connections[slot].caller = caller
         if request.uploadBytes == 0 { return route(slot, request, SHA256.digest(request.body), now: now) }
-        if case .reply(let response) = StatusRoute(request, access, caller: caller) {
+        if case .reply(let response) = StatusRoute(request, access, caller: caller, from: connections[slot].remote) {
             return refuse(slot, response, now: now)
         }
         connections[slot].phase = .waitingToUpload(request, since: now)
@@ -508,7 +508,7 @@ package final class StatusServer {
             return prepare(slot, .admin(400, "the body was altered on its way, and nothing changed"), now: now)
         }
         connections[slot].deadlineNs = now + AdminRequest.answerNs
-        switch StatusRoute(request, access, caller: connections[slot].caller) {
+        switch StatusRoute(request, access, caller: connections[slot].caller, from: connections[slot].remote) {
         case .reply(let response): prepare(slot, response, now: now)
         case .view(let view):
             connections[slot].phase = .waitingForView(view)

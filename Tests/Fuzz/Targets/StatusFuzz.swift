@@ -54,7 +54,7 @@ enum StatusFuzz {
             var challenges = Challenges()
             let caller = challenges.authenticate(request, access, now: 1)
             try require(!caller.isKnown, "\(request.authorization ?? "") is let in")
-            switch StatusRoute(request, access, caller: caller) {
+            switch StatusRoute(request, access, caller: caller, from: nil) {
             // Peer and join requests have their own authentication.
             case .change(.configuration(let request)) where [.question, .join].contains(request.verb): break
             case .change(let change): throw FuzzFinding(description: "\(change) without the token")

@@ -103,7 +103,7 @@ SECTIONS: dict[str, tuple[str, dict[str, Any], dict[str, Any]]] = {
     "gossip": ("gossip", {}, {"keyFile": "gossip2.key", "lease": "2s", "electionTimeout": ["5s", "6s"]}),
     "status": ("status", {}, {
         "address": "0.0.0.0", "tokenFile": "admin2.token", "user": With("bob", PASSWORD), "names": ["a.example"],
-        "passwordFile": With("password2", PASSWORD), "tokens": [TOKEN]}),
+        "passwordFile": With("password2", PASSWORD), "tokens": [TOKEN], "readers": OWN}),
     "status.tokens[]": ("status/tokens/0", {"/status/tokens": [TOKEN]}, {
         "name": "cd", "file": "password2", "may": ["deploy", "docker", "evacuate"], "backends": ["other"],
         "networks": ["10.80.0.0/24"], "address": "10.80.0.2", "names": ["a.example"]}),

@@ -57,7 +57,8 @@ import Testing
             }
             if case .request(let request, let taken) = whole {
                 #expect(taken <= bytes.count)
-                _ = StatusRoute(request, StatusAccess(token: "sesame", user: "a", password: "b"), caller: .anybody)
+                let access = StatusAccess(token: "sesame", user: "a", password: "b")
+                _ = StatusRoute(request, access, caller: .anybody, from: nil)
             }
         }
     }

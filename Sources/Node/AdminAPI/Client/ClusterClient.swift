@@ -12,7 +12,7 @@ package final class ClusterClient: Sendable {
     /// When a request for reading carries the admin token.
     package enum TokenUse {
         case always, never
-        /// Only to a loopback address, or if `--token-file` is given.
+        /// Only to this machine and its cluster, or if `--token-file` or TRIAD_TOKEN names the token.
         case ifLocalOrNamed
     }
 
@@ -142,14 +142,20 @@ package final class ClusterClient: Sendable {
         return try loadToken()
     }
 
+    private func isTokenMeant(for url: StatusURL) -> Bool {
+        if tokenFile != nil { return true }
+        guard url.authorization == nil else { return false }
+        let isNamed = Environment.variable("TRIAD_TOKEN")?.isEmpty == false
+        return isNamed || url.addresses.allSatisfy { $0.isLoopback || LocalNode.isInCluster($0) }
+    }
+
     // MARK: Requests
 
     /// - Parameter timeoutMs: for each node.
     package func get(_ path: String, timeoutMs: Int, token use: TokenUse) throws(HTTPError) -> HTTPAnswer {
         let required = use == .always ? try token() : nil
         return try firstResponse(isRepeatable: true) { (url) throws(HTTPError) in
-            let isLocal = url.authorization == nil && url.addresses.allSatisfy(\.isLoopback)
-            let offersToken = use == .ifLocalOrNamed && (isLocal || tokenFile != nil)
+            let offersToken = use == .ifLocalOrNamed && isTokenMeant(for: url)
             return try HTTPClient(url: url, timeoutMs: timeoutMs, token: offersToken ? try? token() : required).send(
                 path)
         }

@@ -23,6 +23,14 @@ package enum LocalNode {
         }
     }
 
+    /// Whether the configuration has this address for a node or for the status port.
+    static func isInCluster(_ address: SocketAddress) -> Bool {
+        let file = configuration
+        return (file["nodes"].elements + [file["status"]]).contains {
+            SocketAddress(address: $0["address"].text ?? "", port: 0)?.hasSameHost(as: address) == true
+        }
+    }
+
     /// The parsed configuration; a missing value if the file doesn't exist or can't be read.
     private static var configuration: JSONValue {
         guard let bytes = try? Disk().read("\(folder)/triad.json5", limit: 4 << 20),

@@ -17,6 +17,8 @@ extension Configuration {
         package var usesTLS = false
         /// Additional host names that browsers may use without a password.
         var names: [String] = []
+        /// The networks that may read without a password; nil: `StatusAccess.nearbyNetworks`.
+        var readers: [Network]?
 
         static let keyTable = KeyTable(
             "status", "The HTTP port for the status page, metrics and admin commands.", StatusSection()
@@ -37,7 +39,7 @@ extension Configuration {
                 onChange: .trial)
             Key(
                 "user", optional: \.user, .user,
-                "The user name for reading the status with HTTP basic authentication. Needs `passwordFile`. By default anyone can read the status.",
+                "The user name for reading the status with HTTP basic authentication. Needs `passwordFile`. By default, `readers` need no password.",
                 onChange: .trial.consent(if: .altered, Impact.altersGuard)
             ).ownToNode
             Key(
@@ -45,6 +47,10 @@ extension Configuration {
                 Form("PATH", files: .confidential, digested: { _ in .bytes([]) }, read: { $1.password($0) }),
                 "A file with the password of `user`.", onChange: .trial.consent(if: .altered, Impact.altersGuard)
             ).ownToNode
+            Key(
+                "readers", optional: \.readers, .networks("the networks that may read: readers: [\"10.0.0.0/8\"]"),
+                "The networks that may read the status without a password, besides the nodes. By default loopback, private, link-local and CGNAT addresses. Has no effect with `user`.",
+                onChange: .trial.consent(if: .changed, Impact.altersGuard))
             Key(
                 "tls", \.usesTLS, .flag,
                 "Serves HTTPS with the top-level `certificates`. Commands that run on a node trust these certificates.",
@@ -90,7 +96,7 @@ extension Configuration {
         return StatusAccess(
             token: status.token, scoped: status.tokens, user: status.user, password: status.password,
             names: StatusNames(known: status.names + inFile + machine, isAnyKnown: status.usesTLS),
-            peers: nodes.compactMap(\.gossipAddress))
+            peers: nodes.compactMap(\.gossipAddress), readers: status.readers ?? StatusAccess.nearbyNetworks)
     }
 }
 
@@ -148,6 +154,9 @@ extension ConfigurationReader {
         let (user, password) = (fields.optional("user"), fields.optional("passwordFile"))
         if let user, password == nil { report.add(user, "requires passwordFile") }
         if let password, user == nil { report.add(password, "requires user") }
+        if user != nil, let readers = fields.optional("readers") {
+            report.warn(readers, "has no effect, because with user every reader needs the password; remove one of them")
+        }
         return section
     }
 }

@@ -1,8 +1,8 @@
 // StatusAccess: who may read the status port and who may change things through it.
 //
-// Changes need the admin token, or a scoped token that allows them. Reading is open unless a user and password are configured; then
-// it needs those (RFC 7617) or the admin token. Anonymous readers see no client data (StatusPrivacy), and an anonymous browser must use one of
-// the node's host names (StatusNames). `/health` and `/ready` are always open, because load balancers and container runtimes poll them.
+// Changes need the admin token, or a scoped token that allows them. Reading is open to nearby networks unless a user and password are
+// configured; then it needs those (RFC 7617) or the admin token. Anonymous readers see no secrets (StatusPrivacy), and an anonymous browser must use
+// one of the node's host names (StatusNames). `/health` and `/ready` are always open, because load balancers and container runtimes poll them.
 
 package import Proxy
 
@@ -17,6 +17,14 @@ package struct StatusAccess: Sendable, Equatable {
     var names = StatusNames(isAnyKnown: true)
     /// The addresses of the cluster's nodes, for which the port reserves connection slots.
     package var peers: [SocketAddress] = []
+    /// The networks that may read without credentials, besides `peers`.
+    var readers = StatusAccess.nearbyNetworks
+
+    /// Loopback, private (RFC 1918, 4193), link-local and CGNAT (RFC 6598) addresses.
+    static let nearbyNetworks = [
+        "127.0.0.0/8", "10.0.0.0/8", "172.16.0.0/12", "192.168.0.0/16", "169.254.0.0/16", "100.64.0.0/10",
+        "::1", "fc00::/7", "fe80::/10",
+    ].compactMap { Network($0) }
 
     package enum Caller: Sendable, Equatable {
         /// Sent no applicable credentials.
@@ -60,13 +68,16 @@ package struct StatusAccess: Sendable, Equatable {
         return .anybody
     }
 
-    /// - Parameter host: the Host field of a browser's request; nil for other clients.
-    package func toRead(_ caller: Caller, host: String?) -> Decision {
+    /// - Parameters:
+    ///   - client: the reader's address; nil if it is this machine's.
+    ///   - host: the Host field of a browser's request; nil for other clients.
+    package func toRead(_ caller: Caller, from client: SocketAddress?, host: String?) -> Decision {
         if caller.isKnown { return .allowed }
-        if user != nil, password != nil {
-            return .unauthorized(
-                challenge: "Basic realm=\"triad\", charset=\"UTF-8\"",
-                text: "a user and password are needed to read this")
+        if user != nil, password != nil { return Self.passwordNeeded }
+        if let client, caller.scope == nil, !isReader(client) {
+            return .forbidden(
+                "\(client.host) may not read the status without the admin token: add its network to status.readers, "
+                    + "or set status.user and use the password")
         }
         guard names.has(host) else {
             return .misdirected(
@@ -76,12 +87,19 @@ package struct StatusAccess: Sendable, Equatable {
         return .allowed
     }
 
+    private static let passwordNeeded = Decision.unauthorized(
+        challenge: "Basic realm=\"triad\", charset=\"UTF-8\"", text: "a user and password are needed to read this")
+
+    private func isReader(_ client: SocketAddress) -> Bool {
+        readers.contains { $0.contains(client) } || peers.contains(where: client.hasSameHost)
+    }
+
     /// Clients' requests are never open to anonymous readers or scoped tokens, even on a node without credentials.
     package func toReadRequests(_ caller: Caller) -> Decision {
         if caller.isKnown { return .allowed }
         // A browser prompts for the password, which wouldn't help after a wrong token.
         let asksForPassword = user != nil && password != nil && (caller == .anybody || caller == .wrong && token == nil)
-        return asksForPassword ? toRead(caller, host: nil) : toChange(caller)
+        return asksForPassword ? Self.passwordNeeded : toChange(caller)
     }
 
     /// - Parameter permission: the one that lets a scoped token make the change; nil if only the admin token may.
