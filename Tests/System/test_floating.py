@@ -50,7 +50,7 @@ def serves(cluster, node):
 
 def results(node):
     """The node's view of all checks: (state, output) by node and check."""
-    nodes = node.status().get("nodes", [])
+    nodes = node.status(Authorization=f"Bearer {TOKEN}").get("nodes", [])
     return {(one["id"], check["name"]): (check["state"], check["output"]) for one in nodes for check in one["checks"]}
 
 

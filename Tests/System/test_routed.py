@@ -204,7 +204,7 @@ def test_a_node_without_a_bgp_session_is_unfit(cluster, network, fault):
     network.start(1, 2, 3)
     owner, (unfit, fit) = cluster.owner(), cluster.standbys()
     network.birds[unfit].popen.send_signal(fault)
-    wait("the failed check", lambda: owner.reports(unfit.name, "no BGP session"))
+    wait("the failed check", lambda: owner.reports_to_admin(unfit.name, "no BGP session"))
     begun = time.time()
     network.birds[owner].popen.send_signal(fault)
     network.wait_for_route(fit)

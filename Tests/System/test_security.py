@@ -296,6 +296,17 @@ def test_anonymous_readers_see_no_secrets_and_no_clients(cluster, node):
     wait("the refusal", lambda: "hunter3" in everything(**BEARER))
     assert not re.search(f"hunter3|{cluster.client.address}", everything())
 
+    rules = [
+        {"path": "/secret1", "unless": {"pathEnds": ".secret2"}, "redirect": "/secret3"},
+        {"pathMatches": "^/secret4", "replacePath": "/secret5"},
+        {"path": "/secret6", "stripPath": "/secret6"},
+    ]
+    checks = [{"name": f"c{code}", "command": ["/bin/sh", "-c", f"echo secret{7 + code}; exit {code}"]} for code in (0, 1)]
+    frontend = HTTP | {"rules": rules, "routes": [{"path": "/secret9", "backend": "api"}]}
+    node.reload(frontends=[frontend], leadership={"checks": checks}).expect()
+    wait("all secrets", lambda: len(set(re.findall(r"secret\d", everything(**BEARER)))) == 9 and node.reports("fails the check"))
+    assert re.findall(r"secret\d", everything() + node.get(f"{node.url}/timeline")) == []
+
 
 @pytest.mark.needs("htpasswd")
 def test_a_large_htpasswd_file_loads_without_hashing(cluster, node):

@@ -14,16 +14,17 @@ package struct SitePlan: Sendable, Equatable {
     /// The revision of the order's document, even if that is unreadable; 0 if there is none. Writes based on this plan
     /// pass it, so that they can't overwrite a concurrent change.
     let orderRevision: UInt64
+    /// Why the last attempt failed; empty if it didn't.
+    package var problem: String
 
     package init(_ site: OrderedSite, directory: String, _ state: AgreedState) {
         (self.site, self.directory) = (site, directory)
         id = DocumentID.site(site.names, directory: directory)
         (certificate, order) = (state.certificate(id), state.order(id))
         orderRevision = state.revisions[AgreedOrder.name(of: id)] ?? 0
+        problem = order?.order.problem ?? ""
     }
 
-    /// Why the last attempt failed; empty if it didn't.
-    package var problem: String { order?.order.problem ?? "" }
     package var failures: Int { order?.order.failures ?? 0 }
 
     /// When the next attempt is due. The order holds the CA's suggested renewal time, or the backoff after a failure.

@@ -85,9 +85,9 @@ class Node(Host):
         environment = {"TRIAD_URL": self.url, "TRIAD_TOKEN": TOKEN, "USER": "anna", "SUDO_USER": "anna"}
         return self.spawn(f"{self.name}-command{len(self.processes)}", self.binary, *arguments, **environment)
 
-    def status(self) -> Config:
+    def status(self, **headers: str) -> Config:
         """The node's /status; empty while it doesn't respond."""
-        text = self.get(f"{self.url}/status") if self.url else ""
+        text = self.get(f"{self.url}/status", **headers) if self.url else ""
         status: Config = json.loads(text) if text.startswith("{") else NoStatus()
         return status
 
@@ -103,6 +103,11 @@ class Node(Host):
     def reports(self, *texts: str) -> bool:
         """Whether one of the node's problems contains all texts."""
         return any(all(text in problem for text in texts) for problem in self.status().get("problems", []))
+
+    def reports_to_admin(self, *texts: str) -> bool:
+        """Like `reports`, for a reader with the admin token, who also sees the output of scripts."""
+        problems = self.status(Authorization=f"Bearer {TOKEN}").get("problems", [])
+        return any(all(text in problem for text in texts) for problem in problems)
 
     def servers(self, backend: str = "") -> list[Config]:
         return [one for b in self.status().get("backends", []) if backend in ("", b["name"]) for one in b["servers"]]

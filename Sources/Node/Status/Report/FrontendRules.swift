@@ -13,6 +13,9 @@ extension StatusReport {
         package var outcome: String
         /// The backend that receives the requests, if any.
         package var backend: String?
+        /// `asked` and `outcome` without paths and patterns, which may be secrets; nil if they can't have any.
+        var redactedAsked: String?
+        var redactedOutcome: String?
 
         package init(asked: String, outcome: String, backend: String? = nil) {
             (self.asked, self.outcome, self.backend) = (asked, outcome, backend)
@@ -25,8 +28,12 @@ extension Configuration {
     func rules(of frontend: Frontend) -> (rules: [StatusReport.Rule], rest: StatusReport.Rule) {
         let rules =
             frontend.requestRules.map { rule in
-                StatusReport.Rule(
-                    asked: rule.asked, outcome: rule.outcome, backend: rule.backend.map { backends[$0].name })
+                var shown = StatusReport.Rule(
+                    asked: rule.asked { $0 }, outcome: rule.outcome { $0 },
+                    backend: rule.backend.map { backends[$0].name })
+                shown.redactedAsked = rule.asked { $0.hasPrefix("/") ? StatusReport.hiddenPath : "…" }
+                shown.redactedOutcome = rule.outcome { _ in "…" }
+                return shown
             } + frontend.connectionRules.map(\.shown)
         let others = rules.isEmpty && frontend.routes.isEmpty ? "anything" : "anything else"
         let isNotFound =
@@ -60,21 +67,22 @@ extension Configuration {
 }
 
 extension Configuration.RequestRule {
-    fileprivate var asked: String {
-        let exceptions = unless.map { "not \($0.text)" }
-        let text = ([conditions.text] + exceptions).filter { !$0.isEmpty }.joined(separator: ", ")
+    /// - Parameter shown: gives the text that stands for a path or a pattern.
+    fileprivate func asked(_ shown: (String) -> String) -> String {
+        let exceptions = unless.map { "not \($0.text(shown))" }
+        let text = ([conditions.text(shown)] + exceptions).filter { !$0.isEmpty }.joined(separator: ", ")
         return text.isEmpty ? "anything" : text
     }
 
-    fileprivate var outcome: String {
+    fileprivate func outcome(_ shown: (String) -> String) -> String {
         var parts: [String] = []
         if let rateLimit { parts.append("limited to \(rateLimit.description)") }
         if !users.isEmpty { parts.append("password") }
         if let forwardAuth { parts.append("login at \(forwardAuth.backendName)") }
-        if let redirection { parts.append("redirected to \(redirection.description) (\(status ?? 302))") }
+        if let redirection { parts.append("redirected to \(shown(redirection.description)) (\(status ?? 302))") }
         if let answer { parts.append("answered with \(answer)") }
-        if let strippedPath { parts.append("without \(strippedPath)") }
-        if let newPath { parts.append("as \(newPath)") }
+        if let strippedPath { parts.append("without \(shown("\(strippedPath)"))") }
+        if let newPath { parts.append("as \(shown("\(newPath)"))") }
         if rewritesLocation { parts.append("Location rewritten") }
         if fields != FieldLists() { parts.append("headers changed") }
         return parts.joined(separator: ", ")
@@ -84,7 +92,7 @@ extension Configuration.RequestRule {
 extension Configuration.ConnectionRule {
     fileprivate var shown: StatusReport.Rule {
         let offered = protocols.isEmpty ? "" : "with ALPN \(protocols.joined(separator: " or "))"
-        let text = [serverNames.joined(separator: " or "), offered, conditions.text].spaced
+        let text = [serverNames.joined(separator: " or "), offered, conditions.text { $0 }].spaced
         return StatusReport.Rule(
             asked: text.isEmpty ? "anything" : text, outcome: backendName == nil ? "rejected" : "", backend: backendName
         )
@@ -93,16 +101,16 @@ extension Configuration.ConnectionRule {
 
 extension Configuration.Conditions {
     /// `shop.example/admin`, `POST with User-Agent …`, `*.css from 10.0.0.0/8`.
-    fileprivate var text: String {
-        let places = (paths + exactPaths + pathEnds.map { "*\($0)" }).joined(separator: " or ")
+    fileprivate func text(_ shown: (String) -> String) -> String {
+        let places = (paths + exactPaths + pathEnds.map { "*\($0)" }).map(shown).joined(separator: " or ")
         let target =
             hosts.count == 1 && places.hasPrefix("/")
             ? hosts[0] + places : [hosts.joined(separator: " or "), places].spaced
         var parts = [methods.joined(separator: " or "), target]
         for (name, patterns) in [("host", hostPatterns), ("path", pathPatterns)] where !patterns.isEmpty {
-            parts.append("\(name) matching \(patterns.map(\.text).joined(separator: " or "))")
+            parts.append("\(name) matching \(patterns.map(\.text).map(shown).joined(separator: " or "))")
         }
-        // Values may be secrets, and anybody may read the status.
+        // Values may be secrets.
         parts += headers.map { "with \($0.name)\($0.texts.isEmpty ? "" : " …")" }
         parts += headerPatterns.map { "with \($0.name) matching …" }
         parts += parameters.map { "with ?\($0.name)\($0.texts.isEmpty ? "" : "=…")" }
