@@ -84,7 +84,7 @@ enum Completion {
     private static func report(_ url: String?) -> StatusReport? {
         let given = url ?? StatusCommand.urlOption.variable.flatMap { Environment.variable($0) }
         guard let cluster = try? ClusterClient(given, probeMs: timeoutMs) else { return nil }
-        return try? StatusCommand.fetch(cluster, timeoutMs: timeoutMs, token: .never).0
+        return try? StatusCommand.fetch(cluster, timeoutMs: timeoutMs, token: .ifLocalOrNamed).0
     }
 }
 

@@ -161,7 +161,8 @@ private final class Count: Sendable {
 
     @Test func aStatusIsFetched() throws {
         let port = try Port()
-        let (report, bytes) = try StatusCommand.fetch(ClusterClient(port.url), timeoutMs: waitMsMax, token: .never)
+        let (report, bytes) = try StatusCommand.fetch(
+            ClusterClient(port.url), timeoutMs: waitMsMax, token: .ifLocalOrNamed)
         #expect(report.node == "n1")
         #expect(bytes == StatusReport.sample().json() + [10])
         port.stop()
@@ -243,7 +244,7 @@ private final class Count: Sendable {
     @Test func aPasswordTravelsInTheURL() throws {
         let port = try Port(StatusAccess(user: "u", password: "pass"))
         #expect(throws: HTTPError.self) {
-            try StatusCommand.fetch(ClusterClient(port.url), timeoutMs: waitMsMax, token: .never)
+            try StatusCommand.fetch(ClusterClient(port.url), timeoutMs: waitMsMax, token: .ifLocalOrNamed)
         }
         let url = port.url.replacing("http://", with: "http://u:pass@")
         #expect(try StatusCommand.fetch(ClusterClient(url)).0.node == "n1")
@@ -262,7 +263,7 @@ private final class Count: Sendable {
             let port = try Port(raw: raw)
             let cluster = try ClusterClient(port.url)
             do throws(HTTPError) {
-                _ = try StatusCommand.fetch(cluster, timeoutMs: raw.isEmpty ? 300 : 10_000, token: .never)
+                _ = try StatusCommand.fetch(cluster, timeoutMs: raw.isEmpty ? 300 : 10_000, token: .ifLocalOrNamed)
                 Issue.record("\(raw.debugDescription) was taken for a status")
             } catch {
                 #expect(error.description.contains(expected), "\(error)")

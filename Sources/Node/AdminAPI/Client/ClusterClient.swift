@@ -11,8 +11,8 @@ import Synchronization
 package final class ClusterClient: Sendable {
     /// When a request for reading carries the admin token.
     package enum TokenUse {
-        case always, never
-        /// Only to this machine and its cluster, or if `--token-file` or TRIAD_TOKEN names the token.
+        case always
+        /// Only to this machine and its cluster, or if `--token-file` or TRIAD_TOKEN names the token. A URL's password goes first.
         case ifLocalOrNamed
     }
 
@@ -143,9 +143,8 @@ package final class ClusterClient: Sendable {
     }
 
     private func isTokenMeant(for url: StatusURL) -> Bool {
-        if tokenFile != nil { return true }
         guard url.authorization == nil else { return false }
-        let isNamed = Environment.variable("TRIAD_TOKEN")?.isEmpty == false
+        let isNamed = tokenFile != nil || Environment.variable("TRIAD_TOKEN")?.isEmpty == false
         return isNamed || url.addresses.allSatisfy { $0.isLoopback || LocalNode.isInCluster($0) }
     }
 

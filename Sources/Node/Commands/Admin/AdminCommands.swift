@@ -108,7 +108,7 @@ package enum AdminCommands {
             id = server
         default: return nil
         }
-        guard let report = try? StatusCommand.fetch(cluster, timeoutMs: 3000, token: .never).0,
+        guard let report = try? StatusCommand.fetch(cluster, timeoutMs: 3000, token: .ifLocalOrNamed).0,
             let backend = report.backends.first(where: { $0.name == id.backend }), backend.isLast(id.server)
         else { return nil }
         return "\(id) is the last usable server of backend \(id.backend): without it, clients get errors"

@@ -157,7 +157,7 @@ struct ScalingExecutor {
     /// Fetches the status from a node that has a quorum.
     private mutating func ask() -> StatusReport? {
         do throws(HTTPError) {
-            let report = try StatusCommand.fetch(cluster, timeoutMs: 2000, token: .never).0
+            let report = try StatusCommand.fetch(cluster, timeoutMs: 2000, token: .ifLocalOrNamed).0
             guard report.quorum else { throw HTTPError(description: "\(cluster.current.text): no quorum") }
             if failedPolls > 0 { say("\(cluster.current.text) is reachable again") }
             return report
