@@ -510,7 +510,7 @@ def test_a_guarded_path_never_falls_to_another_container(cluster, docker):
     docker.expect("admin", "served")
     engine.remove("admin")
     docker.expect("admin", "gone", "kept until")
-    cluster.owner().triad("containers", "forget", "admin").expect(f"shop would get requests for {SHOP}/admin", "--yes", code=1)
+    cluster.owner().triad("containers", "forget", "admin").expect(f"shop would get requests for {SHOP} without", "--yes", code=1)
     assert [docker.get(), docker.get(f"{SHOP}/admin")] == ["shop", 403]
     cluster.owner().triad("containers", "forget", "admin", "--yes").expect("forgot admin")
     wait("the path's release", lambda: docker.get(f"{SHOP}/admin") == "shop")

@@ -152,7 +152,8 @@ struct Dependencies {
         let unguarded = heirs.filter { !missing(from: $0).isEmpty }
         guard let heir = unguarded.preferring(\.member.container.isListed).first else { return nil }
         let condition = heir.member.container.isListed ? "" : ", if it is started again"
-        let place = "\(match.host ?? "")\(max(match.path, heir.match.path).text)"
+        // Anonymous readers get this text, and a guarded path may be a secret.
+        let place = match.host ?? "any host"
         return "\(heir.member.container.name) would get requests for \(place) "
             + "without \(container.name)'s \(missing(from: heir).listed(atMost: 3))\(condition)"
     }
