@@ -60,6 +60,9 @@ extension [ImportDraft.Rule] {
                 for number in routes.indices where scope.holds(below: routes[number].scope) {
                     let index = routes[number].index
                     rules[index].match.conditions.from = Self.everybody
+                    rules[index].question =
+                        rules[index].question
+                        ?? "`from` exempts this route from all later guards, also from those that you add"
                     routes[number].scope = rules[index].scope
                 }
             }

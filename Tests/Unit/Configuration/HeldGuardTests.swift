@@ -41,7 +41,12 @@ import Testing
         ("host: '*.test'", "host: 'a.test'", "GET /"), ("host: ['a.test', 'b.test']", "host: 'a.test'", "GET /"),
         ("host: 'a.test', path: '/'", "host: 'a.test'", "GET /"), ("path: '/Admin'", "path: '/admin'", "GET /Admin"),
         ("host: 'a.test', pathMatches: '^/(.*)'", "host: 'a.test'", "GET /a"),
-        (#"hostMatches: '\\.test$'"#, "host: 'a.test'", "GET /"), ("host: 'a.test'", "hostMatches: '^a'", "GET /"),
+        (#"hostMatches: '\\.test$'"#, "host: 'a.test'", "GET /"),
+        ("host: 'a.test'", #"hostMatches: '^a\\.test$'"#, "GET /"),
+        ("path: '/admin'", "pathMatches: '^/admin'", "GET /admin"),
+        ("path: '/admin/'", "pathMatches: 'admin'", "GET /admin/a"),
+        ("pathIs: '/admin'", "pathMatches: '(?i)^/Admin/?$'", "GET /admin"),
+        ("path: '/app'", #"pathMatches: '\\.php$'"#, "GET /app/a.php"),
         ("pathMatches: '^/api/(.*)'", "path: '/api'", "GET /api/a"),
         ("pathMatches: '^/api/open|x$'", "path: '/api'", "GET /api/x"),
         ("path: '/admin'", "pathMatches: '^/admin(/|$)'", "GET /admin"),
@@ -73,7 +78,10 @@ import Testing
         ("pathMatches: '^/api/v[0-9]/open',", "path: '/api',", "GET /api/v1/open"),
         ("pathMatches: '^/(?!admin)',", "", "GET /"), ("unless: { path: '/admin' },", "", "GET /"),
         ("path: '/static',", "pathMatches: '^/admin',", "GET /static"),
-        ("host: 'a.test',", "hostMatches: '^b',", "GET /"),
+        ("host: 'a.test',", "hostMatches: '^b',", "GET /"), ("host: 'a.test',", #"hostMatches: '\\.test$',"#, "GET /"),
+        ("path: '/.well-known/acme-challenge',", #"pathMatches: '/\\.',"#, "GET /.well-known/acme-challenge/a"),
+        ("pathIs: '/index.php',", #"pathMatches: '\\.php$',"#, "GET /index.php"),
+        ("path: '/admin/callback',", "pathMatches: '^/admin',", "GET /admin/callback"),
     ])
     func anExemptionStays(route: String, denial: String, head: String) throws {
         let rules = "{ \(route) backend: 'api' }, { \(denial) answer: 403 }"
@@ -91,6 +99,14 @@ import Testing
         #expect(try Self.status("{ host: 'a.test', answer: 204 }," + denial, "GET /admin") == 204)
     }
 
+    @Test func theAdviceMovesNoGuardAboveAnExemption() throws {
+        let host = "{ host: 'a.test', backend: 'api' },"
+        let open = "{ path: '/admin/open', backend: 'web' },"
+        let denial = "{ path: '/admin', answer: 403 }"
+        #expect(try Self.warnings(host + open + denial).map { $0.contains("move it") } == [false])
+        #expect(try Self.warnings(open + host + denial).map { $0.contains("move it above rules[1]") } == [true])
+    }
+
     @Test func aGuardHoldsBelowManyRules() throws {
         let others = (0..<130).map { "{ host: 'h\($0).test', path: '/admin/open', backend: 'web' }," }.joined()
         let rules = others + "{ host: 'a.test', backend: 'api' }, { path: '/admin', answer: 403 }"
@@ -102,6 +118,9 @@ import Testing
         ("pathMatches: '(?-i)^/admin', answer: 403", "/ADMIN", 200),
         ("pathMatches: '^/old', answer: 410", "/OLD", 200), ("pathMatches: '^/old', answer: 503", "/OLD", 200),
         ("pathMatches: '^/[A-Z]{5}$', answer: 403", "/about", 200),
+        ("pathMatches: '[[:upper:]]', answer: 404", "/about", 200),
+        ("pathMatches: '^/[a-z]+/.*[A-Z]', answer: 404", "/shop/about", 200),
+        ("pathMatches: '^/admin/[a-zA-Z]', answer: 403", "/Admin/a", 403),
         ("pathMatches: '^/(?!public)', answer: 403", "/PUBLIC", 403), ("pathMatches: '^/[^a]', answer: 403", "/A", 403),
         ("pathMatches: '^/a', unless: { pathMatches: '^/a/open' }, answer: 403", "/a/OPEN", 403),
         ("pathMatches: 'css$', unless: { pathMatches: 'css$' }, answer: 403", "/A.CSS", 200),

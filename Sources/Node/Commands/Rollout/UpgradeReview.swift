@@ -67,8 +67,8 @@ package struct UpgradeReview {
         if !hosts.isEmpty {
             changes.append(
                 "a container on the host's network gets no requests if only loopback reaches it, and the containers of "
-                    + "\(hosts.sorted().listed) can't be examined from here; set docker.avoidLoopback: false, or run "
-                    + "`triad docker --check --config FILE` there")
+                    + "\(hosts.sorted().listed) can't be examined from here; run "
+                    + "`triad docker --check --config FILE` there, and consent if it names none")
         }
         return changes
     }

@@ -29,10 +29,17 @@ extension ConfigurationReader {
         let exemption =
             exceptions.count == min(routes.count, Self.namedRoutesMax)
             ? "add unless: \(list)" : "describe them in unless"
+        // Above an exemption, the guard would apply to that rule's requests too.
+        let hasExemption = (routes[0]..<index).contains { !held.contains($0) && Self.serves(origins[$0]) }
+        let move = hasExemption ? "" : "if that is intended, move it above rules[\(routes[0])]; "
         report.warn(
             origins[index],
-            "also applies to requests whose backend is chosen by \(names); if that is intended, move it above "
-                + "rules[\(routes[0])]; to exempt them, \(exemption)")
+            "also applies to requests whose backend is chosen by \(names); \(move)to exempt them, \(exemption)")
+    }
+
+    private static func serves(_ rule: Setting) -> Bool {
+        rule.member("backend") != nil || rule.member("redirect") != nil
+            || 200..<400 ~= rule.value["answer"].integer ?? 0
     }
 
     /// A rule's conditions as an object for `unless`; nil if that can't express them.

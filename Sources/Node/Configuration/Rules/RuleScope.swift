@@ -94,10 +94,36 @@ package struct RuleScope {
         let isImplied = own.contains { $0.isWithin(condition) || $0.implies(condition) { $0.covers($1.subtree) } }
         if isImplied { return false }
         guard let part = condition.part, part == .host || part == .path else { return true }
-        for case .expression in own { return own.contains(where: condition.isWithin) }
+        for case .expression(_, let expressions) in own {
+            guard case .text(_, let patterns) = condition else { return own.contains(where: condition.isWithin) }
+            return expressions.contains { Self.matchesMore($0, than: patterns) }
+        }
         guard case .expression(_, let expressions) = condition else { return true }
         if expressions.contains(where: { $0.text.contains("(?!") || $0.text.contains("(?<!") }) { return true }
         return examples(of: part).contains { text in !expressions.contains { $0.matches(text) } }
+    }
+
+    /// The shortest text that a pattern matches, and one with other text at each of its wildcards.
+    fileprivate static func samples(of pattern: TextPattern) -> [String] {
+        switch pattern.fit {
+        case .exact: [pattern.text]
+        case .segments: [pattern.text, pattern.subtree.text + sample]
+        case .beginning: [pattern.text, pattern.text + sample]
+        case .end: [pattern.text, sampleHost + pattern.text]
+        case .within: [pattern.text, sampleHost + pattern.text + sample]
+        }
+    }
+
+    /// Whether the expression's example is a text that it matches, and that none of the patterns is meant for.
+    private static func matchesMore(_ expression: RegularExpression, than patterns: [TextPattern]) -> Bool {
+        let example = PatternExample.text(for: expression.text[...])
+        let spellings = [
+            example, "/\(example)", "\(example)/", String(example.dropLast(example.hasSuffix("/") ? 1 : 0)),
+        ]
+        return expression.matches(example)
+            && !patterns.contains { pattern in
+                spellings.contains { TextPattern(pattern.text.lowercased(), pattern.fit).matches($0.lowercased()) }
+            }
     }
 
     /// Hosts or paths that this rule matches: one for each pattern of its first condition on that part.
@@ -143,6 +169,9 @@ extension RuleCondition {
         case (.expression(let part, let own), .expression(let widerPart, let others)):
             part == widerPart && own.allSatisfy(others.contains)
         case (.expression, _): prefixes.map { RuleCondition.text(.path, $0).implies(wider) } ?? false
+        case (.text(let part, let patterns), .expression(let widerPart, let expressions))
+        where part == widerPart && (part == .host || part == .path):
+            patterns.flatMap(RuleScope.samples).allSatisfy { text in expressions.contains { $0.matches(text) } }
         default: implies(wider)
         }
     }
