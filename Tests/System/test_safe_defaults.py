@@ -272,6 +272,21 @@ def test_a_server_learns_that_its_client_has_left_and_is_not_blamed_for_giving_u
     assert [(one["errors"], one["retries"], one["responses"]["5xx"]) for one in shop.node.servers()] == [(0, 0, 0)] * 2
 
 
+def test_a_response_that_ends_with_the_half_close_does_not_look_complete(shop):
+    def application(request):
+        request.wfile.write(b"HTTP/1.1 200 OK\r\n\r\npart")
+        request.sees_eof()
+        request.hang_up()
+
+    shop.start(application)
+    with shop.send() as client:
+        assert client.recv(4096).endswith(b"part")
+        time.sleep(AFTER_THE_REQUEST)
+        client.shutdown(socket.SHUT_WR)
+        with pytest.raises(ConnectionResetError):
+            client.recv(1)
+
+
 def test_a_request_whose_client_has_left_keeps_its_place_until_the_server_responds(shop):
     has_left, finish = threading.Event(), threading.Event()
 
@@ -325,7 +340,7 @@ def test_redirects_are_repaired_unless_that_would_loop(shop, frontend):
         ("GET", "/", 302, "http://shop.example/login", "/login"),
         ("GET", "/", 302, f"http://shop.example:{PORTS[0]}/login", "/login"),
         ("POST", "/form", 303, f"{OWN}/form", "/form"),
-        ("POST", "/form", 307, "http://shop.example/form", None),
+        ("POST", "/form", 302, f"{OWN}/form", "/form"),
         ("GET", "/page?a", 302, "http://shop.example/page?a#top", None),
         ("GET", long, 302, f"http://shop.example{long}", None),
         ("GET", "/", 302, "http://shop.example", None),
@@ -334,6 +349,13 @@ def test_redirects_are_repaired_unless_that_would_loop(shop, frontend):
     ]:
         response = shop.ask(method, path, b"x" * 100_000 if method == "POST" else None, To=sent, Status=status)
         assert (response.getheader("Location"), response.getheader("Refresh")) == (expected or sent, f"0; url={expected or sent}")
+
+
+def test_the_location_of_a_new_item_or_of_a_repeated_write_stays(shop):
+    shop.start(redirecting, frontend={"clientScheme": "https"})
+    url = "http://shop.example/item"
+    for method, path, status in ("POST", "/", 201), ("POST", "/item", 307), ("PUT", "/item", 302):
+        assert shop.ask(method, path, To=url, Status=status).getheader("Location") == url
 
 
 def test_a_backend_can_keep_its_redirects(shop):

@@ -267,7 +267,8 @@ extension Worker {
             let mayBeEndless =
                 exchanges[slot].hasResponseHead && !exchanges[slot].responseDone
                 && exchanges[slot].responseFramer.kind != .length
-            guard mayBeEndless || exchanges[slot].isTCP || exchanges[slot].state == .tunnel else { continue }
+            let isTunnel = exchanges[slot].isTCP || exchanges[slot].state == .tunnel
+            guard mayBeEndless || isTunnel || exchanges[slot].clientEOF == .passedOn else { continue }
             connections[exchanges[slot].connection].channel.resetOnClose()
             closeConnection(exchanges[slot].connection, .nodeStopped)
         }

@@ -58,6 +58,9 @@ extension Worker {
     private mutating func repairOrigin(
         _ slot: ExchangeSlot, _ head: inout HeadWriter, in header: RedirectHeader, status: Int
     ) -> Bool {
+        // A program reads the Location of another status, such as 201, itself, and may not expect a path there.
+        let isFollowed = header == .refresh || 300..<400 ~= status
+        guard isFollowed || exchanges[slot].rules.repairsLocation else { return false }
         guard !exchanges[slot].rules.hosts.isEmpty, !head.overflowed,
             buffers.bytes(head.written(), { Rewrite.url(of: header, in: $0) }) != nil
         else { return false }
@@ -75,15 +78,16 @@ extension Worker {
         guard Rewrite.origin(head.written(), in: header, origin, buffers, into: &changed), !changed.overflowed
         else { return false }
         restorePrefixes(slot, &changed, in: header)
-        if wouldLoop(slot, changed.written(), in: header, status: status) { return false }
+        if isFollowed, wouldLoop(slot, changed.written(), in: header, status: status) { return false }
         replace(&head, with: changed)
         return true
     }
 
     /// Whether the client would send the same request again.
     private func wouldLoop(_ slot: ExchangeSlot, _ head: BufferRange, in header: RedirectHeader, status: Int) -> Bool {
-        // After a form's POST, the client gets the same URL with GET.
-        guard exchanges[slot].method.isGetOrHead || status == 307 || status == 308 else { return false }
+        let method = exchanges[slot].method
+        let isFollowedWithGet = header == .refresh || status == 303 || method == .post && status <= 302
+        if isFollowedWithGet, !method.isGetOrHead { return false }
         return buffers.bytes(head) { bytes in
             // A rule also repairs a page that reloads itself, and a test whether the client accepts cookies.
             if exchanges[slot].rules.repairsLocation,
