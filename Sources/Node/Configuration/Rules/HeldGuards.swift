@@ -39,7 +39,7 @@ extension ConfigurationReader {
 
     private static func serves(_ rule: Setting) -> Bool {
         rule.member("backend") != nil || rule.member("redirect") != nil
-            || 200..<400 ~= rule.value["answer"].integer ?? 0
+            || 200..<400 ~= rule.value["answer"].integer
     }
 
     /// A rule's conditions as an object for `unless`; nil if that can't express them.
