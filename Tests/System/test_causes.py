@@ -16,10 +16,12 @@ SHOPS = {"shop_1": "10.80.0.22", "shop_2": "10.80.0.23"}
 ERRORS = "clients of backend shop get errors"
 CA = """[ca]\ndefault_ca=own\n[own]\ndatabase={0}/index\nnew_certs_dir={0}\nrand_serial=yes\ndefault_md=sha256\npolicy=any
 x509_extensions=names\n[any]\ncommonName=supplied\n[names]\nsubjectAltName=DNS:shop.example\n"""
+# Adaptive balancing would avoid the one bad server, and report that instead: see test_adaptive.py.
+not_adaptive = pytest.mark.parametrize("shop", [{"adaptive": False}], indirect=True, ids=["not-adaptive"])
 
 
 @pytest.fixture(autouse=True)
-def shop(cluster, tmp_path):
+def shop(cluster, tmp_path, request):
     for name, address in SHOPS.items():
         behave(cluster, "fine", name)
         cluster.host(name, address).spawn(name, *program("shop"), address, tmp_path / name)
@@ -33,6 +35,7 @@ def shop(cluster, tmp_path):
         certificates=[{"file": "site.pem"}],
         frontends=[{"name": "https", "port": 443, "tls": True, "backend": "shop"}],
         backends=[{"name": "shop", "check": {"type": "http", "path": "/health"}, "servers": servers}],
+        **getattr(request, "param", {}),
     )
     all_is_well(cluster)
     cluster.load("--host", "shop.example", url=f"https://{VIP}/")
@@ -80,6 +83,7 @@ def follow_advice(node, line):
     node.triad(*re.findall(r"`triad ([^`]*)`", line)[0].split()).expect()
 
 
+@not_adaptive
 def test_one_server_fails_behind_passing_checks(cluster):
     behave(cluster, "errors", "shop_2")
     line = named(cluster.nodes, ERRORS, "status 500 and above", "(shop_2 ")
@@ -101,6 +105,7 @@ def test_all_servers_fail_behind_passing_checks(cluster):
     all_is_well(cluster)
 
 
+@not_adaptive
 def test_a_slow_server(cluster):
     behave(cluster, "slow", "shop_1")
     follow_advice(cluster.nodes[0], named(cluster.nodes, "server shop/shop_1 is slow", "its median response time is"))

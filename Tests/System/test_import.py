@@ -70,7 +70,11 @@ def test_feature(cluster, tmp_path, feature):
         if feature.reference:
             Path("haproxy.cfg").write_text(string.Template(feature.defaults + feature.reference).substitute(VARIABLES))
         expected = asyncio.run(play(feature, proxies.haproxy(tmp_path)))
-        seen = asyncio.run(play(feature, proxies.triad(str(cluster.binary), tmp_path, imported.out)))
+        converted = imported.out
+        if feature.fails_open:
+            assert "adaptive: false turns that off" in imported.err
+            converted = converted.replace("\n  backends:", "\n  adaptive: false,\n  backends:")
+        seen = asyncio.run(play(feature, proxies.triad(str(cluster.binary), tmp_path, converted)))
     lost, different = (
         [line for line in imported.err.splitlines() if f": {mark}: " in line] for mark in ("NOT CONVERTED", "DIFFERS")
     )

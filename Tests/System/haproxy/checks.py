@@ -156,6 +156,7 @@ backend app
     server a $a check inter 100 port $portd
 """,
         checked_elsewhere,
+        fails_open=True,
     ),
     Feature(
         "a check that takes longer than the interval",
@@ -198,6 +199,7 @@ backend app
     server a $a check verify none inter 100
 """,
         sharing(2),
+        fails_open=True,
     ),
     Feature(
         "a check over TLS",
@@ -207,5 +209,6 @@ backend app
     server a $a check check-ssl verify none inter 100
 """,
         sharing(2),
+        fails_open=True,
     ),
 ]

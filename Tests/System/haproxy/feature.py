@@ -37,6 +37,8 @@ class Feature:
     defaults: str = DEFAULTS
     # What servers answer to checks, where it isn't 200 at once: `a=500 b=200/400` (milliseconds).
     health: str = ""
+    # All servers fail their check, but work. Triad uses them, as its import says, unless the file gets `adaptive: false`.
+    fails_open: bool = False
     # Files beside the configuration.
     files: dict[str, str] = field(default_factory=dict)
     # Lines that were put in at random: haproxy may refuse them, and a NOT CONVERTED or DIFFERS line announces a difference.

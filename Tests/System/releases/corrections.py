@@ -36,6 +36,12 @@ SPELLING_CHOOSES_NO_SERVER = Correction(
     "0.2.1461", "Another spelling of a path, such as //api/x, evaded the route or rule for /api, and so the guards behind it."
 )
 GUARD_HOLDS_BELOW_A_ROUTE = Correction("0.2.1964", "A rule with a backend silently disabled the guards below it.")
+# By the key whose default has changed.
+DEFAULTS = {
+    "adaptive": Correction("0.2.1964", "A frozen server hung its share of all requests."),
+    "avoidLoopback": Correction("0.2.1964", "Containers saw clients as 127.0.0.1, which some trust without a password."),
+    "drain": Correction("0.2.1964", "A restart cut every request that took over 5s."),
+}
 
 # By the name that `cluster/compare` prints. They cover the last two releases, which the detector is run against.
 TRADES: dict[str, Trade] = {

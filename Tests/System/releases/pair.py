@@ -122,8 +122,8 @@ class Pair:
         self.act(f"triad {' '.join(words)}", lambda _: None)
         return has_succeeded
 
-    def expect_kept(self, what: str, lost: list[str]) -> None:
-        self.judge(what, Outcome(True, "present"), Outcome(not lost, "; ".join(lost)))
+    def expect_kept(self, what: str, lost: list[str], unless: Correction | None = None) -> None:
+        self.judge(what, Outcome(True, "present"), Outcome(not lost, "; ".join(lost)), unless)
 
     def expect_kept_soon(self, what: str, find_lost: Callable[[], list[str]]) -> None:
         """For the status and the metrics, parts of which appear only with a node's next measurement."""

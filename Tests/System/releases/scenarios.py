@@ -20,7 +20,7 @@ from harness import Config, wait
 from harness.manual import manual_keys
 from harness.network import TIMEOUT, run
 from keys import examples
-from releases.corrections import GUARD_HOLDS_BELOW_A_ROUTE, SPELLING_CHOOSES_NO_SERVER, WORKING_DEPLOY_STAYS
+from releases.corrections import DEFAULTS, GUARD_HOLDS_BELOW_A_ROUTE, SPELLING_CHOOSES_NO_SERVER, WORKING_DEPLOY_STAYS
 from releases.pair import Outcome, Pair, json_values
 from releases.side import REPORT_SECONDS, Response, Side
 
@@ -74,7 +74,9 @@ def names(pair: Pair) -> None:
     pair.expect_kept_soon("metrics", lambda: lost(metrics))
     before, after = pair.each(lambda side: {row[:2]: row[3] for row in manual_keys(side.binary)})
     literals = [key for key in before.keys() & after.keys() if re.fullmatch(r'true|false|\d+|"[^"]*"', before[key])]
-    pair.expect_kept("defaults", [f"{key} was {before[key]}" for key in literals if after[key] != before[key]])
+    for key in literals:
+        changes = [f"it was {before[key]}"] if after[key] != before[key] else []
+        pair.expect_kept(f"the default of {key}", changes, unless=DEFAULTS.get(key[1]))
 
 
 def configurations(pair: Pair, chance: random.Random, count: int) -> None:
