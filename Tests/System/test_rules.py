@@ -7,7 +7,7 @@ from dataclasses import dataclass
 
 import pytest
 
-from harness import wait
+from harness import TOKEN, wait
 from harness.mirror import APP, LOGIN, LoginService, Mirror, Server, backends
 
 pytestmark = pytest.mark.needs("curl")
@@ -168,7 +168,8 @@ def test_patterns_match_and_their_captures_stay_text(stage):
     assert stage.logged("/slow/" + "a" * 60 + "b")["rule"] == 11
     stage.node.process.wait_for("a regular expression of rule 11")
     stage.shows("/metrics", 'triad_frontend_pattern_limits_total{frontend="http"} 4')
-    stage.shows("/", "path matching ^/u/([0-9]+)$")
+    stage.shows("/", "path matching …")
+    assert "path matching ^/u/([0-9]+)$" in stage.node.get(stage.node.url, Accept="text/html", Authorization=f"Bearer {TOKEN}")
     assert "S3cret" not in json.dumps(stage.node.status())
     stage.node.triad("explain", "http://a/u/7").expect("rule 2", "rewritten to /users/7")
 

@@ -178,7 +178,9 @@ def test_a_lone_owner_without_servers_stays_only_if_it_has_reached_one_alone(clu
 def test_a_lone_owner_stays_while_its_servers_accept_connections(cluster):
     prepare(cluster)
     check = {"type": "http", "path": "/health", "interval": "1s", "timeout": "1s", "fall": 6, "rise": 2}
-    leader, *standbys = start(cluster, backends=[{"name": "api", "check": check, "servers": [f"{SERVERS}:8080"]}])
+    # Requests still try a server whose check times out, until it has been silent for this long.
+    backend = {"name": "api", "check": check, "servers": [f"{SERVERS}:8080"], "timeouts": {"server": "3s"}}
+    leader, *standbys = start(cluster, backends=[backend])
     cluster.servers.processes[0].popen.send_signal(signal.SIGSTOP)
     for node in standbys:
         node.kill()

@@ -200,7 +200,7 @@ SECTIONS: dict[str, tuple[str, dict[str, Any], dict[str, Any]]] = {
         "min": 2, "max": 4, "requestsPerServer": 900, "sessionsPerServer": With(900, {"requestsPerServer": None,
         "sessionsPerServer": 800})}),
     "resolvers": ("resolvers", {}, {"servers": ["127.0.0.1:2"]}),
-    "timeouts": ("timeouts", {}, {}),
+    "timeouts": ("timeouts", {}, {"drain": "5s"}),
     "limits": ("limits", {}, {"requestHead": "1KiB", "headers": 8, "requestBody": "1B"}),
     "log": ("log", {}, {"to": "syslog://127.0.0.1:1", "syslog": {"facility": "user"}, "access": {"to": "stderr"},
         "keep": "7d"}),
