@@ -272,10 +272,10 @@ def test_a_server_learns_that_its_client_has_left_and_is_not_blamed_for_giving_u
     assert [(one["errors"], one["retries"], one["responses"]["5xx"]) for one in shop.node.servers()] == [(0, 0, 0)] * 2
 
 
-def test_a_response_that_ends_with_the_half_close_does_not_look_complete(shop):
+def test_a_half_closed_client_gets_a_response_that_ends_with_its_connection(shop):
     def application(request):
         request.wfile.write(b"HTTP/1.1 200 OK\r\n\r\npart")
-        request.sees_eof()
+        request.wfile.write(b"rest" if request.sees_eof() else b"")
         request.hang_up()
 
     shop.start(application)
@@ -283,8 +283,7 @@ def test_a_response_that_ends_with_the_half_close_does_not_look_complete(shop):
         assert client.recv(4096).endswith(b"part")
         time.sleep(AFTER_THE_REQUEST)
         client.shutdown(socket.SHUT_WR)
-        with pytest.raises(ConnectionResetError):
-            client.recv(1)
+        assert client.makefile("rb").read() == b"rest"
 
 
 def test_a_request_whose_client_has_left_keeps_its_place_until_the_server_responds(shop):

@@ -223,7 +223,6 @@ extension Worker {
 
     /// Handles EOF (`isClean`) or an error on the server connection.
     private mutating func linkEnded(_ slot: ExchangeSlot, isClean: Bool) {
-        if exchanges[slot].clientEOF == .passedOn { return endAfterEOF(slot) }
         let link = exchanges[slot].link
         let server = Int(links[link].server)
         if exchanges[slot].hasResponseHead, exchanges[slot].responseFramer.kind == .untilClose, isClean {
@@ -236,6 +235,7 @@ extension Worker {
             exchanges[slot].linkIsReusable = false
             return pumpResponse(slot)
         }
+        if exchanges[slot].clientEOF == .passedOn { return endAfterEOF(slot) }
         if !exchanges[slot].hasResponseHead, !exchanges[slot].responseStarted {
             if exchanges[slot].response.isEmpty {
                 buffers.release(&exchanges[slot].response)
