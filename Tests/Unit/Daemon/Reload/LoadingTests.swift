@@ -90,7 +90,7 @@ private struct Site {
     private static let cases: [(String, String?, String)] =
         [
             ("page.html", nil, ""), ("new.list", nil, "renewal"), ("new.list", "<html>", "renewal"),
-            ("new.list", "192.0.2.0,24", "start revision renewal"),
+            ("new.list", "192.0.2.0,24", "renewal"),
         ]
         + [nil, "<html>"].flatMap { (damage: String?) -> [(String, String?, String)] in
             let certificates = ["site.pem", "site.key", "sites/a.pem", "clients.pem", "servers.pem", "own.pem"]
