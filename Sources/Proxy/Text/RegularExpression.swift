@@ -46,8 +46,8 @@ public final class RegularExpression: Equatable, @unchecked Sendable {
 
     /// The same pattern, ignoring case, unless it selects capitals as such: `^/[A-Z]{5}$` must not match `/about`.
     var inAnyCase: RegularExpression {
-        let classes = text.split(separator: "[").map { $0.prefix { $0 != "]" } }
-        if classes.contains(where: { $0.contains("A-Z") && !$0.contains("a-z") || $0 == ":upper:" }) { return self }
+        let ranges = text.replacing("[:upper:]", with: "A-Z").replacing("[:lower:]", with: "a-z")
+        if ranges.contains("A-Z"), !ranges.contains("a-z") { return self }
         return (try? RegularExpression(text, ignoresCase: true)) ?? self
     }
 

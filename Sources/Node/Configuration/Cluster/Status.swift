@@ -49,7 +49,7 @@ extension Configuration {
             ).ownToNode
             Key(
                 "readers", optional: \.readers, .networks("the networks that may read: readers: [\"10.0.0.0/8\"]"),
-                "The networks that may read the status without a password, besides the nodes. By default loopback, private, link-local and CGNAT addresses. Has no effect with `user`.",
+                "The networks that may read the status without a password, besides the nodes and loopback. By default private, link-local and CGNAT addresses. Has no effect with `user`.",
                 onChange: .trial.consent(if: .changed, Impact.altersGuard))
             Key(
                 "tls", \.usesTLS, .flag,

@@ -96,7 +96,10 @@ package struct RuleScope {
         guard let part = condition.part, part == .host || part == .path else { return true }
         for case .expression(_, let expressions) in own {
             guard case .text(_, let patterns) = condition else { return own.contains(where: condition.isWithin) }
-            return expressions.contains { Self.matchesMore($0, than: patterns) }
+            return patterns.allSatisfy { pattern in
+                let others = Self.neighbours(of: pattern).filter { text in !patterns.contains { $0.matches(text) } }
+                return others.contains { text in expressions.contains { $0.matches(text) } }
+            }
         }
         guard case .expression(_, let expressions) = condition else { return true }
         if expressions.contains(where: { $0.text.contains("(?!") || $0.text.contains("(?<!") }) { return true }
@@ -114,16 +117,17 @@ package struct RuleScope {
         }
     }
 
-    /// Whether the expression's example is a text that it matches, and that none of the patterns is meant for.
-    private static func matchesMore(_ expression: RegularExpression, than patterns: [TextPattern]) -> Bool {
-        let example = PatternExample.text(for: expression.text[...])
-        let spellings = [
-            example, "/\(example)", "\(example)/", String(example.dropLast(example.hasSuffix("/") ? 1 : 0)),
-        ]
-        return expression.matches(example)
-            && !patterns.contains { pattern in
-                spellings.contains { TextPattern(pattern.text.lowercased(), pattern.fit).matches($0.lowercased()) }
-            }
+    /// The parent of a path, and a host or file with another name before its first dot. A pattern that matches one of these
+    /// is plainly wider. One that only has further alternatives, as `^/(staff|admin)` for `/admin`, isn't.
+    private static func neighbours(of pattern: TextPattern) -> [String] {
+        let segments = pattern.text.split(separator: "/")
+        let parent = segments.dropLast().map { "/\($0)" }.joined()
+        let isPath = pattern.text.hasPrefix("/")
+        var found = isPath ? ["\(parent)/", parent].filter { !$0.isEmpty } : []
+        if pattern.fit == .exact, let name = segments.last, let dot = name.firstIndex(of: ".") {
+            found.append("\(isPath ? "\(parent)/" : "")\(sampleHost)\(name[dot...])")
+        }
+        return found
     }
 
     /// Hosts or paths that this rule matches: one for each pattern of its first condition on that part.
