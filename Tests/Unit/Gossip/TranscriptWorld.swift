@@ -288,9 +288,11 @@ struct TranscriptWorld {
     // MARK: Starting and stopping
 
     mutating func start(_ node: Int) {
-        let configuration = ClusterConfiguration(
+        var configuration = ClusterConfiguration(
             members: nodes.map(\.name), me: MemberID(node), timing: .standard, fencing: fencing, hasVIP: hasVIP,
             digest: 7, leadership: leadership, servers: servers)
+        // These nodes announce no version, so they send none of the messages that later versions add.
+        configuration.assumedWireVersion = WireVersion.oldest
         nodes[node].boot += 1
         nodes[node].lastRequest = 0
         nodes[node].portrait = ""
