@@ -144,8 +144,9 @@ def test_both_vips_serve_the_routes(shop):
 
 def test_a_standby_shows_the_whole_cluster(page):
     page.wait_for_headline("All is well")
-    for part in ["api_5", "files.example", "redirected to /new (302)", "redirected to HTTPS", "TLS for shop.example"]:
+    for part in ["api_5", "files.example", "redirected to … (302)", "redirected to HTTPS", "TLS for shop.example"]:
         assert part in page.text("tbody tr")
+    assert "/new" not in page.text("tbody tr"), "an anonymous reader sees the path of a rule"
     for part in [*VIPS, "files.example"]:
         assert part in page.text(".way")
     assert page.run("[...document.querySelectorAll('nav a')].every(link => document.querySelector(link.hash))")
