@@ -46,6 +46,8 @@ import Testing
         ("path: '/admin'", "pathMatches: '^/admin'", "GET /admin"),
         ("path: '/admin/'", "pathMatches: 'admin'", "GET /admin/a"),
         ("path: '/admin'", "pathMatches: '^/(staff|admin)'", "GET /admin"),
+        ("path: '/admin'", "pathMatches: '^/(admin.*)?$'", "GET /admin"),
+        ("path: '/api/v1'", "pathMatches: '^/api/.*(?<!health)$'", "GET /api/v1/a"),
         ("path: '/admin'", "pathMatches: '^(/[a-z]{2})?/admin'", "GET /admin"),
         ("pathEnds: '.php'", #"pathMatches: '\\.(phar|php)$'"#, "GET /a.php"),
         ("host: 'a.test'", #"hostMatches: '^(www\\.)?a\\.test$'"#, "GET /"),
@@ -87,6 +89,10 @@ import Testing
         ("path: '/.well-known/acme-challenge',", #"pathMatches: '/\\.',"#, "GET /.well-known/acme-challenge/a"),
         ("pathIs: '/index.php',", #"pathMatches: '\\.php$',"#, "GET /index.php"),
         ("path: '/admin/callback',", "pathMatches: '^/admin',", "GET /admin/callback"),
+        ("path: '/admin/callback',", "pathMatches: '^/admin/.+',", "GET /admin/callback"),
+        ("path: '/.well-known',", #"pathMatches: '^/\\.',"#, "GET /.well-known/a"),
+        ("pathIs: '/health',", "pathMatches: '^/.+',", "GET /health"),
+        ("path: '/index.php',", #"pathMatches: '\\.php(/|$)',"#, "GET /index.php"),
     ])
     func anExemptionStays(route: String, denial: String, head: String) throws {
         let rules = "{ \(route) backend: 'api' }, { \(denial) answer: 403 }"

@@ -102,7 +102,7 @@ package struct RuleScope {
             }
         }
         guard case .expression(_, let expressions) = condition else { return true }
-        if expressions.contains(where: { $0.text.contains("(?!") || $0.text.contains("(?<!") }) { return true }
+        if expressions.contains(where: \.hasNegation) { return true }
         return examples(of: part).contains { text in !expressions.contains { $0.matches(text) } }
     }
 
@@ -117,17 +117,17 @@ package struct RuleScope {
         }
     }
 
-    /// The parent of a path, and a host or file with another name before its first dot. A pattern that matches one of these
-    /// is plainly wider. One that only has further alternatives, as `^/(staff|admin)` for `/admin`, isn't.
+    /// The parent and a sibling of a path, and a host or file with another name before its first dot. A pattern that matches
+    /// one of these is plainly wider. One that only has further alternatives, as `^/(staff|admin)` for `/admin`, isn't.
     private static func neighbours(of pattern: TextPattern) -> [String] {
         let segments = pattern.text.split(separator: "/")
+        guard let name = segments.last, pattern.fit != .end, pattern.fit != .within else { return [] }
+        let renamed = name.firstIndex(of: ".").map { "\(sampleHost)\(name[$0...])" }
+        guard pattern.text.hasPrefix("/") else { return [renamed].compactMap(\.self) }
         let parent = segments.dropLast().map { "/\($0)" }.joined()
-        let isPath = pattern.text.hasPrefix("/")
-        var found = isPath ? ["\(parent)/", parent].filter { !$0.isEmpty } : []
-        if pattern.fit == .exact, let name = segments.last, let dot = name.firstIndex(of: ".") {
-            found.append("\(isPath ? "\(parent)/" : "")\(sampleHost)\(name[dot...])")
-        }
-        return found
+        let sibling = name.hasPrefix(".") ? ".\(sampleHost)" : sampleHost
+        let beside = [sibling, renamed].compactMap(\.self).map { "\(parent)/\($0)" }
+        return parent.isEmpty ? beside : beside + [parent, "\(parent)/"]
     }
 
     /// Hosts or paths that this rule matches: one for each pattern of its first condition on that part.
@@ -175,7 +175,11 @@ extension RuleCondition {
         case (.expression, _): prefixes.map { RuleCondition.text(.path, $0).implies(wider) } ?? false
         case (.text(let part, let patterns), .expression(let widerPart, let expressions))
         where part == widerPart && (part == .host || part == .path):
-            patterns.flatMap(RuleScope.samples).allSatisfy { text in expressions.contains { $0.matches(text) } }
+            patterns.allSatisfy { pattern in
+                // Samples can't show what a negation leaves out.
+                let telling = expressions.filter { pattern.fit == .exact || !$0.hasNegation }
+                return RuleScope.samples(of: pattern).allSatisfy { text in telling.contains { $0.matches(text) } }
+            }
         default: implies(wider)
         }
     }
@@ -206,4 +210,8 @@ extension RuleCondition {
         let found = expressions.compactMap { PatternExample.prefix(of: $0.text) }
         return found.count == expressions.count ? found.map { TextPattern($0, .beginning) } : nil
     }
+}
+
+extension RegularExpression {
+    fileprivate var hasNegation: Bool { text.contains("(?!") || text.contains("(?<!") }
 }
