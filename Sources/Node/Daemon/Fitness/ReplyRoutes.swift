@@ -36,9 +36,13 @@ final class ReplyRoutes {
         reading = BackgroundTask("routes", on: drivers.tasks)
         saving = BackgroundTask("saved routes", on: drivers.tasks)
         path = "\(start.configuration.data)/routed-vips"
-        let text = String(decoding: (try? Disk().read(path, limit: 1 << 16)) ?? [], as: UTF8.self)
-        savedVIPs = Set(text.split(separator: "\n").compactMap { SocketAddress(address: String($0), port: 0) })
+        savedVIPs = Self.vips(in: path)
         routedVIPs = savedVIPs
+    }
+
+    static func vips(in path: String) -> Set<SocketAddress> {
+        let text = String(decoding: (try? Disk().read(path, limit: 1 << 16)) ?? [], as: UTF8.self)
+        return Set(text.split(separator: "\n").compactMap { SocketAddress(address: String($0), port: 0) })
     }
 
     /// Updates `routes`, and starts to read the tables anew.
