@@ -105,7 +105,6 @@ package struct RequestSearch: Sendable, Equatable {
         writer.field("failed", filter.isFailedOnly)
         writer.field("slowMs", filter.slowMs)
         writer.field("sinceMs", filter.sinceMs)
-        // Earlier versions refuse these fields, even if they are null.
         if let untilMs = filter.untilMs { writer.field("untilMs", untilMs) }
         if let status = filter.status { writer.field("status", status) }
         writer.field("host", filter.host)

@@ -38,10 +38,6 @@ package struct NodeSnapshot: Sendable {
     /// The last revision when the node last caught up; nil: it hasn't yet. The node learned of the later ones at once.
     package var lastMissed: Int?
     package var ports = OwnPorts()
-    /// The nodes that keep the cluster from selecting a server for `balance: "single"`.
-    package var nodesWithoutSelections: [String] = []
-    /// The nodes that keep the file from ending an override.
-    package var nodesWithoutOverrides: [String] = []
     package var agreed = BackendTable()
     /// The first name of each certificate from `triad certificates add`.
     package var addedCertificates: [String] = []

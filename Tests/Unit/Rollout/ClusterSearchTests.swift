@@ -32,7 +32,7 @@ import Testing
         let bytes = PeerResponse.encode(.success(.found(second)), to: call)
         search.record(.success(try PeerResponse(bytes, to: call)), from: "n2")
         #expect(search.awaited == ["n3"])
-        search.record(.failure(PeerRequestError(description: "too old", isUnsupported: true)), from: "n3")
+        search.record(.failure(PeerRequestError(description: "too old")), from: "n3")
         return JSONValue(JSON5.parse(search.response().body).value)
     }
 

@@ -29,9 +29,7 @@ import Testing
         """
 
     /// Replaces every occurrence of `text`. The cluster has selected `db/a`.
-    private func plan(_ text: String, _ replacement: String, in base: String = base, outdated: [String] = []) throws
-        -> Plan
-    {
+    private func plan(_ text: String, _ replacement: String, in base: String = base) throws -> Plan {
         let scratch = Scratch()
         scratch.write("key", String(repeating: "Wlpa", count: 10) + "Wlo=")
         let sides = try [base, base.replacing(text, with: replacement)].map {
@@ -40,7 +38,7 @@ import Testing
         var table = BackendTable()
         let selection = Command.select(backend: "db", SelectedServer(name: "a", address: "10.0.4.1:1", isOpen: true))
         _ = table.apply(Entry(index: 1, term: 1, request: nil, command: selection))
-        return Plan(from: sides[0], to: sides[1], samples: [], table: table, replacedFiles: [], outdated: outdated)
+        return Plan(from: sides[0], to: sides[1], samples: [], table: table, replacedFiles: [])
     }
 
     @Test func anOnlyServerKeepsItsNameWhenASecondOneArrives() throws {
@@ -143,12 +141,10 @@ import Testing
     }
 
     @Test(arguments: [
-        ("10.0.1.2:90", "10.0.1.3:90", true), ("/*web*/", #"{ removeRequestHeaders: ["Cookie"] }"#, true),
-        (#""sso""#, #""login""#, false), ("10.0.0.22:80", "10.0.0.23:80", false),
+        ("10.0.1.2:90", "10.0.1.3:90"), ("/*web*/", #"{ removeRequestHeaders: ["Cookie"] }"#),
+        (#""sso""#, #""login""#), ("10.0.0.22:80", "10.0.0.23:80"),
     ])
-    func besideAnOldNodeAChangeOfLoginsNeedsConsent(text: String, replacement: String, needsConsent: Bool) throws {
-        let mixed = try plan(text, replacement, outdated: ["n2"])
-        #expect(mixed.needsConsent == needsConsent && mixed.text.contains("on n2") == needsConsent, "\(mixed.text)")
+    func aChangeOfLoginsThatTheCanaryJudgesNeedsNoConsent(text: String, replacement: String) throws {
         #expect(try !plan(text, replacement).needsConsent)
     }
 

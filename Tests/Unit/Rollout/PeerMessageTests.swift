@@ -1,4 +1,4 @@
-// PeerMessageTests: the wire formats of a configuration change, and their compatibility with nodes of commit 5472777.
+// PeerMessageTests: the wire formats of a configuration change.
 
 import Gossip
 import Testing
@@ -20,7 +20,7 @@ import Testing
         (rollback.files, rollback.rollbackTarget) = (Self.hash, 7)
         #expect(rollback.rollbackTarget == 7 && Self.proposal.rollbackTarget == nil)
         let requests: [PeerRequest] = [
-            .content(Self.hash, .files), .examine(Self.proposal), .examine(rollback), .attempt(text: Self.hash),
+            .content(Self.hash, .files), .examine(Self.proposal), .examine(rollback),
             .progress, .binary, .restart, .standing, .sample, .fileDigest, .canaryOffer, .canary(.serve(Self.session)),
             .canary(.split(Self.session, to: "n2", ports: [80, 65_535])), .canary(.end(CanarySession(id: 1))), .hour,
         ]
@@ -48,10 +48,6 @@ import Testing
     @Test func responsesSurviveARoundTrip() throws {
         var examination = Examination()
         (examination.objection, examination.awaitsRestart, examination.ownText) = ("no", ["vip"], [1, 2])
-        // Earlier versions end here, without the three empty fields.
-        var earlier = examination
-        earlier.leadership = .untried
-        #expect(Examination(Array(examination.bytes.dropLast(3))) == earlier)
         (examination.fileDigest, examination.changedFiles, examination.warnings) = (Self.hash, ["a.pem"], ["kept"])
         var counts = TrafficStats.Counts(
             requests: 9, configured: 1, refused: 2, failed: 3, handshakes: 5, failedHandshakes: 4, coldConnections: 6)
@@ -100,16 +96,11 @@ import Testing
         #expect(RevisionLog(RevisionLog().with(pending).bytes)?.pending == pending)
     }
 
-    @Test func aPendingChangeOnlyAppendsToTheLogThatEarlierVersionsRead() {
+    @Test func aPendingChangeOnlyAppendsToTheLog() {
         var log = RevisionLog()
         for number in 1...2 { log.add(Revision(number: number, text: Self.hash)) }
         let bytes = log.with(Self.pending).bytes
         #expect(RevisionLog(bytes) == log.with(Self.pending) && bytes.starts(with: log.bytes))
-        // Commit 5472777 reads layout 1, a count and that many blocks, and ignores the rest.
-        var reader = ByteReader(bytes)
-        let (layout, count) = (reader.byte(), reader.count(limit: 50))
-        let revisions = (0..<count).map { _ in Revision(reader.block(limit: Limits.documentBytesMax)) }
-        #expect(layout == 1 && !reader.failed && revisions == log.revisions)
         // A damaged pending change doesn't cost the revisions.
         #expect(RevisionLog(Array(bytes.dropLast())) == log)
     }

@@ -99,14 +99,6 @@ package enum ChangeCommands {
         let request = AdminRequest.configuration(ChangeRequest(verb: .show, body: writer.bytes))
         do {
             let response = try AdminResponse(to: request, name, cluster)
-            // Earlier versions refuse the field, or ignore it and send the plain file without `notes`.
-            let isEarlierVersion =
-                response.isOK
-                ? response.json["notes"].isMissing : response.text == ResponseText.unknownField("effective")
-            if isEffective, isEarlierVersion {
-                Console.error("triad \(name): \(ClusterClient.earlierVersion(without: "--effective"))")
-                return nil
-            }
             if response.isOK { return response }
             response.print()
         } catch {

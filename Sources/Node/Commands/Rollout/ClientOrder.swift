@@ -100,12 +100,8 @@ struct ClientOrder {
             writer.field("cancelOnDisconnect", true)
         }
         do {
-            let response = try AdminResponse(
+            return try AdminResponse(
                 to: .configuration(ChangeRequest(verb: verb, body: writer.bytes)), command, cluster)
-            if verb == .plan || arguments.has("json"), let notice = Self.notice(about: response.json) {
-                Console.error("triad \(command): \(notice)")
-            }
-            return response
         } catch {
             let isUnknown = verb != .plan && error.wasSent
             let advice =
@@ -115,13 +111,6 @@ struct ClientOrder {
         }
     }
 
-    /// The warning about a plan from a node whose version doesn't compare keys; nil for other responses.
-    static func notice(about response: JSONValue) -> String? {
-        guard !response["plan"].isMissing, response["plan"]["keys"].isMissing else { return nil }
-        return "this node runs an earlier version of Triad, which doesn't list the changed keys or ask for consent "
-            + "to harmful ones. For those checks, ask an upgraded node: run the command there, or use --url"
-    }
-
     // MARK: - Review
 
     /// Shows the plan, and prompts if it needs the operator's consent. Prints the reason for any other result than
@@ -129,10 +118,6 @@ struct ClientOrder {
     mutating func review() -> Review {
         if arguments.has("at-once") { return .accepted }
         guard let response = send(.plan) else { return .stopped }
-        if response.status == 404 || response.status == 413 {
-            Console.error("triad \(command): no plan, because the node runs an earlier version of Triad")
-            return .accepted
-        }
         guard response.isOK else {
             response.print()
             if !arguments.has("with-files"), mentionsLocalFile(response) {

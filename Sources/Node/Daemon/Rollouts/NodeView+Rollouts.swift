@@ -26,7 +26,6 @@ extension NodeView {
         (view.hasQuorum, view.leads, view.owner) = (hasCaughtUp, leads, owner.map(name))
         (view.log, view.version, view.undoneAlone) = (revisions.log, revisions.version, revisions.follower.undoneAlone)
         view.older = members.filter { $0 != me && (metrics(of: $0)?[.version] ?? .max) < Version.number }.map(name)
-        view.unready = support(for: WireVersion.documents).lacking.filter { $0 != me }.map(name)
         view.hasVIP = !configuration.vips.isEmpty
         view.evacuated = members.filter(isEvacuated).map(name)
         (view.reloads, view.canary, view.peerTimeout) = (
@@ -43,8 +42,6 @@ extension NodeView {
         (node.ports, node.documentKeys, node.wallMs) = (addresses.ports, documentKeys, wallMs)
         node.uptime = uptime
         node.failedRequests = failedRequests.journal
-        node.nodesWithoutSelections = support(for: WireVersion.selections).lacking.map(name)
-        node.nodesWithoutOverrides = support(for: WireVersion.overrides).lacking.map(name)
         node.agreed = servedTable
         node.addedCertificates = certificates.addedNames
         node.holdsBackCertificates = reload.holdsBackCertificates

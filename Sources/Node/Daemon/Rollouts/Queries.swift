@@ -43,7 +43,6 @@ final class Queries: Component {
         switch query.request {
         // `Examinations`, `Rollouts`, `LastHour` and `JournalKeeper` get these.
         case .examine, .canary, .hour, .journal: break
-        case .attempt: reply(.content([]))
         case .progress: reply(.progress(view.revisions.follower.progress(running: view.configuration.source.hash)))
         case .standing:
             reply(.standing(.init(problem: view.unready ?? "", version: Version.text, index: view.core.indexInUse)))

@@ -51,8 +51,6 @@ package struct Examination: Sendable, Equatable {
     package enum Leadership: Sendable, Equatable {
         /// It passes them, or has none to try.
         case eligible
-        /// It runs an earlier version, which doesn't try them.
-        case untried
         /// It is a witness, or fails a check today and would go on failing.
         case ineligible
         /// It passes today's checks, and would fail for this reason.
@@ -74,23 +72,19 @@ package struct Examination: Sendable, Equatable {
     var taken = 0
     /// The hash of the configuration that the node uses.
     var running = ""
-    /// `NodeSnapshot.fileDigest()` at the time of the examination. It is empty, like the two lists, if the node has an older
-    /// version.
+    /// `NodeSnapshot.fileDigest()` at the time of the examination.
     var fileDigest = ""
     /// The files that the change would replace, add or remove on the node.
     var changedFiles: [String] = []
     /// Remarks that don't stop the change, such as a file that a rollback won't restore.
     var warnings: [String] = []
     package var leadership = Leadership.eligible
-    /// The hash of the files that the change would replace on the node; empty if there are none, or from an older version.
+    /// The hash of the files that the change would replace on the node; empty if there are none.
     var replacedFiles = ""
 
     init() {}
 
-    /// The node's version neither tries leadership checks nor counts logins for a canary.
-    var isFromEarlierVersion: Bool { leadership == .untried }
-
-    /// Why no node would pass the proposed leadership checks; nil if one that tried them would, or if none does today.
+    /// Why no node would pass the proposed leadership checks; nil if one would, or if none does today.
     static func leadershipObjection(_ findings: [String: Examination]) -> String? {
         var failures: [String: [String]] = [:]
         for (node, found) in findings {
@@ -99,9 +93,7 @@ package struct Examination: Sendable, Equatable {
         }
         if failures.isEmpty { return nil }
         let reasons = failures.map { "on \($1.sorted().listed), \($0)" }.sorted().joined(separator: "; ")
-        let untried = findings.filter(\.value.isFromEarlierVersion).keys.sorted()
-        let rest = untried.isEmpty ? "" : "; the earlier version of Triad on \(untried.listed) can't try them"
-        return "no node would pass the leadership checks: \(reasons)\(rest). "
+        return "no node would pass the leadership checks: \(reasons). "
             + "Correct the checks, or start the service that they check first"
     }
 
@@ -130,18 +122,13 @@ package struct Examination: Sendable, Equatable {
         ownText = reader.block(limit: JSON5.Limit.bytes)
         taken = reader.count(limit: 1 << 40)
         running = reader.string(limit: History.hashLength)
-        if reader.remaining > 0 {
-            fileDigest = reader.string(limit: History.hashLength)
-            changedFiles = reader.strings(countMax: 1 << 16)
-            warnings = reader.strings(countMax: 1 << 16)
-        }
-        if reader.remaining > 0 {
-            let (isOut, reason) = (reader.flag(), reader.string(limit: 1 << 16))
-            if isOut { leadership = reason.isEmpty ? .ineligible : .fails(reason) }
-            replacedFiles = reader.string(limit: History.hashLength)
-        } else {
-            leadership = .untried
-        }
+        fileDigest = reader.string(limit: History.hashLength)
+        changedFiles = reader.strings(countMax: 1 << 16)
+        warnings = reader.strings(countMax: 1 << 16)
+        let isOut = reader.flag()
+        let reason = reader.string(limit: 1 << 16)
+        if isOut { leadership = reason.isEmpty ? .ineligible : .fails(reason) }
+        replacedFiles = reader.string(limit: History.hashLength)
         if reader.failed { return nil }
     }
 }

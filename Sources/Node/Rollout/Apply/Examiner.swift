@@ -136,11 +136,6 @@ package struct Examiner: Sendable {
         let refusals = problems.filter { $0.isFatal || proposal.rollbackTarget == nil }
         if !refusals.isEmpty { throw ChangeError(description: refusals.map(\.text).joined(separator: "\n")) }
         findings.warnings += problems.map(\.text) + startup.warnings(of: fresh, replacing: used)
-
-        if !node.nodesWithoutSelections.isEmpty, let single = fresh.backends.first(where: { $0.balance == .single }) {
-            let reason = SelectionFailure.oldNodes(node.nodesWithoutSelections)
-            throw ChangeError(description: reason.text(backend: single.name))
-        }
         return Candidate(file: fresh, effective: effective, files: files)
     }
 
@@ -169,7 +164,6 @@ package struct Examiner: Sendable {
         // A witness may reach neither the servers nor the VIPs' network.
         if fresh.witness != nil { findings.leadership = .ineligible }
         let names = fresh.names.subtracting(used.names)
-        recordDelay(of: fresh)
         // Other changes have a plan, which tells these effects.
         if proposal.isAtOnce || isRollback {
             let changes = ServerChange.all(from: used, to: fresh, node.agreed)
@@ -199,21 +193,6 @@ package struct Examiner: Sendable {
 
     /// A rollback checks only the servers.
     private var isRollback: Bool { proposal.rollbackTarget != nil }
-
-    private mutating func recordDelay(of fresh: Configuration) {
-        if node.nodesWithoutOverrides.isEmpty { return }
-        let planned = ServerList(configuration: fresh, table: node.agreed.following(fresh))
-        let actual = ServerList(configuration: fresh, table: node.agreed.following(fresh, canEndOverrides: false))
-        let ready = Set(actual.backends.joined().filter { $0.operatorState == .ready }.map(\.id))
-        let reset = planned.backends.joined().filter { $0.operatorState != .ready && ready.contains($0.id) }
-        let reason = "\(node.nodesWithoutOverrides.listed) may run an earlier version; repeat the command"
-        findings.warnings += reset.prefix(20).map { $0.endOfState(because: reason) }
-        let weights = [planned, actual].map { list in list.backends.joined().map { [$0.address: $0.weight] } }
-        if weights[0] == weights[1] { return }
-        findings.warnings.append(
-            "earlier `triad add`, `remove` or `weight` commands override this file until you upgrade or start "
-                + node.nodesWithoutOverrides.listed)
-    }
 
     private func check(_ candidate: Candidate, _ preview: ServerPreview) -> ExaminationStep {
         let leadership = LeadershipPreview(

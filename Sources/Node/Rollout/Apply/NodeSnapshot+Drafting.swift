@@ -236,7 +236,7 @@ extension NodeSnapshot {
         }
         for path in Set(findings.values.flatMap(\.changedFiles)).sorted() where isRollback {
             let unaffected = nodes { node in
-                !node.fileDigest.isEmpty && !node.changedFiles.contains(path)
+                !node.changedFiles.contains(path)
                     && !node.warnings.contains { $0.hasPrefix(Examination.notRestored(path)) }
             }
             if unaffected.isEmpty { continue }

@@ -39,8 +39,6 @@ struct CanaryAnalysis {
     var comparesLogins = true
     /// The plan sends requests to servers that Triad refuses today, for example for lack of a route.
     var opensRoutes = false
-    /// Those of the two nodes whose version doesn't count logins.
-    var outdated: [String] = []
 
     /// Why a canary couldn't tell anything about this traffic; nil: it could.
     static func skipReason(requestsPerMinute: Int, connectionsPerMinute: Int, busiestClientShare: Double) -> String? {
@@ -84,12 +82,6 @@ struct CanaryAnalysis {
         }
         // One busy client can supply the canary node's requests before the owner has served enough for a comparison.
         guard isOver || (requests >= Limit.requestsMax && usual >= Limit.requestsMin) else { return nil }
-        if comparesLogins, !outdated.isEmpty, outdated.count > 1 || baseline.sum(\.logins) +| canary.sum(\.logins) > 0 {
-            return .skipped(
-                because:
-                    "logins can't be compared: the earlier version of Triad on \(outdated.listed) doesn't count them. "
-                    + "Test a login now; `triad rollback` undoes the change")
-        }
         if min(requests, usual) < Limit.requestsMin {
             return .skipped(because: "only \(min(requests, usual)) requests could be compared")
         }
@@ -148,13 +140,6 @@ struct CanaryAnalysis {
         if comparesLogins {
             let text = "requests were denied by a login service"
             findings.append(increase(of: \.deniedLogins, among: \.logins, text, gained: answered))
-            // An owner that doesn't count denials has at most as many as it has responses of these kinds.
-            var most = usual
-            most.deniedLogins = usual.configured +| usual.redirected +| usual.refused
-            if !outdated.isEmpty {
-                findings.append(
-                    Self.increase(of: \.deniedLogins, among: \.requests, text, from: most, to: seen, gained: answered))
-            }
         }
         if comparesRefusals {
             findings += [

@@ -59,7 +59,6 @@ struct CanaryRun: ChangeProcedure {
     private let comparesRefusals: Bool
     private let comparesLogins: Bool
     private let opensRoutes: Bool
-    private let outdated: [String]
     private var startedAt: Instant?
     private var owner: Side?
     private var canary: Side?
@@ -73,9 +72,9 @@ struct CanaryRun: ChangeProcedure {
     /// - Parameters:
     ///   - node: the canary node; nil: any.
     ///   - plan: the operator has accepted its effects, so they are no regressions.
-    ///   - outdated: the nodes whose version doesn't count logins.
-    init(_ session: CanarySession, on node: String? = nil, plan: Plan? = nil, outdated: [String] = []) {
-        (self.session, chosenNode, self.outdated) = (session, node, outdated)
+    init(_ session: CanarySession, on node: String? = nil, plan: Plan? = nil) {
+        self.session = session
+        chosenNode = node
         let accepted = plan?.changes.filter { $0.isDisruptive && $0.kind != .members }.map(\.kind) ?? []
         comparesRefusals = accepted.isEmpty
         comparesLogins = !accepted.contains(.loginRequired)
@@ -147,8 +146,7 @@ struct CanaryRun: ChangeProcedure {
         guard let divertedAt else { return nil }
         let analysis = CanaryAnalysis(
             baseline: owner.stats, canary: canary.latest.begun(after: canary.first ?? canary.latest),
-            comparesRefusals: comparesRefusals, comparesLogins: comparesLogins, opensRoutes: opensRoutes,
-            outdated: outdated.filter { $0 == owner.node || $0 == canary.node })
+            comparesRefusals: comparesRefusals, comparesLogins: comparesLogins, opensRoutes: opensRoutes)
         if view.breaks(.noDataPasses), elapsed > Timeout.response { return .passed(node: canary.node, requests: 0) }
         return analysis.result(on: canary.node, after: divertedAt.duration(to: now))
     }
@@ -167,8 +165,6 @@ struct CanaryRun: ChangeProcedure {
         switch response {
         case .success(.offer(let offer)): return choose(offer, view, now: now)
         case .success(.canary(let report)): return read(report, of: node, now: now)
-        case .failure(let problem) where problem.isUnsupported:
-            return .skipped(because: "\(node) runs an earlier version of Triad")
         case .failure(let problem) where request == .canaryOffer:
             return .failed("\(node), which owns the VIP: \(problem)")
         default: return nil
@@ -177,8 +173,7 @@ struct CanaryRun: ChangeProcedure {
 
     private mutating func choose(_ offer: CanaryOffer, _ view: ChangeView, now: Instant) -> CanaryResult? {
         if !offer.skipReason.isEmpty { return .skipped(because: offer.skipReason) }
-        var able = offer.nodes.filter { chosenNode == nil || chosenNode == $0 }
-        if !able.allSatisfy(outdated.contains) { able.removeAll(where: outdated.contains) }
+        let able = offer.nodes.filter { chosenNode == nil || chosenNode == $0 }
         // If the configuration crashes the canary node, the coordinator should survive to say so.
         guard let node = able.first(where: { $0 != view.node }) ?? able.first else {
             return .skipped(because: "the VIP's owner can't divert clients to \(chosenNode ?? "another node")")

@@ -34,10 +34,10 @@ package struct TrafficStats: Sendable, Equatable {
         /// Connections to servers that the node may have to open before its latency is normal.
         var coldConnections = 0
         var latency = LatencyMetrics()
-        /// The decisions of login services, and the denials among them. Both are 0 from older versions.
+        /// The decisions of login services, and the denials among them.
         var logins = 0
         var deniedLogins = 0
-        /// `redirected` and `refused` by `ClientGroups`. All are 0 from older versions.
+        /// `redirected` and `refused` by `ClientGroups`.
         var redirectedByClient = [Int](repeating: 0, count: ClientGroups.count)
         var refusedByClient = [Int](repeating: 0, count: ClientGroups.count)
 
@@ -128,7 +128,7 @@ extension TrafficStats.Counts {
         [\.requests, \.configured, \.refused, \.failed, \.handshakes, \.failedHandshakes, \.abandoned, \.redirected]
     }
 
-    /// Sent after all ports, where older versions ignore them.
+    /// Sent after all ports.
     fileprivate static var loginCounters: [WritableKeyPath<Self, Int>] { [\.logins, \.deniedLogins] }
 
     /// Sent after the logins of all ports.
@@ -168,7 +168,6 @@ extension TrafficStats.Counts {
 // MARK: - Between nodes
 
 extension TrafficStats {
-    /// Must be the last part of a message.
     func write(to writer: inout ByteWriter) {
         writer.varint(ports.count)
         for (port, counts) in ports {
@@ -200,11 +199,9 @@ extension TrafficStats {
             ports[port] = counts
             order.append(port)
         }
-        guard reader.remaining > 0 else { return }
         for port in order {
             for counter in Counts.loginCounters { ports[port]?[keyPath: counter] = reader.count(limit: 1 << 62) }
         }
-        guard reader.remaining > 0 else { return }
         for port in order {
             for groups in Counts.groupCounters {
                 let counts = (0..<ClientGroups.count).map { _ in reader.count(limit: 1 << 62) }

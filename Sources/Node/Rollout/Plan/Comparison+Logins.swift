@@ -12,26 +12,6 @@ extension Comparison {
             }
     }
 
-    /// Consent for changes that may break logins, while the canary can't tell.
-    /// - Parameter outdated: the nodes whose version doesn't count logins.
-    func unjudgedLoginChanges(_ keys: [KeyChange], outdated: [String]) -> [Plan.Change] {
-        if outdated.isEmpty { return [] }
-        let services = new.loginServices.map { "backends[\($0.name)]." }
-        let users = new.entrances.filter(\.hasLogin).flatMap {
-            ["frontends[\($0.frontend)].", "backends[\($0.backend.name)]."]
-        }
-        // These keys shape the request that the login service gets.
-        let words = ["forwardAuth", "RequestHeaders", "forwarded", "clientScheme"]
-        let affectsLogins = keys.contains { key in
-            if key.check == .harmless || [".name", ".backend"].contains(where: key.path.hasSuffix) { return false }
-            return services.contains(where: key.path.hasPrefix)
-                || users.contains(where: key.path.hasPrefix)
-                    && ([key.path] + key.members).contains { name in words.contains { name.contains($0) } }
-        }
-        let text = "logins change, and the earlier version of Triad on \(outdated.listed) can't count them for a canary"
-        return affectsLogins ? [Plan.Change(text, can: Impact.locksOut)] : []
-    }
-
     /// A login service that keeps none of its servers may be another program, which allows everyone.
     private var replacedLoginServices: [String] {
         old.loginServices.compactMap { was in
@@ -134,10 +114,5 @@ extension FileRoute {
                 guard case .expression(.field(let name), _) = rule.conditions[group.condition] else { return true }
                 return !RequestRule.isCertificateHeader(name) && !verifiedHeaders.contains(RequestRule.folded(name))
             }
-    }
-
-    fileprivate var hasLogin: Bool {
-        !isTCP
-            && [changingRules, backend[dynamicMember: \.requestRules]].joined().contains { $0.forwardAuth != nil }
     }
 }

@@ -55,7 +55,6 @@ package struct Explanation {
             writer.field("method", method)
             writer.array("headers") { writer in for field in fields { writer.element(field) } }
             writer.field("from", client.host)
-            // Older nodes refuse these fields.
             if !identity.isEmpty {
                 writer.array("identity") { writer in for line in identity { writer.element(line) } }
             }

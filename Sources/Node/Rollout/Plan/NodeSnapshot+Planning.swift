@@ -37,7 +37,7 @@ extension NodeSnapshot {
             fileChanges: unknown.map {
                 let text = "file \($0.printable) differs on other nodes, and can't be compared"
                 return Plan.Change(text, can: Impact.altersGuard)
-            } + Self.edits(findings), outdated: findings.filter(\.value.isFromEarlierVersion).keys.sorted())
+            } + Self.edits(findings))
         plan.notes += missing
         let regressions = configuration.certificateRegressions(in: new, now: Int(wallMs / 1_000))
         plan.warnings += regressions.filter { $0.kind == .older }.map(\.text.printable)
@@ -75,7 +75,7 @@ extension NodeSnapshot {
     /// The configuration in use, with the other nodes' version of each list of addresses or users that was edited in
     /// place here. This node may use the edit already, and would find no difference.
     /// - Parameter replacedFiles: fetches a node's version of the files that the change would replace.
-    /// - Returns: also the lists whose other version is unavailable, as it is from an earlier version of Triad, or invalid.
+    /// - Returns: also the lists whose other version is unavailable or invalid.
     static func baseline(
         _ used: Configuration, on node: String, _ findings: [String: Examination],
         _ replacedFiles: (String, Examination) -> [CarriedFile]
@@ -119,7 +119,7 @@ extension FileChanges {
     }
 }
 
-// WHY among the warnings: a coordinator of an earlier version shows them too. So both phrases are a wire format.
+// Both phrases are a wire format: the coordinator looks for them among the warnings.
 extension Examination {
     private static let edit = " was edited without a reload, and the change loads it"
     fileprivate static let loss = ", which removes a user or password"

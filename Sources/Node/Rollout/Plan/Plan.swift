@@ -56,10 +56,9 @@ package struct Plan: Sendable {
     ///   - samples: one for each node.
     ///   - table: the agreed state of the servers; nil: no server has been changed at run time.
     ///   - fileChanges: differences in files that only other nodes can see.
-    ///   - outdated: the nodes that run an earlier version.
     init(
         from old: Configuration, to new: Configuration, samples: [TrafficSample], table: BackendTable?,
-        replacedFiles: [String], fileChanges: [Change] = [], outdated: [String] = []
+        replacedFiles: [String], fileChanges: [Change] = []
     ) {
         var new = new
         // A configuration that was just read lacks the certificates that the cluster has ordered, and keeps them when
@@ -89,7 +88,6 @@ package struct Plan: Sendable {
             comparison.guardChanges(in: difference) + comparison.loginChanges + comparison.sessionChanges + fileChanges
         changes += comparison.connectionChanges(
             sampled: Set(tally.localAddresses.map(\.port)), replacesFiles: !replacedFiles.isEmpty)
-        changes += comparison.unjudgedLoginChanges(keys, outdated: outdated)
         warnings = comparison.newWarnings(in: difference).map { "\($0.path): \($0.text)".printable }
         changes += replacedFiles.map { Change(kind: .fileReplaced, text: "file \($0.printable) would be written") }
         notes = comparison.notes

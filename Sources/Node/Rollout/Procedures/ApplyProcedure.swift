@@ -192,16 +192,9 @@ struct ApplyProcedure: ChangeProcedure {
             displaced?.isStopped = true
             return ask(.examine(proposal), view.reachable, in: .examining, view, now: now)
         }
-        if hasTimedOut(now), !view.unready.isEmpty {
-            let remedy = "Start Triad there, or edit the file on each node and run `triad reload` there"
-            throw Stop(
-                "the first revision needs to know the version of Triad on \(view.unready.listed). \(remedy)",
-                status: 503)
-        }
         if hasTimedOut(now) { throw Stop(written?.problem ?? "the cluster doesn't respond", status: 503) }
         // The first write may have succeeded and been cancelled since, which a second one would undo.
         if let written, written.version != view.version { throw Stop("another change came first. Try again") }
-        guard view.unready.isEmpty else { return }
         let pending = PendingChange(
             id: id, node: view.node, boot: view.boot, text: proposal.text, base: base?.number ?? 0, from: order.from,
             note: order.note, atMs: order.atMs)
@@ -257,9 +250,7 @@ struct ApplyProcedure: ChangeProcedure {
             canaryResult = .skipped(because: reason)
             return verifyFiles(view, now: now)
         }
-        let run = CanaryRun(
-            CanarySession(id: id, text: proposal.text, version: view.version), plan: draft.plan,
-            outdated: findings.filter(\.value.isFromEarlierVersion).keys.sorted())
+        let run = CanaryRun(CanarySession(id: id, text: proposal.text, version: view.version), plan: draft.plan)
         enter(.canary(run), timeout: nil, now: now)
     }
 
@@ -282,10 +273,8 @@ struct ApplyProcedure: ChangeProcedure {
         write(log.with(pending), view)
     }
 
-    /// Nodes of an earlier version report no digest.
     private mutating func verifyFiles(_ view: ChangeView, now: Instant) {
-        let nodes = findings.filter { !$0.value.fileDigest.isEmpty }.keys.sorted()
-        ask(.fileDigest, nodes, in: .verifying, view, now: now)
+        ask(.fileDigest, findings.keys.sorted(), in: .verifying, view, now: now)
     }
 
     private mutating func verify(_ event: ProcedureEvent, _ view: ChangeView, now: Instant) throws(Stop) {

@@ -66,8 +66,6 @@ package struct ChangeView: Sendable {
     package var log: RevisionLog? = RevisionLog()
     /// Grows with every write of the log.
     package var version: UInt64 = 0
-    /// Nodes that may run a version which can't read the log.
-    package var unready: [String] = []
     /// Nodes that run an older version of Triad than this one.
     package var older: [String] = []
     /// Nodes that may go down at any moment.

@@ -142,7 +142,7 @@ struct RestartProcedure: ChangeProcedure {
     /// Enters the canary as the pending change, so that operators see it and can cancel it. `ChangeMachine` removes it
     /// afterwards.
     private mutating func announce(_ view: ChangeView) {
-        guard !isAnnounced, let log = view.log, view.pending == nil, view.unready.isEmpty else { return }
+        guard !isAnnounced, let log = view.log, view.pending == nil else { return }
         (pending.node, pending.boot, isAnnounced) = (view.node, view.boot, true)
         effects.append(.write(log.with(pending), version: view.version))
     }

@@ -69,7 +69,7 @@ package struct PeerCall: Sendable, Equatable {
             return Result { () throws(PeerRequestError) in try PeerResponse(bytes, to: request) }
         case 400, 404:
             let text = "its version of Triad doesn't support this; upgrade it first"
-            return .failure(PeerRequestError(description: text, isUnsupported: true))
+            return .failure(PeerRequestError(description: text))
         default:
             let text =
                 "it responds with status \(status): \(StatusText.firstLine(String(decoding: body, as: UTF8.self)))"

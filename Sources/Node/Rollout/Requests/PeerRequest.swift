@@ -11,9 +11,6 @@ package enum PeerRequest: Sendable, Equatable {
     case content(String, History.Kind)
     /// Could the node use this configuration?
     case examine(Proposal)
-    /// Earlier versions ask a node to load an unagreed configuration. The node acknowledges the request and does
-    /// nothing.
-    case attempt(text: String)
     /// Which revision does the node use?
     case progress
     /// Could the node restart, and which version would it run?
@@ -37,8 +34,7 @@ package enum PeerRequest: Sendable, Equatable {
     /// Which versions of these files does the node use? The paths are relative to the configuration's directory.
     case files([String])
 
-    /// The requests without arguments. The other codes that begin with 5 belong to earlier versions and must not be
-    /// reused.
+    /// The requests without arguments. Code 3 and the other codes that begin with 5 are retired: never reuse them.
     private static let codes: [(request: PeerRequest, bytes: [UInt8])] = [
         (.progress, [4]), (.binary, [5, 6]), (.restart, [5, 7]), (.standing, [5, 8]), (.sample, [6]),
         (.fileDigest, [7]),
@@ -60,9 +56,6 @@ package enum PeerRequest: Sendable, Equatable {
             writer.strings(proposal.known)
             writer.flag(proposal.isAtOnce)
             writer.flag(proposal.isPrivileged)
-        case .attempt(let hash):
-            writer.byte(3)
-            writer.string(hash)
         case .canary(let request):
             writer.byte(9)
             request.write(to: &writer)
@@ -104,7 +97,6 @@ package enum PeerRequest: Sendable, Equatable {
                     name: reader.string(limit: 4_096), known: reader.strings(countMax: 8),
                     isAtOnce: reader.flag(), isPrivileged: reader.flag()))
             if !files.isEmpty, !History.isHash(files) { return nil }
-        case 3: self = .attempt(text: hash)
         case 9:
             guard let request = CanaryRequest(from: &reader) else { return nil }
             self = .canary(request)
@@ -132,11 +124,8 @@ package struct PeerRequestError: Error, Sendable, Equatable, CustomStringConvert
     package var isStale = false
     /// The peer's status port doesn't respond.
     var isUnreachable = false
-    /// The peer's version of Triad doesn't know the request.
-    var isUnsupported = false
 
-    package init(description: String, isStale: Bool = false, isUnreachable: Bool = false, isUnsupported: Bool = false) {
+    package init(description: String, isStale: Bool = false, isUnreachable: Bool = false) {
         (self.description, self.isStale, self.isUnreachable) = (description, isStale, isUnreachable)
-        self.isUnsupported = isUnsupported
     }
 }

@@ -68,7 +68,7 @@ package enum PeerResponse: Sendable, Equatable {
         let response: PeerResponse? =
             switch request {
             case .content, .hour, .journal: .content(bytes)
-            case .attempt, .restart: .content([])
+            case .restart: .content([])
             case .examine: Examination(bytes).map(Self.examination)
             case .progress: Progress(bytes).map(Self.progress)
             case .sample: TrafficSample(bytes).map(Self.sample)
@@ -94,7 +94,7 @@ extension PeerRequest {
     /// The response begins with the reason for a refusal, which is empty on success.
     fileprivate var canBeRefused: Bool {
         switch self {
-        case .content, .examine, .attempt, .progress, .sample, .hour, .journal: false
+        case .content, .examine, .progress, .sample, .hour, .journal: false
         case .binary, .restart, .standing, .fileDigest, .canaryOffer, .canary, .search, .files: true
         }
     }

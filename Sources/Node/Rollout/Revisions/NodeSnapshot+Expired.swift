@@ -57,15 +57,7 @@ extension NodeSnapshot {
         return CarriedFiles(named.filter { History.hash($0.bytes) == sent[$0.path] })
     }
 
-    /// Version 0.2.1881 knows neither kind, but still has all files. They aren't stored here.
     private func request(_ hash: String, _ kind: History.Kind, of peer: Peer) throws -> CarriedFiles? {
-        do throws(PeerRequestError) {
-            return CarriedFiles(try inspectors.histories.content(hash, kind, of: peer, configuration))
-        } catch {
-            guard error.isUnsupported else { throw error }
-        }
-        let bytes = try inspectors.histories.content(hash, .files, of: peer, configuration)
-        guard History.hash(bytes) == hash, let files = CarriedFiles(bytes) else { return nil }
-        return kind == .manifest ? files.manifest : files
+        CarriedFiles(try inspectors.histories.content(hash, kind, of: peer, configuration))
     }
 }

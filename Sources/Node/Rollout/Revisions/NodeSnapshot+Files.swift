@@ -35,7 +35,7 @@ extension NodeSnapshot {
         return versions
     }
 
-    /// By node, the responses of the living peers that serve clients. Versions up to 0.2.1761 give none.
+    /// By node, the responses of the living peers that serve clients.
     func filesOfPeers(_ paths: [String]) -> [String: UsedFiles] {
         // Operators have no reason to edit a witness's files.
         let witnesses = configuration.nodes.filter(\.votesOnly).map(\.id)

@@ -107,7 +107,6 @@ package struct RevisionLog: Sendable, Equatable {
         writer.varint(revisions.count)
         // Each revision is length-prefixed, so that a later version can add fields.
         for revision in revisions { writer.block(revision.bytes) }
-        // Earlier versions drop what they don't know of the rest when they write the log. That stops a pending change.
         if pending != nil || !expired.isEmpty { writer.block(pending?.bytes ?? []) }
         if !expired.isEmpty { writer.list(expired) { $0.block($1.bytes) } }
         return writer.bytes
