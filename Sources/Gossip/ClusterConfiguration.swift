@@ -113,8 +113,6 @@ public struct ClusterConfiguration: Sendable {
     public var servers: [ServerID]
     /// This member's wire version. The simulator lowers it to model older nodes.
     package var wireVersion = WireVersion.current
-    /// The version of a voter that hasn't announced one. The simulator lowers it to that of its oldest nodes.
-    package var assumedWireVersion = WireVersion.assumed
     #if TRIAD_BREAKAGES
         package var breakage: Breakage?
     #endif

@@ -335,13 +335,13 @@ extension ClusterWorld {
     func fenceLosesMain(_ node: Int) {
         guard !nodes[node].fence.isDead else { return }
         nodes[node].fence.isOrphaned = true
-        if settings.sealed, nodes[node].fence.boot > 0, let me = member(node, of: node) {
-            var envelope = Envelope(
-                clusterTag: 1, me: me, memberCount: settings.spares > 0 ? Limits.memberSlotsMax : settings.members,
+        if settings.sealed, nodes[node].fence.boot > 0, let me = member(node, of: node), let roster = nodes[node].roster
+        {
+            nodes[node].fence.envelope = Envelope(
+                Self.naming(roster), me: me,
+                memberCount: settings.spares > 0 ? Limits.memberSlotsMax : settings.members,
                 boot: nodes[node].fence.boot, keys: Self.keys, sequenceStart: Envelope.fenceSequenceBit | now,
                 knownBoots: nodes[node].fence.boots)
-            name(&envelope, of: node)
-            nodes[node].fence.envelope = envelope
         }
         let at = max(nodes[node].fence.busyUntil, now + random.within(settings.fenceNs))
         planFence(node, .orphaned, at: at)

@@ -69,27 +69,12 @@ extension ClusterWorld {
     func updateSlots(_ node: Int) {
         guard let roster = nodes[node].member?.configuration.roster else { return }
         nodes[node].roster = roster
-        // Slots may have been reassigned. The real daemon repeats versions every second.
-        nodes[node].reportedVersions = Array(repeating: 0, count: nodes.count)
         nodes[node].slots = (0..<roster.count).map { Self.node(named: roster.name(MemberID($0))) }
-        guard var envelope = nodes[node].envelope else { return }
-        name(&envelope, of: node)
-        nodes[node].envelope = envelope
+        nodes[node].envelope?.name(Self.naming(roster))
     }
 
-    /// Makes the envelope address members by name.
-    func name(_ envelope: inout Envelope, of node: Int) {
-        guard settings.spares > 0, !goesByFile(node), let roster = nodes[node].roster else { return }
-        let names = (0..<roster.count).map { roster.name(MemberID($0)) }
-        let former = roster.isPlain ? formerTag(roster, nodes[node].timing) : nil
-        envelope.name(Naming(cluster: "sim", members: names, formerTag: former))
-    }
-
-    /// The cluster tag of the former wire version.
-    func formerTag(_ roster: Roster, _ timing: Timing) -> UInt64 {
-        clusterTag(
-            name: "sim", members: roster.members.map(roster.name), lease: timing.lease,
-            electionTimeoutMin: timing.electionTimeoutMin)
+    static func naming(_ roster: Roster) -> Naming {
+        Naming(cluster: "sim", members: (0..<roster.count).map { roster.name(MemberID($0)) })
     }
 
     /// Converts the leadership rules from node indices to slots.
@@ -124,11 +109,10 @@ extension ClusterWorld {
     /// The sender's member ID at `node`; nil if `node` ignores it.
     func sender(_ from: Int, at node: Int) -> MemberID? {
         if filesDecide, nodes[from].startFile != nodes[node].startFile { return nil }
-        if goesByFile(from) || goesByFile(node), !haveSameTag(from, node) { return nil }
         return member(from, of: node)
     }
 
-    /// As before wire version 5, a process uses its startup file and accepts only peers with the same file.
+    /// A process uses its startup file and accepts only peers with the same file.
     var filesDecide: Bool {
         #if TRIAD_BREAKAGES
             isBroken(.fileDecides)
@@ -152,7 +136,6 @@ extension ClusterWorld {
     func changeFiles(_ choice: UInt64) {
         var random = SplitMix64(state: choice)
         guard let names = drawNodes(&random) else { return }
-        hasNewFile = true
         let timing = random.happens(400) ? random.pick(ClusterFile.timings) : nil
         let missed: UInt64 = random.happens(300) ? 500 : 0
         let span = random.within(1_000_000...2_500_000_000)
@@ -204,8 +187,6 @@ extension ClusterWorld {
     private func give(_ file: ClusterFile, to node: Int, restartsFor down: UInt64?) {
         // A rebuilt node keeps the current file. With an older one it might found a separate cluster.
         if nodes[node].disk.wasReplaced, nodes[node].disk.durable.votesFromTerm == nil { return }
-        // The former version has to be upgraded first.
-        if goesByFile(node) { return }
         nodes[node].file = file
         guard nodes[node].member != nil else { return }
         logEvent("n\(node) has the file: \(file.summary)")
@@ -217,7 +198,6 @@ extension ClusterWorld {
     /// Gives all nodes the same node list, often that of the current members.
     func repairFiles() {
         guard settings.spares > 0 else { return }
-        upgradeAll()
         let known = voters.first.flatMap { nodes[$0].roster?.nodes } ?? nodes[0].file.nodes
         let names = random.happens(500) ? known : drawNodes(&random) ?? known
         for node in nodes.indices { nodes[node].file.nodes = names }

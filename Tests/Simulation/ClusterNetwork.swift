@@ -35,15 +35,12 @@ extension ClusterWorld {
         if sent != nil { sent?.append((message, from, to)) }
         if let sieve, sieve(message, from, to) { return }
         let receiver = member(to, of: from) ?? MemberID(to)
-        let isNamed =
-            nodes[from].envelope?.isNamed(receiver)
-            ?? (min(nodes[from].wireVersion, nodes[to].wireVersion) >= WireVersion.members)
-        let payload = message.encode(isFormer: !isNamed)
+        let payload = message.encode()
         if payload.count > Envelope.payloadBytesMax {
             checks.fail("n\(from) sends \(payload.count) bytes to n\(to), which no datagram holds: \(message)")
             return
         }
-        if let sealed = nodes[from].envelope?.seal(payload, to: receiver, isNamed: isNamed) {
+        if let sealed = nodes[from].envelope?.seal(payload, to: receiver) {
             transmit(Datagram(from: from, to: to, content: .sealed(sealed)))
         } else {
             let content = Datagram.Content.plain(
@@ -121,9 +118,5 @@ extension ClusterWorld {
         if logsMessages { logEvent("n\(node) hears from n\(from): \(message)") }
         guard let message = countsAlike ? message : message.withoutNumbers else { return }
         step(node, .message(message, from: sender, boot: boot))
-        let needsVersions = settings.spares > 0 || settings.hasSingleServer || settings.hasChecks
-        guard needsVersions, nodes[node].reportedVersions[from] != boot else { return }
-        nodes[node].reportedVersions[from] = boot
-        step(node, .speaks(sender, boot: boot, version: nodes[from].wireVersion))
     }
 }

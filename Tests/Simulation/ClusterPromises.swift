@@ -101,7 +101,7 @@ extension ClusterWorld {
 
     func recordArrived(_ message: Message, from: Int, at node: Int) {
         if case .append(let append) = message {
-            checks.promises.asked[node][from] = append.leaseTerms?.promise ?? nodes[node].timing.electionTimeoutMin
+            checks.promises.asked[node][from] = append.leaseTerms.promise
         }
         guard case .appendReply(let reply) = message else { return }
         checks.promises.recordAnswerArrived(node, from: from, term: reply.term, round: reply.round)

@@ -53,7 +53,6 @@ extension ClusterWorld {
 
     private func give(file: Int, to node: Int) {
         selections?.nodes[node].file = file
-        guard nodes[node].wireVersion >= WireVersion.selections else { return }
         step(node, .singleBackends(singleBackends(file: file)))
     }
 
@@ -147,7 +146,6 @@ extension ClusterWorld {
     var haveSelectionsConverged: Bool {
         guard selections != nil else { return true }
         guard let leader, let member = nodes[leader].member else { return false }
-        if voters.contains(where: { nodes[$0].wireVersion < WireVersion.selections }) { return true }
         if member.table.selections[Self.backend]?.isOpen == false { return false }
         let eligible = settings.servers.filter {
             member.table[$0]?.admin ?? .ready == .ready && member.table[$0]?.weight != 0

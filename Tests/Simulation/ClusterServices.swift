@@ -56,7 +56,7 @@ extension ClusterWorld {
     }
 
     func repairServices() {
-        for node in nodes.indices where hasCheck(node) {
+        for node in nodes.indices where services != nil {
             set(.healthy, at: node)
             services?.nodes[node].result = .passing(at: nil)
             finishCheck(node, passed: true)
@@ -65,17 +65,15 @@ extension ClusterWorld {
 
     /// Called when the node's main process has started.
     func startCheck(_ node: Int) {
-        guard hasCheck(node) else { return }
+        guard services != nil else { return }
         services?.nodes[node].result = .pending
         step(node, .checked(.pending))
         planCheck(node, afterNs: 20_000_000)
     }
 
     func recheck(_ node: Int) {
-        if hasCheck(node), services?.nodes[node].isRunning == false { planCheck(node, afterNs: 0) }
+        if services?.nodes[node].isRunning == false { planCheck(node, afterNs: 0) }
     }
-
-    private func hasCheck(_ node: Int) -> Bool { services != nil && nodes[node].wireVersion >= WireVersion.checks }
 
     private func planCheck(_ node: Int, afterNs: UInt64) {
         services?.nodes[node].isRunning = false

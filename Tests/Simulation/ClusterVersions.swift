@@ -1,8 +1,5 @@
-// ClusterVersions: a rolling upgrade. Nodes start with an older wire version and may upgrade at any restart. Meanwhile
-// they propose commands that older versions can't decode.
-//
-// Only upgraded nodes get new files. The others accept only peers with the same members and lease. In runs with file
-// changes, `repairAll` upgrades those nodes.
+// ClusterVersions: a rolling upgrade. Nodes start with the oldest supported wire version and may upgrade at any restart.
+// Meanwhile they propose commands of many kinds, and no node may be sent one that it can't decode.
 //
 // A separate generator leaves other runs unchanged.
 
@@ -21,28 +18,6 @@ extension ClusterWorld {
     /// Randomly upgrades a starting node.
     func upgradePerhaps(_ node: Int) {
         guard mixed != nil, nodes[node].wireVersion < WireVersion.current, mixed?.happens(400) == true else { return }
-        upgrade(node)
-    }
-
-    /// Whether the node takes membership only from its file.
-    func goesByFile(_ node: Int) -> Bool { settings.spares > 0 && nodes[node].wireVersion < WireVersion.members }
-
-    func haveSameTag(_ one: Int, _ other: Int) -> Bool {
-        guard let mine = nodes[one].roster, let theirs = nodes[other].roster, mine.isPlain, theirs.isPlain else {
-            return false
-        }
-        return nodes[one].slots == nodes[other].slots && nodes[one].timing == nodes[other].timing
-    }
-
-    func upgradeAll() {
-        for node in nodes.indices where goesByFile(node) {
-            killMain(node)
-            upgrade(node)
-            start(node)
-        }
-    }
-
-    private func upgrade(_ node: Int) {
         nodes[node].wireVersion = WireVersion.current
         logEvent("n\(node) is upgraded")
     }
@@ -55,17 +30,13 @@ extension ClusterWorld {
                 step(
                     node, .speaks(sender, boot: nodes[peer].boot, version: nodes[peer].wireVersion))
             }
+            if isRepaired { continue }
             let desired = Int(mixed?.below(6) ?? 0)
-            let scaling = desired == 0 ? nil : Scaling(desired: desired, reason: "drawn", atMs: 1)
-            // A node proposes only commands that its version supports.
-            if nodes[node].wireVersion > 1, !isRepaired { step(node, .scale(backend: "api", scaling)) }
+            step(node, .scale(backend: "api", desired == 0 ? nil : Scaling(desired: desired, reason: "drawn", atMs: 1)))
             let server = settings.servers[Int(mixed?.below(UInt64(settings.servers.count)) ?? 0)]
-            let address = desired == 0 ? nil : "10.0.0.\(desired):80"
-            if nodes[node].wireVersion > 2, !isRepaired {
-                step(node, .locate([LocatedServer(server, address: address)]))
-            }
-            if nodes[node].wireVersion > 3, !isRepaired { write(desired, at: node) }
-            if nodes[node].wireVersion >= WireVersion.bans, !isRepaired, desired == 1 {
+            step(node, .locate([LocatedServer(server, address: desired == 0 ? nil : "10.0.0.\(desired):80")]))
+            write(desired, at: node)
+            if desired == 1 {
                 let change = BanChange(.ban(durationMs: 1_000, note: ""), ["192.0.2.\(node % 2)"], owner: "n\(node)")
                 propose(.bans(change), at: node)
             }
@@ -87,11 +58,10 @@ extension ClusterWorld {
         for command in commands { propose(command, at: node) }
     }
 
-    /// A node must be able to decode every message that it receives. The exception is a membership change during the
-    /// upgrade, which doesn't wait for unreachable nodes. Those drop what they can't decode.
+    /// A node must be able to decode every message that it receives.
     func reads(_ message: Message, at node: Int) -> Bool {
         guard checksVersions, let what = unreadable(message, by: nodes[node].wireVersion) else { return true }
-        if !hasNewFile { checks.fail("n\(node) is sent \(what), which it can't read") }
+        checks.fail("n\(node) is sent \(what), which it can't read")
         return false
     }
 
@@ -101,7 +71,6 @@ extension ClusterWorld {
         case .append(let append): entries = append.entries
         case .committed(let committed): entries = committed.entries
         case .offer(let offer): entries = offer.entries
-        case .selectionReport, .sessionLease: return version < WireVersion.selections ? "\(message)" : nil
         case .snapshot(let chunk):
             // A table's bytes begin with its version.
             guard chunk.offset == 0, let needed = chunk.bytes.first, needed > version else { return nil }

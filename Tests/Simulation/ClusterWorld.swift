@@ -47,8 +47,6 @@ final class ClusterNode {
     /// The process's view of the membership, and its map of slots to nodes.
     var roster: Roster?
     var slots: [Int?] = []
-    /// For each peer, the boot whose wire version is known.
-    var reportedVersions: [UInt64]
     /// The main process doesn't run; what arrives waits.
     var isFrozen = false
     var backlog: [ClusterAction] = []
@@ -77,7 +75,6 @@ final class ClusterNode {
     init(boot: UInt64, machines: Int, clockOffset: UInt64, clockPpm: Int64, file: ClusterFile) {
         self.boot = boot
         knownBoots = Array(repeating: 0, count: machines)
-        reportedVersions = knownBoots
         self.clockOffset = clockOffset
         self.clockPpm = clockPpm
         (self.file, startFile) = (file, file)
@@ -114,8 +111,6 @@ final class ClusterWorld {
     var link: LinkModel?
     /// What arrives must be something that the node's version reads.
     var checksVersions = false
-    /// An operator has begun to hand out another file.
-    var hasNewFile = false
     /// The current node's roster before its step.
     var rosterBefore: Roster?
     /// Faults and background changes have stopped, so that the cluster can converge.
@@ -380,16 +375,15 @@ final class ClusterWorld {
 
     func configuration(_ node: Int) -> ClusterConfiguration {
         let file = nodes[node].file
-        let recovered = filesDecide || goesByFile(node) ? RecoveredState() : nodes[node].disk.durable
+        let recovered = filesDecide ? RecoveredState() : nodes[node].disk.durable
         let (roster, me) = Roster.atStart(recovered, of: "n\(node)", wanted: file.nodes, timing: file.timing)
-        if !goesByFile(node) { nodes[node].disk.remember(roster) }
+        nodes[node].disk.remember(roster)
         var made = ClusterConfiguration(
-            roster: roster, me: me, wanted: settings.spares > 0 && !goesByFile(node) ? file.nodes : [],
+            roster: roster, me: me, wanted: settings.spares > 0 ? file.nodes : [],
             timing: file.timing,
             fencing: settings.fencing, hasVIP: settings.hasVIP, digest: 7,
             leadership: rules(roster), servers: settings.servers)
         made.wireVersion = nodes[node].wireVersion
-        made.assumedWireVersion = WireVersion.oldest
         #if TRIAD_BREAKAGES
             made.breakage = settings.breakage
         #endif
@@ -407,14 +401,13 @@ final class ClusterWorld {
         nodes[node].incarnation += 1
         nodes[node].boot += 1 + random.below(5)
         nodes[node].knownBoots = Array(repeating: 0, count: nodes.count)
-        nodes[node].reportedVersions = nodes[node].knownBoots
         nodes[node].lastRequest = 0
         nodes[node].wakeAt = .max
         nodes[node].startFile = nodes[node].file
         let configuration = configuration(node)
         if settings.sealed {
             nodes[node].envelope = Envelope(
-                clusterTag: formerTag(configuration.roster, configuration.timing), me: configuration.me,
+                Self.naming(configuration.roster), me: configuration.me,
                 memberCount: settings.spares > 0 ? Limits.memberSlotsMax : settings.members, boot: nodes[node].boot,
                 keys: Self.keys)
         }

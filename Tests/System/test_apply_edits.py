@@ -1,9 +1,5 @@
 """What the plan says about files that were edited in place on a node."""
 
-import pytest
-
-from harness.site import OTHER, backend
-
 
 def test_the_plan_shows_lists_that_were_edited_in_place(cluster):
     n1, _, n3 = nodes = cluster.add_nodes()
@@ -27,29 +23,4 @@ def test_the_plan_shows_lists_that_were_edited_in_place(cluster):
     n1.write("office.txt", "0.0.0.0/0\n")
     n1.reload().expect()
     n1.triad("apply", n1.file, "--with-files").expect('the content of "office.txt" changes', "--yes", code=1)
-    assert (n3.folder / "office.txt").read_text() == "192.0.2.0/24\n"
-
-
-@pytest.mark.slow
-@pytest.mark.release("0.2.1039")
-def test_beside_old_nodes_what_cannot_be_compared_needs_consent(cluster, site, previous):
-    """That release doesn't count logins."""
-    rules = [
-        {"path": "/office", "notFromFile": "office.txt", "answer": 403},
-        {"path": "/wiki", "forwardAuth": {"backend": "sso", "path": "/verify"}},
-    ]
-    cluster.config |= {"vip": None, "frontends": [{"name": "http", "port": 80, "backend": "api", "rules": rules}]}
-    cluster.config["backends"] = [backend("api"), backend("sso", OTHER)]
-    cluster.lengthen_lease(2)
-    n1, n2, n3 = cluster.add_nodes()
-    for node, binary in ((n2, previous), (n3, previous), (n1, cluster.binary)):
-        cluster.binary = binary
-        node.write("office.txt", "192.0.2.0/24\n")
-        node.configure()
-        node.start()
-    cluster.wait_until_healthy()
-    n1.apply(backends=[backend("api"), backend("sso", OTHER, timeouts={"server": "10ms"})]).expect("! logins change", code=1)
-    n1.write("office.txt", "0.0.0.0/0\n")
-    n1.reload().expect()
-    n1.triad("apply", n1.file, "--with-files").expect("! file office.txt differs on other nodes", "--yes", code=1)
     assert (n3.folder / "office.txt").read_text() == "192.0.2.0/24\n"

@@ -1,8 +1,6 @@
 """`triad deploy` replaces servers without a failed request, takes a bad version back, and outlasts failures."""
 
 import json
-import os
-import shutil
 import socket
 import threading
 import time
@@ -11,7 +9,6 @@ from contextlib import closing, contextmanager, suppress
 from http.client import HTTPConnection
 
 import pytest
-
 from harness import SERVERS, VIP, program, wait
 
 CHECK = {"type": "http", "path": "/health", "interval": "300ms", "timeout": "5s", "rise": 1, "fall": 2}
@@ -379,19 +376,27 @@ def test_a_deploy_token_is_limited_to_its_backends_and_networks(cluster):
     node.triad("plan", file).expect(f"traffic goes to s0 ({at(8002)})")
 
 
-@slow
-@pytest.mark.release("0.2.1039")
-def test_a_downgrade_to_a_release_without_deploys_keeps_the_deployed_servers(cluster, previous):
-    binary, installed = cluster.binary, cluster.folder / "triad"
-    cluster.binary = shutil.copy(binary, installed)
+def test_a_strangers_401_does_not_end_a_deploy(cluster):
     cluster.lengthen_lease()
-    node, _ = start(cluster, 3)
-    cluster.binary = binary
+    node, _ = start(cluster, 1, "0", "keyed")
+    release(cluster, 8001, "0", "keyed"), release(cluster, 8002, "100", "404")
+    assert visit(cluster, Authorization="Bearer key").status == 200
+    for port, source, headers, code in [(8001, CLIENTS[1], {}, 0), (8002, CLIENTS[2], {"Authorization": "Bearer key"}, 1)]:
+        with closing(connect(cluster, source)) as client:
+            command = node.spawn_triad("deploy", "api", at(port), "--watch", "2s")
+            wait("the result", lambda c=client, h=headers, command=command: post(c, **h) and not command.running)
+            assert command.popen.wait() == code, command.output
+
+
+def test_a_replacement_may_start_after_the_apply(cluster):
+    cluster.lengthen_lease()
+    node, _ = start(cluster, 1)
     release(cluster, 8001)
-    node.triad("deploy", "api", at(8001), "--watch", "0s").expect()
-    os.rename(shutil.copy(previous, cluster.folder / "triad.new"), installed)
-    node.triad("restart", "n2").expect("--forget", code=1)
-    node.triad("deploy", "api", "--forget").expect()
-    wait("the restart", lambda: node.triad("restart", "n2").code == 0)
-    expect_servers(cluster, 8001)
-    node.triad("deploy", "api", at(8000)).expect("n2 runs an earlier version", code=1)
+    pair = backend(8000, 8001)
+    node.apply("--yes", backends=[pair]).expect()
+    cluster.wait_until_healthy()
+    replacement = {"id": "new", "address": at(8002)}
+    node.apply("--yes", backends=[pair | {"servers": [pair["servers"][0], replacement]}]).expect()
+    assert {visit(cluster).text for _ in range(4)} == {"8000"}
+    release(cluster, 8002)
+    wait("the new server", lambda: visit(cluster).text == "8002")

@@ -1,19 +1,11 @@
 """`triad restart` asks the installed binary whether it can open the data, and a node never calls newer data damaged."""
 
-import os
-import shutil
 import struct
 
-from harness import wait
 from harness.network import run
 
-# Like a release without `check-data`, it rejects the commands that it lacks. It isn't started in these tests.
-EARLIER = """#!/bin/sh
-case "$1 $2" in
-"check-data "* | "help check-data" | "help {lacks}") echo "triad: unknown command" >&2; exit 2 ;;
-esac
-exec {binary} "$@"
-"""
+# Another version answers one command differently. It isn't started in these tests.
+OTHER = '#!/bin/sh\ncase $1 in {case} ;; esac\nexec {binary} "$@"\n'
 
 
 def crc32c(data):
@@ -34,28 +26,20 @@ def append_record(log, payload):
     log.write_bytes(data + header + struct.pack(">I", crc32c(header)) + payload)
 
 
-def test_a_restart_is_refused_if_the_installed_binary_cannot_open_the_data(cluster):
-    binary, installed = cluster.binary, cluster.folder / "triad"
-
-    def install(lacks):
-        new = cluster.folder / "triad.new"
-        new.write_text(EARLIER.format(lacks=lacks, binary=binary))
-        new.chmod(0o755)
-        os.rename(new, installed)
-
-    cluster.binary = shutil.copy(binary, installed)
+def test_a_restart_is_refused_if_the_installed_binary_is_too_old_or_cannot_open_the_data(cluster):
     cluster.start_api()
-    (node,) = cluster.start(cluster.add_nodes(1), vip=None)
-    cluster.binary = binary
-    node.triad("ban", "192.0.2.7", "--owner", "tool").expect()
-    install(lacks="ban")
-    node.triad("restart").expect("nothing was restarted", "can't open the data", "bans (lift them", code=1)
-    node.triad("ban", "192.0.2.7").expect()
-    install(lacks="nothing")
-    node.triad("restart").expect("bans of several owners for 192.0.2.7", code=1)
-    node.triad("unban", "192.0.2.7").expect()
-    install(lacks="ban")
-    wait("the restart", lambda: node.triad("restart").code == 0)
+    (node,) = cluster.add_nodes(1)
+    node.install(cluster.binary)
+    cluster.start(vip=None)
+    other = cluster.folder / "other"
+    for case, reason in {
+        "version) echo triad 0.2.1881; exit": "downgrade to 0.2.1964 first",
+        "check-data) echo written by a newer version; exit 1": "can't open the data: written by a newer version",
+    }.items():
+        other.write_text(OTHER.format(case=case, binary=cluster.binary))
+        other.chmod(0o755)
+        node.install(other)
+        node.triad("restart").expect("nothing was restarted", reason, code=1)
 
 
 def test_newer_data_is_not_called_damaged(cluster):

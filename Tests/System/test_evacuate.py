@@ -8,7 +8,6 @@ from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing
 
 import pytest
-
 from harness import ROOT, SERVERS, VIP, wait
 from harness.docker import StandIn, fetch, labels
 from harness.network import TIMEOUT, run
@@ -147,20 +146,6 @@ def test_without_a_vip_an_evacuated_node_is_not_ready(cluster):
         client.sendall(b"GET /slow?bytes=36000&seconds=3600 HTTP/1.1\r\nHost: a\r\n\r\n")
         node.triad("evacuate", node.name, "--drain-timeout", "7s").expect("1 connection closed")
     assert "evacuated" in node.get(f"{node.url}/ready")
-
-
-@pytest.mark.slow
-@pytest.mark.release("0.2.1039")
-def test_a_node_of_a_release_without_evacuations_prevents_one(cluster, previous):
-    cluster.start_api()
-    cluster.lengthen_lease()
-    n1, _, n3 = cluster.start()
-    n1.triad("evacuate", "n3").expect()
-    n1.triad("restore", "n3").expect()
-    agree(cluster.nodes, "the return", lambda status: not status["evacuations"])
-    n3.process.stop()
-    n3.spawn("n3", previous, "run", "--config", n3.file, "--node", "n3")
-    wait("the refusal", lambda: "upgrade or start n3" in n1.triad("evacuate", "n2", "--dry-run").err)
 
 
 def test_a_server_that_has_just_failed_is_no_replacement(cluster):

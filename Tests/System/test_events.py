@@ -10,7 +10,6 @@ from datetime import datetime
 from pathlib import Path
 
 import pytest
-
 from harness import SERVERS, VIP, wait
 from harness.network import TIMEOUT
 from test_requests import CLIENT, listed, send, start_shop
@@ -256,28 +255,3 @@ def test_a_flood_of_failures_stays_within_its_bounds(cluster, pytestconfig):
     assert cluster.owners() == [owner] and moves(standby) == []
     owner.kill()
     assert failures(standby, "--host", "quiet.example") == ["/only"]
-
-
-@pytest.mark.slow
-@pytest.mark.release("0.2.1461")
-def test_a_release_without_a_timeline_works_beside_this_one(cluster, previous):
-    cluster.start_api()
-    cluster.start()
-    old, (first, second) = cluster.standbys()[0], (cluster.owner(), cluster.standbys()[1])
-    wait("the file", (old.folder / "data/events").exists)
-    old.process.stop()
-    current, cluster.binary = cluster.binary, previous
-    old.start()
-    cluster.binary = current
-    cluster.wait_until_healthy()
-    wait("the version", lambda: "its version of Triad records none" in first.triad("events").err)
-    cluster.handover(old)
-    wait("the first row", lambda: moves(second) == [(first.name, old.name, "requested")])
-    cluster.handover(second)
-    wait("the second row", lambda: moves(first)[1:] == [(old.name, second.name, "unknown")])
-    assert first.status()["lastMove"]["kind"] == "handover"
-    old.triad("events").expect("earlier version", code=1)
-    assert cluster.serves()
-    for node in cluster.nodes:
-        assert "missing" not in node.triad("requests").expect("GET")
-        assert not any(node.status()["gossip"]["drops"].get(reason) for reason in ("undecodable", "malformed"))

@@ -5,7 +5,6 @@ import signal
 import time
 
 import pytest
-
 from harness import SERVERS, wait
 from harness.operations import CHECK, agree, agree_on_server, backend, prepare, responders, server, start_server
 
@@ -93,13 +92,7 @@ def test_a_drain_that_is_newer_than_the_snapshot_holds_before_the_first_election
     wait("the server's return", lambda: "1" in served())
 
 
-@pytest.mark.parametrize(
-    "version", ["current", pytest.param("previous", marks=[pytest.mark.slow, pytest.mark.release("0.2.1461")])]
-)
-def test_commands_name_a_server_by_its_address(cluster, request, version):
-    current = cluster.binary
-    if version == "previous":
-        cluster.binary = request.getfixturevalue("previous")
+def test_commands_name_a_server_by_its_address(cluster):
     (node,) = cluster.add_nodes(1)
     node.write("ci.token", "the-token-of-the-ci-job")
     token = {"name": "ci", "file": "ci.token", "may": ["deploy"], "backends": ["api"], "networks": [SERVERS]}
@@ -107,7 +100,6 @@ def test_commands_name_a_server_by_its_address(cluster, request, version):
     addresses = {"v4": f"{SERVERS}:8081", "v6": "[fd80::21]:443", "named": "localhost:8083"}
     servers = [{"id": name, "address": address, "check": False} for name, address in addresses.items()]
     cluster.start(backends=[{"name": "api", "servers": servers}])
-    cluster.binary = current
     agree_on_server([node], "named", health="up")
     for command, name, fields, text in [
         (f"drain api/{SERVERS}:8081", "v4", {"admin": "drain"}, "api/v4 is draining"),
@@ -118,7 +110,7 @@ def test_commands_name_a_server_by_its_address(cluster, request, version):
         (f"add api/{SERVERS}:8089", f"{SERVERS}_8089", {"address": f"{SERVERS}:8089"}, "added"),
         (f"add api/twin {SERVERS}:8089", "twin", {"admin": "ready"}, "added api/twin"),
     ]:
-        node.triad(*command.split()).expect(text if version == "current" else "done")
+        node.triad(*command.split()).expect(text)
         agree_on_server([node], name, **fields)
     node.triad("remove", f"api/{SERVERS}:8089").expect("api/twin; name one of them", code=1)
     node.triad("add", f"api/{SERVERS}:8081").expect("api/v4 already exists", code=1)

@@ -1,4 +1,4 @@
-// Member+Bans: the ban clock, the expiry of bans, and their format in the log.
+// Member+Bans: the ban clock, and the expiry of bans.
 //
 // The ban clock starts at the leader's wall-clock time with the first ban, and then runs with the monotonic clock. The
 // leader stamps it on every entry about bans, and each follower continues from the last stamp that it applied. So
@@ -22,22 +22,6 @@ extension Member {
         guard let banClock, !table.bans.isEmpty else { return max(table.bans.clockMs, UInt64(clamping: wallClockMs)) }
         let elapsedMs = UInt64(clamping: banClock.at.duration(to: now).nanoseconds / 1_000_000)
         return max(table.bans.clockMs, banClock.timeMs + elapsedMs)
-    }
-
-    /// The command in the oldest format that has its effect, so that a downgrade stays possible. While some member needs
-    /// that format, a network keeps only its longest ban.
-    func compatible(_ command: Command, now: Instant) -> Command {
-        guard case .bans(let change) = command else { return command }
-        let isPending = unapplied.contains {
-            if case .bans(let other) = $0.command { other.competes(with: change) } else { false }
-        }
-        // The table doesn't show the pending ban yet. The proposer repeats a change that can't be appended.
-        if isPending { return command }
-        // Only the leader knows all earlier entries.
-        if wireVersion >= WireVersion.banOwners, role != .leader || table.bans.hasOthers(than: change) {
-            return command
-        }
-        return .bans(table.bans.keepingLongest(change, at: banTime(now: now)))
     }
 
     /// As leader: the command as it goes into the log.

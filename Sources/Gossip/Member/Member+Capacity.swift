@@ -6,8 +6,8 @@ extension Member {
     private static var recordsKept: Int { Limits.serversMax + Limits.serversMax / 2 }
     private static var removalsMax: Int { 256 }
 
-    /// The table's initial capacity isn't enough. It is enlarged once all voters support `WireVersion.largeTables`.
-    public var needsLargerTable: Bool {
+    /// The table's initial capacity isn't enough.
+    var needsLargerTable: Bool {
         guard table.capacity == .initial else { return false }
         return servers.count > table.capacity.records || table.records.count >= table.capacity.records
             || table.documents.isNearlyFull(table.capacity)
@@ -17,10 +17,7 @@ extension Member {
     mutating func makeRoom() {
         guard mayDecide else { return }
         if needsLargerTable {
-            guard wireVersion >= WireVersion.largeTables, !unapplied.contains(where: { $0.command == .enlarge }) else {
-                return
-            }
-            appendAsLeader(.enlarge, request: nil)
+            if !unapplied.contains(where: { $0.command == .enlarge }) { appendAsLeader(.enlarge, request: nil) }
         } else if table.records.count > Self.recordsKept, unapplied.isEmpty {
             var used = SortedWalk(servers)
             let former = table.records.filter { !used.contains($0.id) && !$0.hasOrders }

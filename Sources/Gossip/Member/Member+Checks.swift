@@ -129,10 +129,7 @@ extension Member {
         var search = checks.search ?? CheckHistory.Search(startedAt: now, askAt: now)
         defer { checks.search = search }
         guard now >= search.startedAt else { return }
-        // Older versions have no checks, and wouldn't reply.
-        let awaited = candidates.filter {
-            !search.confirmed.contains($0) && peers[$0.index].wireVersion ?? .max >= WireVersion.checks
-        }
+        let awaited = candidates.filter { !search.confirmed.contains($0) }
         if now >= search.askAt {
             search.askAt = now.advanced(by: timing.summary)
             let request = Message.checkRequest(stamp: search.stamp, failingFor: checks.since.duration(to: now))

@@ -56,11 +56,8 @@ extension Member {
 
     /// Whether a member's configuration lists the same nodes. Two different lists might each bootstrap a cluster.
     func hasSameFile(_ member: MemberID) -> Bool {
-        let peer = peers[member.index]
-        if member == me || configuration.wanted.isEmpty || peer.wireVersion.map({ $0 < WireVersion.members }) ?? false {
-            return true
-        }
-        return peer.wanted.map { $0.nodes.map(\.name) == configuration.wanted.map(\.name) } ?? false
+        if member == me || configuration.wanted.isEmpty { return true }
+        return peers[member.index].wanted.map { $0.nodes.map(\.name) == configuration.wanted.map(\.name) } ?? false
     }
 
     private mutating func trustMemories() {
@@ -81,7 +78,7 @@ extension Member {
         begins = currentLeader == nil
         if !begins { return }
         if !knowsAll { trustMemories() }
-        for peer in configuration.peers where speaksOfMembers(peer) { send(.begin, to: peer) }
+        for peer in configuration.peers { send(.begin, to: peer) }
     }
 
     /// Some voter still has its state. A recovering member then doesn't campaign.
@@ -325,7 +322,7 @@ extension Member {
             // The age was measured when the vote was granted. Network delay makes the acknowledgement look later, which
             // is safe.
             AnswerRecord.Answer(
-                leader: $0.leader, term: $0.term, isGated: $0.isGated, leaseTerms: $0.leaseTerms ?? timing.leaseTerms,
+                leader: $0.leader, term: $0.term, isGated: $0.isGated, leaseTerms: $0.leaseTerms,
                 at: now.advanced(by: .zero - $0.age))
         }
     }

@@ -130,14 +130,10 @@ extension Member {
         }
         for peer in configuration.peers {
             let last = peers[peer.index]
-            var condition = advertisedCondition
-            // An older version would read a leader with this flag as a follower.
-            if role == .leader, last.wireVersion ?? 0 < WireVersion.checks { condition.failsChecks = false }
-            if last.wireVersion ?? 0 < WireVersion.revisionFitness { condition.lacksRevision = false }
             let summary = Summary(
                 term: term, role: role, leader: leaderInContact(now: now), owner: advertisedOwner(to: peer, now: now),
                 applied: appliedIndex,
-                configuration: configuration.digest, sections: configuration.sections, condition: condition,
+                configuration: configuration.digest, sections: configuration.sections, condition: advertisedCondition,
                 isRecovering: isRecovering,
                 drainedTerm: role == .leader ? 0 : max(move.drainedTerm, yieldingTerm),
                 released: released.terms[me.index],
@@ -298,25 +294,21 @@ extension Member {
 
     // MARK: Scaling
 
-    /// Appends an autoscaling decision if it differs from the last one and all members can read it.
+    /// Appends an autoscaling decision if it differs from the last one.
     mutating func scale(_ backend: String, _ scaling: Scaling?, now: Instant) {
         guard role == .leader, hasQuorum(now: now), mayDecide, Limits.isName(backend) else { return }
-        let command = Command.scale(backend: backend, scaling)
-        guard command.wireVersion <= wireVersion else { return }
         let pending = unapplied.compactMap(\.command.scaling)
         let last = pending.last { $0.backend == backend }?.scaling ?? table.scaling(of: backend)
         guard last?.desired != scaling?.desired else { return }
-        appendAsLeader(command, request: nil)
+        appendAsLeader(.scale(backend: backend, scaling), request: nil)
         sendAppends(now: now)
     }
 
     // MARK: DNS results
 
-    /// Appends servers' changed addresses if all members can read them.
+    /// Appends servers' changed addresses.
     mutating func locate(_ results: [LocatedServer], now: Instant) {
-        guard role == .leader, hasQuorum(now: now), mayDecide, let first = results.first,
-            Command.locate(first.server, address: first.address).wireVersion <= wireVersion
-        else { return }
+        guard role == .leader, hasQuorum(now: now), mayDecide else { return }
         let pending = unapplied.compactMap(\.command.located).sorted { $0.server < $1.server }
         var isNew = false
         for result in results where table.isChanged(result) {

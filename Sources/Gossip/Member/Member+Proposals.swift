@@ -50,11 +50,9 @@ extension Member {
         // The state of a server outlasts its entry in the file.
         case .setAdmin(let id, .ready) where table[id]?.admin ?? .ready != .ready: nil
         case .setAdmin(let id, _), .remove(let id): isServer(id) ? nil : unknown(id)
-        case .stage, .publish, .discard, .deploy, .evacuation, .endOverride:
+        case .stage, .publish, .discard, .deploy, .evacuation, .endOverride, .bans:
             command.wireVersion <= wireVersion
                 ? nil : "not all nodes run a version that supports this change; upgrade them first"
-        // The change waits until the leader knows that all members can read it.
-        case .bans: nil
         case .setWeight(let id, let weight):
             (0...Limits.weightMax).contains(weight)
                 ? (isServer(id) ? nil : unknown(id)) : "weight \(weight) must be between 0 and \(Limits.weightMax)"
@@ -75,8 +73,7 @@ extension Member {
     private mutating func dispatchProposal(now: Instant) {
         guard let head = proposals.first else { return }
         proposals[0].sentAt = now
-        let command = compatible(head.command, now: now)
-        if command.wireVersion > max(wireVersion, WireVersion.bans) { return }
+        let command = head.command
         if role == .leader {
             appendRequest(head.request, command, now: now)
         } else if let leader = currentLeader, hasRecentContact(leader, now: now) {
@@ -112,7 +109,7 @@ extension Member {
     ) {
         guard peers.indices.contains(request.origin.index), request.origin != me else { return }
         if role == .leader {
-            appendRequest(request, compatible(command, now: now), now: now)
+            appendRequest(request, command, now: now)
         } else if hops > 0, let leader = currentLeader, leader != sender, leader != request.origin {
             send(.request(request, command, hops: hops - 1), to: leader)
         }

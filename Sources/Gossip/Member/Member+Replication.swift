@@ -118,7 +118,7 @@ extension Member {
         electionTimer.restart(now: now)
         // Another member leads, so give up the rest of this member's lease. `renewForcedHold` ends a forced hold.
         if !isForced { relinquish() }
-        let leaseTerms = breaks(.ownTimingBinds) ? timing.leaseTerms : append.leaseTerms ?? timing.leaseTerms
+        let leaseTerms = breaks(.ownTimingBinds) ? timing.leaseTerms : append.leaseTerms
         recordAnswer(to: sender, isGated: append.isGated, leaseTerms: leaseTerms, now: now)
         let accepted = store(append)
         if accepted {
@@ -202,7 +202,6 @@ extension Member {
         let (revisions, withheld) = (table.documents.revisions, (table.deploys.digest, table.evacuations.digest))
         let capacity = table.capacity
         let wasFull = table.records.count >= table.capacity.records
-        var newestVersion = table.wireVersion
         while appliedIndex < commitIndex, let entry = log[appliedIndex + 1] {
             let before = table.digest
             let roster = entry.command.roster
@@ -211,7 +210,6 @@ extension Member {
             let outcome = applyToTable(entry)
             appliedIndex = entry.index
             if let roster, let former, entry.index > reportedIndex { describe(roster, after: former) }
-            newestVersion = max(newestVersion, entry.command.wireVersion)
             if table.digest != before {
                 if let server = entry.command.changedServer {
                     changed.append(server)
@@ -228,8 +226,6 @@ extension Member {
         // Verdicts may have been waiting for room.
         if hasNewSet, wasFull || table.capacity != capacity { dueVerdicts.insertAll() }
         if table.documents.revisions != revisions { announce(.documentsChanged) }
-        // Once the table needs no newer wire version, compact the newer entries off the disk to allow a downgrade.
-        if newestVersion > WireVersion.oldest, table.wireVersion < newestVersion { return takeSnapshot(trailing: 0) }
         // After a downgrade, the member serves from its snapshot until a leader commits, and must not use replaced or
         // evacuated servers.
         if appliedIndex > log.baseIndex + UInt64(Limits.logEntriesMax)

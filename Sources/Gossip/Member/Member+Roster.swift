@@ -93,16 +93,12 @@ extension Member {
     }
 
     private mutating func advertise(wanted nodes: [Roster.Node]) {
-        for peer in configuration.peers where speaksOfMembers(peer) { send(.wanted(nodes), to: peer) }
+        for peer in configuration.peers { send(.wanted(nodes), to: peer) }
     }
 
     mutating func receive(wanted nodes: [Roster.Node], from peer: MemberID, now: Instant) {
         guard nodes.count % 2 == 1, nodes.count <= Limits.membersMax else { return }
         peers[peer.index].wanted = (nodes, now)
-    }
-
-    func speaksOfMembers(_ peer: MemberID) -> Bool {
-        peers[peer.index].wireVersion ?? WireVersion.oldest >= WireVersion.members
     }
 
     /// The nodes that a member's configuration lists. nil if they equal the members or are unknown.
@@ -139,13 +135,12 @@ extension Member {
     /// each committed step.
     mutating func tendRoster(now: Instant) {
         guard role == .leader, hasAppliedOwnTerm, log.rosterIndex <= appliedIndex, move.handover == nil,
-            !commits.isStuck, wireVersion >= WireVersion.documents || replacesTheDead(now: now)
+            !commits.isStuck
         else { return }
         let known = log.roster ?? configuration.roster
         var next = known
         next.leaseTerms = nextLeaseTerms(after: known.leaseTerms, now: now)
-        // The first entry records the existing members unchanged. It is repeated if a leader of an older version has
-        // discarded the roster.
+        // The first entry records the existing members unchanged.
         let isThere = hasAgreedMembers && log.roster != nil
         if isThere, barrierEnd.map({ now >= $0 }) ?? true { advance(&next, now: now) }
         guard next != known || !isThere, next.fits else { return }
@@ -153,18 +148,8 @@ extension Member {
         sendAppends(now: now)
     }
 
-    /// Allows a membership change although some voters' wire versions are unknown. A node that hasn't been heard since
-    /// this process started may be dead, and must be replaceable. Or its configuration doesn't list this leader, so
-    /// that only other members hear it; the first roster entry then introduces the leader.
-    private func replacesTheDead(now: Instant) -> Bool {
-        wantedByMajority(now: now) != nil
-            && liveVoters(now: now).allSatisfy { $0 == me || speaksOfMembers($0) || !hasRecentContact($0, now: now) }
-    }
-
     private mutating func advance(_ roster: inout Roster, now: Instant) {
         if roster.isChanging { return roster.endChange() }
-        // Every live voter must support membership changes.
-        guard liveVoters(now: now).allSatisfy({ $0 == me || speaksOfMembers($0) }) else { return }
         let wanted = wantedByMajority(now: now)
         if let wanted {
             let before = roster
@@ -186,7 +171,7 @@ extension Member {
     private func isReady(_ member: MemberID, now: Instant) -> Bool {
         if member == me { return !isRecovering }
         let peer = peers[member.index]
-        return hasRecentContact(member, now: now) && speaksOfMembers(member) && peer.summary?.isRecovering == false
+        return hasRecentContact(member, now: now) && peer.summary?.isRecovering == false
             && max(peer.progress.matchIndex, peer.summary?.applied ?? 0) >= log.rosterIndex
     }
 

@@ -95,7 +95,7 @@ extension Member {
         let grantsItself = isForced && !hasUnappliedSelection && (!servesAlone || breaks(.loneOwnerKeepsSessions))
         if grantsItself || mayGrant(selection.inEffect, to: me, now: now) {
             selection.leaseEnd = now.advanced(by: SelectionState.lease)
-        } else if let currentLeader, currentLeader != me, wireVersion >= WireVersion.selections {
+        } else if let currentLeader, currentLeader != me {
             send(.selectionReport(digest: selection.inEffect, stamp: now.nanoseconds / 1000), to: currentLeader)
         }
     }
@@ -146,9 +146,7 @@ extension Member {
     private mutating func reviewSelections(now: Instant) {
         selection.reviewedIndex = appliedIndex
         selection.nextReview = now.advanced(by: SelectionState.reportInterval)
-        guard hasQuorum(now: now), mayDecide, wireVersion >= WireVersion.selections, !hasUnappliedSelection else {
-            return
-        }
+        guard hasQuorum(now: now), mayDecide, !hasUnappliedSelection else { return }
         let names = selection.backends.map(\.name).sorted()
         let obsolete = table.selections.records.filter { record in
             names.dropFirst(names.partitioningIndex { $0 < record.backend }).first != record.backend

@@ -422,14 +422,20 @@ extension BackendTable {
         writer.varint(wireVersion)
         writer.list(lastRequests) { $1.write(to: &$0) }
         writer.list(records) { $1.write(to: &$0) }
-        if wireVersion > 1 { writer.list(scalings) { $1.write(to: &$0) } }
-        if wireVersion > 2 { writer.list(records.indices.filter { records[$0].isLocated }) { $0.varint($1) } }
-        if wireVersion > 3 { documents.write(to: &writer) }
-        if wireVersion >= WireVersion.largeTables { writer.flag(capacity == .large) }
-        if wireVersion >= WireVersion.selections { selections.write(to: &writer) }
-        if wireVersion >= WireVersion.bans { bans.write(to: &writer) }
-        if wireVersion >= WireVersion.deploys { deploys.write(to: &writer) }
-        if wireVersion >= WireVersion.evacuations { evacuations.write(to: &writer) }
+        if wireVersion >= SnapshotVersion.scalings { writer.list(scalings) { $1.write(to: &$0) } }
+        if wireVersion >= SnapshotVersion.locatedServers {
+            writer.list(records.indices.filter { records[$0].isLocated }) { $0.varint($1) }
+        }
+        if wireVersion >= SnapshotVersion.documents { documents.write(to: &writer) }
+        if wireVersion >= SnapshotVersion.bans {
+            writer.flag(capacity == .large)
+            selections.write(to: &writer)
+            bans.write(to: &writer)
+        }
+        if wireVersion >= SnapshotVersion.deploys {
+            deploys.write(to: &writer)
+            evacuations.write(to: &writer)
+        }
         return writer.bytes
     }
 
@@ -444,8 +450,8 @@ extension BackendTable {
         guard version > 0 else { return nil }
         table.lastRequests = reader.list { RequestID(from: &$0) }
         table.records = reader.list { ServerRecord(from: &$0) }
-        if version > 1 { table.scalings = reader.list { ScalingRecord(from: &$0) } }
-        if version > 2 {
+        if version >= SnapshotVersion.scalings { table.scalings = reader.list { ScalingRecord(from: &$0) } }
+        if version >= SnapshotVersion.locatedServers {
             for position in reader.list({ $0.count(limit: TableCapacity.large.records) }) {
                 guard table.records.indices.contains(position), table.records[position].address != nil else {
                     return nil
@@ -453,12 +459,16 @@ extension BackendTable {
                 table.records[position].isLocated = true
             }
         }
-        if version > 3 { table.documents = DocumentTable(from: &reader) }
-        if version >= WireVersion.largeTables, reader.flag() { table.capacity = .large }
-        if version >= WireVersion.selections { table.selections = SelectionTable(from: &reader) }
-        if version >= WireVersion.bans { table.bans = BanTable(from: &reader) }
-        if version >= WireVersion.deploys { table.deploys = DeployTable(from: &reader) }
-        if version >= WireVersion.evacuations { table.evacuations = EvacuationTable(from: &reader) }
+        if version >= SnapshotVersion.documents { table.documents = DocumentTable(from: &reader) }
+        if version >= SnapshotVersion.bans {
+            if reader.flag() { table.capacity = .large }
+            table.selections = SelectionTable(from: &reader)
+            table.bans = BanTable(from: &reader)
+        }
+        if version >= SnapshotVersion.deploys {
+            table.deploys = DeployTable(from: &reader)
+            table.evacuations = EvacuationTable(from: &reader)
+        }
         guard reader.finished, table.records.count <= table.capacity.records, table.documents.fits(table.capacity),
             table.scalings.count <= Limits.scalingsMax,
             table.wireVersion == version

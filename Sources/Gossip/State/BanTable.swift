@@ -4,7 +4,7 @@
 // ban at the same log entry, whatever their own clocks say.
 //
 // A network has at most one ban for each owner. The owner is stored at the start of the note, so the table keeps the format
-// of `WireVersion.bans` for as long as no network has several bans.
+// of `SnapshotVersion.bans` for as long as no network has several bans.
 
 public struct Ban: Equatable, Sendable {
     /// An address or a network, in the runtime's canonical spelling.
@@ -41,7 +41,7 @@ public struct BanChange: Equatable, Sendable {
     public let networks: [String]
     /// A name (`Limits.isName`); empty for an operator.
     public private(set) var owner: String
-    /// The change spares the bans of other owners, which needs `WireVersion.banOwners`. Otherwise it removes them.
+    /// The change spares the bans of other owners. Otherwise it removes them, as stored entries and those of 0.2.1964 may.
     private(set) var sparesOthers: Bool
     /// The leader sets it when it appends the entry.
     var clockMs: UInt64 = 0
@@ -54,18 +54,6 @@ public struct BanChange: Equatable, Sendable {
             return
         }
         self.action = .ban(durationMs: durationMs, note: BanLabel(BanLabel(owner: owner, note: note).text).note)
-    }
-
-    /// The change in the format of `WireVersion.bans`, for some of its networks.
-    fileprivate func removingOthers(from networks: [String]) -> BanChange {
-        var change = BanChange(action, networks, owner: action == .unban ? "" : owner)
-        (change.sparesOthers, change.clockMs) = (false, clockMs)
-        return change
-    }
-
-    /// Whether this change may give a network of `other` a ban of a different owner.
-    func competes(with other: BanChange) -> Bool {
-        action != .unban && owner != other.owner && networks.contains(where: other.networks.contains)
     }
 }
 
@@ -105,31 +93,6 @@ public struct BanTable: Equatable, Sendable {
     /// The bans of exactly this network.
     public subscript(network: String) -> ArraySlice<Ban> {
         all.suffix(from: all.partitioningIndex { $0.network < network }).prefix { $0.network == network }
-    }
-
-    /// The networks that have several bans.
-    public var sharedNetworks: [String] {
-        all.indices.filter { self[all[$0].network].indices.dropFirst().first == $0 }.map { all[$0].network }
-    }
-
-    /// Whether another owner has banned one of the change's networks.
-    func hasOthers(than change: BanChange) -> Bool {
-        change.networks.contains { self[$0].contains { $0.owner != change.owner } }
-    }
-
-    /// The nearest change that leaves a network only one ban, as `WireVersion.bans` requires. It skips the networks where
-    /// it would lift or shorten another owner's ban. Unless `hasOthers`, its effect is the same.
-    public func keepingLongest(_ change: BanChange, at timeMs: UInt64) -> BanChange {
-        guard change.sparesOthers else { return change }
-        var endMs: UInt64 = 0
-        if case .ban(let durationMs, _) = change.action { endMs = durationMs == 0 ? .max : timeMs &+ durationMs }
-        // Of two bans without a limit, the operator's stays, because no tool can lift it.
-        return change.removingOthers(
-            from: change.networks.filter { network in
-                self[network].allSatisfy {
-                    $0.owner == change.owner || $0.endMs < endMs || $0.endMs == endMs && change.owner.isEmpty
-                }
-            })
     }
 
     /// The bans that haven't expired at this time. Without a quorum the table keeps expired ones.

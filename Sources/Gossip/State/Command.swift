@@ -73,28 +73,28 @@ public enum Command: Equatable, Sendable {
     case remove(ServerID)
     /// Sets a server's agreed health. The leader derives it from a majority of the live members' views.
     case verdict(ServerID, Health, reason: String, atMs: Int64)
-    /// The leader's autoscaling decision for a backend; nil ends autoscaling. Since wire version 2.
+    /// The leader's autoscaling decision for a backend; nil ends autoscaling.
     case scale(backend: String, Scaling?)
-    /// A server's address as the leader resolved it; nil if no host name resolves to it any more. Since wire version 3.
+    /// A server's address as the leader resolved it; nil if no host name resolves to it any more.
     /// - Parameter address: `ADDRESS:PORT`.
     case locate(ServerID, address: String?)
-    /// Uploads one piece of a document (`DocumentTable`). Since wire version 4, like `publish` and `discard`.
+    /// Uploads one piece of a document (`DocumentTable`).
     case stage(DocumentPiece)
     /// Publishes the staged pieces, if the document's current revision is still `replacing` (0: it doesn't exist).
     case publish(document: String, upload: UInt64, replacing: UInt64)
     /// - Parameter revision: the revision to delete; 0 deletes only the staged pieces.
     case discard(document: String, revision: UInt64)
-    /// Raises the table's capacity to `TableCapacity.large`. Since `WireVersion.largeTables`.
+    /// Raises the table's capacity to `TableCapacity.large`.
     case enlarge
-    /// The leader's choice of the one server that a backend uses; nil lifts that limit. Since wire version 6.
+    /// The leader's choice of the one server that a backend uses; nil lifts that limit.
     case select(backend: String, SelectedServer?)
-    /// Bans or unbans clients, and removes the bans that have expired. Since wire version 6, or 7 if it spares other owners.
+    /// Bans or unbans clients, and removes the bans that have expired.
     case bans(BanChange)
-    /// Begins, advances or forgets a deploy. Since wire version 8.
+    /// Begins, advances or forgets a deploy.
     case deploy(DeployChange)
-    /// Takes a machine out of service, or puts it back. Since wire version 8.
+    /// Takes a machine out of service, or puts it back.
     case evacuation(EvacuationChange)
-    /// Lets the configuration file decide again. Since wire version 9.
+    /// Lets the configuration file decide again.
     case endOverride(ServerID, Override)
 }
 

@@ -11,14 +11,12 @@
 //        7      8  tag: 5 bytes hash the names of cluster, sender and receiver, 3 the sender's member numbering
 //       15      8  sender's boot id
 //       23      8  receiver's boot id as the sender knows it, 0 if unknown
-//       31      8  sequence; top bit: from the fence, which has its own counter; next bit: the sender supports names
+//       31      8  sequence; top bit: from the fence, which has its own counter; next bit: always set
 //       39      n  payload, may be empty (a hello)
 //     39+n     16  first half of the HMAC-SHA256 of all preceding bytes
 //
-// Sender and receiver are identified by name, because configurations may differ and members change. In wire versions
-// before 5, the tag hashes the cluster's name, members and safety-critical timing, and the indices identify the nodes.
-// Each peer is addressed in the form that it supports. An older node never sets the second sequence bit, so its first
-// datagram reveals its form. Until then the two forms alternate.
+// Sender and receiver are identified by name, because configurations may differ and members change. Until 0.2.1964 has
+// heard a peer, every second datagram has `formerTag` instead, and only its indices identify the nodes. Those are accepted.
 //
 // Replay protection needs no clocks. Each run of a process has a higher boot id. A datagram is accepted only if it
 // names the receiver's current boot id, which rejects anything recorded before the receiver started. Such a datagram
@@ -45,7 +43,7 @@ public enum DropReason: Int, CaseIterable, Sendable {
     case tooLong
     /// Lacks the magic bytes, so it comes from another protocol or a scanner.
     case badMagic
-    /// Has an unsupported envelope version.
+    /// Has an unsupported envelope version, or comes from a release that doesn't address by name.
     case otherVersion
     /// Comes from a cluster with a different name, members, or lease and election timeout.
     case otherCluster
@@ -93,12 +91,11 @@ public struct Envelope: Sendable {
     /// Set in every sequence of a fence, so that it and its main process can sign with one boot.
     public static let fenceSequenceBit: UInt64 = 1 << 63
 
-    /// Set in every sequence number by senders that address peers by name (wire version 5 and later).
+    /// Set in every sequence number, except by releases that don't address peers by name.
     static let namedSequenceBit: UInt64 = 1 << 62
 
-    /// The tag for nodes before wire version 5; nil if the cluster can't have such nodes.
-    private var clusterTag: UInt64?
-    /// Addressing state by member index; empty until `name(_:)` is called.
+    private var formerTag: UInt64?
+    /// By member index.
     private var addressing: [Addressing] = []
     /// The tags of datagrams between two other members.
     private var foreignTags: [UInt64] = []
@@ -118,7 +115,6 @@ public struct Envelope: Sendable {
     public private(set) var namedBoot: UInt64 = 0
 
     /// - Parameters:
-    ///   - clusterTag: the result of `clusterTag(name:members:lease:electionTimeoutMin:)`.
     ///   - memberCount: indices from 0 up to this are members; `me` is one of them.
     ///   - boot: this run's boot id, greater than 0 and than those of earlier runs.
     ///   - keys: the first one signs, and all verify. Empty only in a single-node cluster.
@@ -126,26 +122,25 @@ public struct Envelope: Sendable {
     ///     no earlier fence of the same boot has reached, such as its clock's nanoseconds.
     ///   - knownBoots: the members' boot ids by index, 0 for unknown. A fence gets them from its main process.
     public init(
-        clusterTag: UInt64, me: MemberID, memberCount: Int, boot: UInt64, keys: [[UInt8]],
+        _ naming: Naming, me: MemberID, memberCount: Int, boot: UInt64, keys: [[UInt8]],
         sequenceStart: UInt64 = 1, knownBoots: [UInt64] = []
     ) {
-        self.clusterTag = clusterTag
         self.me = me
         // 0 means unknown, so every peer that doesn't know this boot id would appear to name it.
         self.boot = max(1, boot)
         self.keys = []
-        sequence = sequenceStart
+        sequence = sequenceStart | Self.namedSequenceBit
         peers = Array(repeating: PeerSession(), count: memberCount)
         dropCounts = Array(repeating: 0, count: DropReason.allCases.count)
+        name(naming)
         use(keys: keys)
         learn(boots: knownBoots)
     }
 
-    /// Sets the members. From now on they are addressed by name, except for older nodes that don't support that.
+    /// Sets the members.
     public mutating func name(_ naming: Naming) {
         let known = addressing
-        clusterTag = naming.formerTag
-        sequence |= Self.namedSequenceBit
+        formerTag = naming.formerTag
         seating = naming.seating
         let own = naming.name(me.index)
         addressing = peers.indices.map { index in
@@ -161,22 +156,8 @@ public struct Envelope: Sendable {
         foreignTags = others.flatMap { from in others.filter { $0 != from }.map { naming.tag(from: from, to: $0) } }
     }
 
-    /// The member's name. Empty for an unused index, or if no names were set.
+    /// The member's name. Empty for an unused index.
     public func name(_ index: Int) -> String { addressing.indices.contains(index) ? addressing[index].name : "" }
-
-    /// Whether the member supports addressing by name; nil until its first datagram.
-    public func knowsNames(_ member: MemberID) -> Bool? {
-        addressing.indices.contains(member.index) ? addressing[member.index].isNamed : false
-    }
-
-    /// Whether to address the member by name, in wire version 5's format. Alternates until the member's first datagram.
-    public mutating func isNamed(_ member: MemberID) -> Bool {
-        guard addressing.indices.contains(member.index) else { return false }
-        if clusterTag == nil { return true }
-        if let isNamed = addressing[member.index].isNamed { return isNamed }
-        addressing[member.index].isTurn.toggle()
-        return addressing[member.index].isTurn
-    }
 
     /// Signs with the first key from now on, and verifies with all of them. Boot ids and replay windows are kept.
     /// Without a key, this node can neither send nor receive authentic datagrams.
@@ -221,26 +202,23 @@ public struct Envelope: Sendable {
     /// Builds the datagram that carries `payload` (1…`payloadBytesMax` bytes) to `receiver`. Until the receiver's boot
     /// id is known, the datagram acts only as a hello, and the reply supplies the id. An oversized payload doesn't
     /// trap, because data from peers can make a message longer; the receiver drops it as `tooLong`.
-    /// - Parameter isNamed: the result of `isNamed(_:)`, if the payload's encoding depends on it.
-    public mutating func seal(_ payload: [UInt8], to receiver: MemberID, isNamed: Bool? = nil) -> [UInt8] {
-        sign(payload, to: receiver, naming: peers[receiver.index].boot, isNamed: isNamed ?? self.isNamed(receiver))
+    public mutating func seal(_ payload: [UInt8], to receiver: MemberID) -> [UInt8] {
+        sign(payload, to: receiver, naming: peers[receiver.index].boot)
     }
 
     /// Builds the reply to `.hello(from:boot:)`. It names the boot id from the hello, which need not be the sender's
     /// current one, so a replayed hello gains an attacker nothing.
     public mutating func hello(to receiver: MemberID, boot: UInt64) -> [UInt8] {
-        sign([], to: receiver, naming: boot, isNamed: isNamed(receiver))
+        sign([], to: receiver, naming: boot)
     }
 
-    private mutating func sign(
-        _ payload: [UInt8], to receiver: MemberID, naming receiverBoot: UInt64, isNamed: Bool
-    ) -> [UInt8] {
+    private mutating func sign(_ payload: [UInt8], to receiver: MemberID, naming receiverBoot: UInt64) -> [UInt8] {
         var writer = ByteWriter(reserving: Self.helloBytes &+ payload.count)
         writer.raw(Self.magic)
         writer.byte(Self.version)
         writer.byte(UInt8(truncatingIfNeeded: me.index))
         writer.byte(UInt8(truncatingIfNeeded: receiver.index))
-        writer.fixed64(isNamed ? addressing[receiver.index].outboundTag | seating : clusterTag ?? 0)
+        writer.fixed64(addressing[receiver.index].outboundTag | seating)
         writer.fixed64(boot)
         writer.fixed64(receiverBoot)
         writer.fixed64(sequence)
@@ -271,14 +249,14 @@ public struct Envelope: Sendable {
         if let reason = staleness(header) { return .dropped(reason) }
         guard let key = verifyingKey(datagram) else { return .dropped(.badMAC) }
         peers[header.sender].key = key
-        if addressing.indices.contains(header.sender) { addressing[header.sender].recordForm(header) }
-        countsAlike = !header.isNamed || header.clusterTag & Naming.seatingMask == seating
+        countsAlike = header.clusterTag & Naming.seatingMask == seating
         return process(header, payload: datagram.dropFirst(Self.headerBytes).dropLast(Self.macBytes))
     }
 
     /// Why the header doesn't describe a datagram from a member to this node. If it does, returns nil and sets
     /// `header.sender` to the local index of the named sender.
     private func refusal(of header: inout Header) -> DropReason? {
+        guard header.isNamed else { return .otherVersion }
         let tag = header.clusterTag & ~Naming.seatingMask
         if let sender = addressing.firstIndex(where: { $0.inboundTag == tag && !$0.name.isEmpty }), sender != me.index {
             header.sender = sender
@@ -286,9 +264,8 @@ public struct Envelope: Sendable {
         }
         if addressing.contains(where: { $0.outboundTag == tag && !$0.name.isEmpty }) { return .fromOurselves }
         if foreignTags.contains(tag) { return .notForMe }
-        if header.clusterTag != clusterTag { return .otherCluster }
-        if header.sender >= peers.count { return .unknownSender }
-        if addressing.indices.contains(header.sender), addressing[header.sender].name.isEmpty { return .unknownSender }
+        if header.clusterTag != formerTag { return .otherCluster }
+        if name(header.sender).isEmpty { return .unknownSender }
         if header.sender == me.index { return .fromOurselves }
         return header.receiver == me.index ? nil : .notForMe
     }
@@ -339,24 +316,12 @@ public struct Envelope: Sendable {
     }
 }
 
-/// The addressing state for one member.
+/// How one member is addressed.
 private struct Addressing: Sendable {
     let name: String
     /// The tags of datagrams to and from the member.
     var outboundTag: UInt64 = 0
     var inboundTag: UInt64 = 0
-    /// The member supports addressing by name; nil until its first datagram.
-    private(set) var isNamed: Bool?
-    private var boot: UInt64 = 0
-    var isTurn = false
-
-    init(name: String) { self.name = name }
-
-    /// Records the member's addressing form, which can change only with a restart.
-    mutating func recordForm(_ header: Header) {
-        guard header.boot >= boot, !header.isFence else { return }
-        (boot, isNamed) = (header.boot, header.isNamed)
-    }
 }
 
 /// The fixed header of every datagram.
@@ -437,10 +402,10 @@ public struct Naming: Equatable, Sendable {
     public let cluster: String
     /// Names by member index; empty for an unused index.
     public let members: [String]
-    /// The result of `clusterTag`; nil if no member can be older than wire version 5.
+    /// The result of `clusterTag`; nil unless the members are numbered as in a new cluster.
     public let formerTag: UInt64?
 
-    public init(cluster: String, members: [String], formerTag: UInt64?) {
+    public init(cluster: String, members: [String], formerTag: UInt64? = nil) {
         (self.cluster, self.members, self.formerTag) = (cluster, members, formerTag)
     }
 
@@ -467,8 +432,7 @@ public struct Naming: Equatable, Sendable {
     }
 }
 
-/// The cluster tag for wire version 4 and earlier. Nodes that differ in cluster name, members or safety-critical timing
-/// must not communicate, because majorities and leases are meaningless between them.
+/// The tag that 0.2.1964 alternates with names. Nothing sends it any more.
 public func clusterTag(name: String, members: [String], lease: Duration, electionTimeoutMin: Duration) -> UInt64 {
     var writer = ByteWriter()
     writer.string(name)

@@ -17,9 +17,8 @@ public struct Append: Equatable, Sendable {
     /// A gate (nftables rules that expire with the lease) enforces the leader's ownership.
     public var isGated: Bool
     public var entries: [Entry]
-    /// The lease terms that an acknowledgement accepts. nil means the receiver's configured timing, because older nodes
-    /// communicate only with peers that have the same timing.
-    public var leaseTerms: LeaseTerms?
+    /// The lease terms that an acknowledgement accepts.
+    public var leaseTerms: LeaseTerms
     /// The envelope shows that sender and receiver number the members identically.
     public var countsAlike = true
 }
@@ -56,8 +55,8 @@ public struct RecentAnswer: Equatable, Sendable {
     /// That leader's ownership is enforced by a gate.
     public var isGated: Bool
     public var age: Duration
-    /// The lease terms of the acknowledgement; nil as in `Append`.
-    public var leaseTerms: LeaseTerms?
+    /// The lease terms of the acknowledgement.
+    public var leaseTerms: LeaseTerms
 }
 
 public struct VoteReply: Equatable, Sendable {
@@ -93,9 +92,9 @@ public struct Summary: Equatable, Sendable {
         public var isOffLink = false
         /// The member's disk is writable. A leader always sends true.
         public var canWrite = true
-        /// The member fails a leadership check, or has yet to run one. A leader sends false to older versions.
+        /// The member fails a leadership check, or has yet to run one.
         public var failsChecks = false
-        /// The member can't use the agreed revision, so it serves an outdated configuration. Older versions aren't told.
+        /// The member can't use the agreed revision, so it serves an outdated configuration.
         public var lacksRevision = false
         /// This isn't sent, because every member knows it from the log.
         var isEvacuated = false
@@ -191,40 +190,25 @@ public enum Message: Equatable, Sendable {
     case offer(Offer)
     /// The candidate has stored or buffered the offered entries up to this index, and requests the next ones.
     case offerWanted(after: UInt64)
-    /// The sender's configuration lists these nodes, which differ from the members. Since wire version 5.
+    /// The sender's configuration lists these nodes, which differ from the members.
     case wanted([Roster.Node])
-    /// An operator bootstraps the new cluster without its unreachable nodes. Since wire version 5.
+    /// An operator bootstraps the new cluster without its unreachable nodes.
     case begin
-    /// To the leader: the selections with this digest are in effect in the sender's data plane. Since wire version 6.
+    /// To the leader: the selections with this digest are in effect in the sender's data plane.
     /// - Parameter stamp: the sender's clock in µs.
     case selectionReport(digest: UInt64, stamp: UInt64)
     /// The leader's reply to the report with this stamp, which renews the receiver's session lease.
     case sessionLease(stamp: UInt64)
-    /// The leader has failed its leadership checks for this long, and asks whether the receiver passes them now. Since
-    /// wire version 6.
+    /// The leader has failed its leadership checks for this long, and asks whether the receiver passes them now.
     case checkRequest(stamp: UInt64, failingFor: Duration)
     /// The sender has passed its checks since the request with this stamp.
     case checkReply(stamp: UInt64)
 
     /// Bytes for Envelope.seal. Fits `Limits.datagramBytesMax` because senders cut lists to `payloadBytesMax`.
-    /// - Parameter isFormer: encode for a node before wire version 5, which rejects unknown fields.
-    public func encode(isFormer: Bool = false) -> [UInt8] {
+    public func encode() -> [UInt8] {
         var writer = ByteWriter()
-        (isFormer ? former : self).write(to: &writer)
+        write(to: &writer)
         return writer.bytes
-    }
-
-    /// The message without the fields of wire version 5.
-    private var former: Message {
-        switch self {
-        case .append(var body):
-            body.leaseTerms = nil
-            return .append(body)
-        case .voteReply(var body):
-            for position in body.answers.indices { body.answers[position].leaseTerms = nil }
-            return .voteReply(body)
-        default: return self
-        }
     }
 
     /// The message without its member indices, for a receiver whose roster currently numbers the members differently.
@@ -375,7 +359,7 @@ extension Append {
         writer.flag(ownsVIP)
         writer.flag(isGated)
         writer.list(entries) { $1.write(to: &$0) }
-        leaseTerms?.write(to: &writer)
+        leaseTerms.write(to: &writer)
     }
 
     fileprivate init(from reader: inout ByteReader) {
@@ -388,7 +372,7 @@ extension Append {
         isGated = reader.flag()
         entries = reader.list { Entry(from: &$0) }
         if !entries.areContiguous(after: previousIndex) { reader.fail() }
-        leaseTerms = reader.remaining > 0 ? LeaseTerms(from: &reader) : nil
+        leaseTerms = LeaseTerms(from: &reader)
     }
 }
 
@@ -458,18 +442,17 @@ extension VoteReply {
             $0.flag($1.isGated)
             $0.span($1.age)
         }
-        for answer in answers { answer.leaseTerms?.write(to: &writer) }
+        for answer in answers { answer.leaseTerms.write(to: &writer) }
     }
 
     fileprivate init(from reader: inout ByteReader) {
         term = reader.ordinal()
         isPreVote = reader.flag()
         granted = reader.flag()
-        answers = reader.list {
-            RecentAnswer(leader: $0.member(), term: $0.ordinal(), isGated: $0.flag(), age: $0.span())
+        let fields = reader.list { ($0.member(), $0.ordinal(), $0.flag(), $0.span()) }
+        answers = fields.map {
+            RecentAnswer(leader: $0, term: $1, isGated: $2, age: $3, leaseTerms: LeaseTerms(from: &reader))
         }
-        guard reader.remaining > 0 else { return }
-        for position in answers.indices { answers[position].leaseTerms = LeaseTerms(from: &reader) }
     }
 }
 
@@ -481,7 +464,6 @@ extension Summary {
 
     fileprivate func write(to writer: inout ByteWriter) {
         writer.varint(term)
-        // Older versions read an unknown role as follower, so a leader must not set these bits.
         let bits = (condition.isOffLink ? Self.offLinkBit : 0) | (condition.canWrite ? 0 : Self.noDiskBit)
         let later =
             (condition.failsChecks ? Self.failsChecksBit : 0) | (condition.lacksRevision ? Self.lacksRevisionBit : 0)

@@ -164,7 +164,7 @@ package final class Reporter: Sendable {
                 var draft = round.draft
                 draft.situation.facts += ledger.lastMinute.facts
                 let certificates = ledger.evaluate(
-                    draft.configuration, draft.agreed, late: draft.situation.late, wallMs: draft.wallMs, now: draft.now)
+                    draft.configuration, draft.agreed, wallMs: draft.wallMs, now: draft.now)
                 open = (round, draft.complete(metrics(), ledger.metrics, certificates))
                 open?.report.hour = ledger.recorder.hour
             }

@@ -91,9 +91,8 @@ package struct FenceSettings: Sendable, Equatable {
     /// The members' gossip addresses by index, including this node's.
     var members: [SocketAddress]
     var me: MemberID
-    var clusterTag: UInt64
-    /// The names that identify members in datagrams; nil if they are identified by index.
-    package var naming: Naming?
+    /// The names that identify members in datagrams.
+    package var naming: Naming
     var boot: UInt64
     /// The gossip keys for Envelope. May be empty only in a single-node cluster.
     var keys: [[UInt8]]
@@ -110,13 +109,13 @@ package struct FenceSettings: Sendable, Equatable {
     package var ports: [FencePorts] = []
 
     package init(
-        vips: [FenceAddress], members: [SocketAddress], me: MemberID, clusterTag: UInt64, boot: UInt64,
+        vips: [FenceAddress], members: [SocketAddress], me: MemberID, naming: Naming, boot: UInt64,
         keys: [[UInt8]], gate: GateUse, gateTable: String, lineGrace: Duration
     ) {
         self.vips = vips
         self.members = members
         self.me = me
-        self.clusterTag = clusterTag
+        self.naming = naming
         self.boot = boot
         self.keys = keys
         self.gate = gate
@@ -132,7 +131,7 @@ enum FenceCommand: Sendable, Equatable {
     /// The members' boot IDs by index (0 if unknown), as returned by `Envelope.knownBoots`.
     case peers(boots: [UInt64])
     /// The membership, a member's address or the keys changed.
-    case reconfigured(members: [SocketAddress], naming: Naming? = nil, keys: [[UInt8]])
+    case reconfigured(members: [SocketAddress], naming: Naming, keys: [[UInt8]])
     /// The configured VIPs or their interfaces changed. Unchanged VIPs are held without interruption.
     /// - Parameter new: indices of the VIPs that the cluster has never owned; see `probeConflicts`.
     case vips([FenceAddress], new: [Int])
@@ -301,7 +300,6 @@ extension ByteWriter {
         list(settings.vips) { $0.vip($1) }
         list(settings.members) { $0.address($1) }
         varint(settings.me.index)
-        fixed64(settings.clusterTag)
         naming(settings.naming)
         fixed64(settings.boot)
         list(settings.keys) { $0.block($1) }
@@ -343,13 +341,9 @@ extension ByteWriter {
         }
     }
 
-    fileprivate mutating func naming(_ naming: Naming?) {
-        flag(naming != nil)
-        guard let naming else { return }
+    fileprivate mutating func naming(_ naming: Naming) {
         string(naming.cluster)
         list(naming.members) { $0.string($1) }
-        flag(naming.formerTag != nil)
-        fixed64(naming.formerTag ?? 0)
     }
 
     fileprivate mutating func flowRoute(_ route: FlowRoute?) {
@@ -378,13 +372,12 @@ extension ByteWriter {
 extension ByteReader {
     fileprivate mutating func settings() -> FenceSettings {
         let (vips, members, me) = (vips(), members(), memberByIndex())
-        let (clusterTag, naming, boot, keys) = (fixed64(), naming(), fixed64(), keys())
+        let (naming, boot, keys) = (naming(), fixed64(), keys())
         let gate = GateUse(rawValue: byte())
         var settings = FenceSettings(
-            vips: vips, members: members, me: me, clusterTag: clusterTag, boot: boot, keys: keys, gate: gate ?? .never,
+            vips: vips, members: members, me: me, naming: naming, boot: boot, keys: keys, gate: gate ?? .never,
             gateTable: string(limit: FenceLimits.gateTableBytesMax),
             lineGrace: .microseconds(count(limit: FenceLimits.lineGraceMicrosecondsMax)))
-        settings.naming = naming
         settings.lease = .microseconds(count(limit: FenceLimits.leaseMicrosecondsMax))
         settings.routers = routers()
         settings.ports = ports()
@@ -427,12 +420,10 @@ extension ByteReader {
             network: network, prefix: prefix, via: SocketAddress(via), metric: metric == 0 ? nil : metric - 1)
     }
 
-    fileprivate mutating func naming() -> Naming? {
-        guard flag() else { return nil }
+    fileprivate mutating func naming() -> Naming {
         let cluster = string(limit: Limits.nameBytesMax)
         let members = list(limit: Limits.memberSlotsMax) { $0.string(limit: Limits.nameBytesMax) }
-        let (hasFormer, tag) = (flag(), fixed64())
-        return Naming(cluster: cluster, members: members, formerTag: hasFormer ? tag : nil)
+        return Naming(cluster: cluster, members: members)
     }
 
     fileprivate mutating func flowRoute() -> FlowRoute? {

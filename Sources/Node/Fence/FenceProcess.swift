@@ -80,9 +80,8 @@ package struct FenceProcess: ~Copyable {
         routesAt = Array(repeating: Instant(nanoseconds: 0), count: settings.vips.count)
         let start = System.bootNanoseconds()
         envelope = Envelope(
-            clusterTag: settings.clusterTag, me: settings.me, memberCount: settings.members.count,
+            settings.naming, me: settings.me, memberCount: settings.members.count,
             boot: settings.boot, keys: settings.keys, sequenceStart: Envelope.fenceSequenceBit | start)
-        if let naming = settings.naming { envelope.name(naming) }
         state = FenceState(
             vips: settings.vips.map(Self.text), gate: settings.gate,
             lineGrace: settings.lineGrace, now: Instant(nanoseconds: start))
@@ -164,7 +163,7 @@ package struct FenceProcess: ~Copyable {
             guard members.count == settings.members.count else { return }
             settings.members = members
             gate.members = members
-            if let naming { envelope.name(naming) }
+            envelope.name(naming)
             envelope.use(keys: keys)
         case .hold(let until, let term, let order, let release):
             self.release = release

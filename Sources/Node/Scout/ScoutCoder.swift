@@ -157,6 +157,7 @@ struct ScoutCoder {
             coder.address(&view.address)
             coder.choice(&view.verdict)
             coder.text(&view.reason)
+            coder.choice(&view.cause)
             coder.number(&view.latencyNs)
             coder.number(&view.checkedNs)
             coder.number(&view.reachedNs)

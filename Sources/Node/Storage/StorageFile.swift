@@ -22,12 +22,9 @@ package struct StorageError: Error, Equatable, Sendable, CustomStringConvertible
 }
 
 extension StorageError {
-    /// A wire format: other versions look for it in the output of `triad check-data`.
-    package static let newerVersionMark = "newer version"
-
     fileprivate init(newerDataIn directory: String, _ detail: String) {
         description =
-            "\(directory)/log was written by a \(Self.newerVersionMark) of Triad than \(Version.text) (\(detail)); leave the "
+            "\(directory)/log was written by a newer version of Triad than \(Version.text) (\(detail)); leave the "
             + "directory as it is, and run the newer version. To downgrade, stop using its new features first"
     }
 }

@@ -10,6 +10,15 @@ package enum Version {
     /// The version as one number that nodes exchange: 20 bits each for major, minor and patch.
     package static let number = number(of: text)
 
+    /// The only release that this version upgrades from and downgrades to.
+    package static let previous = "0.2.1964"
+    package static let upgradeRemedy = "upgrade to \(previous) first, or stop all nodes and then start this version"
+
+    /// Whether a version is older than `previous`. A build without its history is 0.2.0, whatever its age.
+    package static func isUnsupported(_ version: UInt64) -> Bool {
+        version != 0 && version != number(of: "0.2.0") && version < number(of: previous)
+    }
+
     /// 0 unless the text is three dot-separated numbers.
     package static func number(of text: String) -> UInt64 {
         let parts = text.split(separator: ".", omittingEmptySubsequences: false).map { UInt64($0) ?? .max }

@@ -12,7 +12,7 @@ struct Conversation {
         /// Send these bytes, then start TLS.
         case secure(saying: [UInt8])
         case passed(String)
-        case failed(String)
+        case failed(String, FailureCause = .other)
     }
 
     let check: ServiceCheck
@@ -252,8 +252,11 @@ struct Conversation {
         guard lines[0].hasPrefix("*") else { return Self.noRedis }
         guard lines.count > 2 else { return nil }
         let isMaster = lines[2] == "master"
-        let text = lines[2] == "slave" ? ProbeView.redisReplicaMark : ProbeView.redisMark(role: lines[2])
-        guard isMaster == (check.role == .master) else { return .failed(text) }
+        let role = lines[2] == "slave" ? "replica" : lines[2]
+        let text = "Redis is a \(role)"
+        guard isMaster == (check.role == .master) else {
+            return .failed(text, isMaster || role == "replica" ? .standby : .other)
+        }
         if isMaster { return .passed(text) }
         guard lines.count > 7 else { return nil }
         // A replica without its master still passes: all replicas lose the master at once, and keep serving.

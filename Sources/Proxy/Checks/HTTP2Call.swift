@@ -69,7 +69,7 @@ enum GRPCHealth {
     }
 
     static func evaluate(_ answer: ResponseReader, status: Int) -> Conversation.Step {
-        guard status == 200 else { return .failed("HTTP \(status) instead of gRPC") }
+        guard status == 200 else { return .failed("HTTP \(status) instead of gRPC", FailureCause(status: status)) }
         // grpc-status is a trailer, or a header if the response has no message.
         switch answer.trailer("grpc-status") ?? answer.field("grpc-status") {
         case "0": break
@@ -81,6 +81,7 @@ enum GRPCHealth {
         case let other?: return .failed("gRPC: status \(Array(other.utf8).printable)")
         }
         // Status (field 1) is 1 for SERVING.
-        return answer.body == [0, 0, 0, 0, 2, 8, 1] ? .passed("gRPC: serving") : .failed(ProbeView.notServingMark)
+        return answer.body == [0, 0, 0, 0, 2, 8, 1]
+            ? .passed("gRPC: serving") : .failed("gRPC: not serving", .unavailable)
     }
 }

@@ -80,13 +80,14 @@ public struct HTTPCheck: Sendable, Equatable {
     }
 
     /// Why a complete response fails the check, apart from `sameContent`; nil if it passes.
-    func fault(_ response: ResponseReader, status: Int) -> String? {
+    func fault(_ response: ResponseReader, status: Int) -> (reason: String, cause: FailureCause)? {
         guard expect.contains(status) else {
             return isStandby(response, status: status)
-                ? "\(ProbeView.standbyMark)HTTP \(status)" : "\(ProbeView.statusMark(status)), expected \(expect)"
+                ? ("standby: HTTP \(status)", .standby)
+                : ("HTTP \(status), expected \(expect)", FailureCause(status: status))
         }
         guard let expectBody, !response.body.holds(Array(expectBody.utf8)) else { return nil }
         let within = response.isCut ? " in its first \(ResponseReader.checkBodyBytesMax >> 10) KiB" : ""
-        return "HTTP \(status), body lacks \"\(expectBody)\"\(within)"
+        return ("HTTP \(status), body lacks \"\(expectBody)\"\(within)", FailureCause(status: status))
     }
 }

@@ -12,7 +12,7 @@ import Glibc
 struct Probe {
     enum Outcome {
         case passed(String)
-        case failed(String)
+        case failed(String, FailureCause = .other)
         /// The server asks to be drained.
         case drains(String)
         /// The probe failed for a local reason, which says nothing about the server.
@@ -185,7 +185,7 @@ struct Probe {
                 if let progress = secure() { return progress }
                 continue
             case .passed(let reason): return .over(.passed("\(reason) in \(milliseconds(now))ms"))
-            case .failed(let reason): return .over(.failed(reason))
+            case .failed(let reason, let cause): return .over(.failed(reason, cause))
             case .listen: break
             }
             if reads == Self.readsPerTurn { return .reads }

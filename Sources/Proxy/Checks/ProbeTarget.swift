@@ -118,6 +118,8 @@ public struct ProbeView: Sendable, Equatable {
     public var verdict = CheckVerdict.unknown
     /// The reason from the last finished probe; empty before the first.
     public var reason = ""
+    /// Why that probe failed.
+    public var cause = FailureCause.other
     /// Duration of the last finished probe.
     public var latencyNs: UInt64 = 0
     /// When the last probe finished; 0 before the first.
@@ -133,30 +135,7 @@ public struct ProbeView: Sendable, Equatable {
     /// The errno if the last probe couldn't start, because this machine lacks ports, descriptors or memory; else 0.
     public var shortage = 0
 
-    // These beginnings of reasons are a wire format: nodes of other versions read them from the log.
-    static let redisReplicaMark = redisMark(role: "replica")
-    static let redisMasterMark = redisMark(role: "master")
-    static let standbyMark = "standby: "
-    static let noResponseMark = "no response"
-    static let notServingMark = "gRPC: not serving"
-
-    static func statusMark(_ status: Int) -> String { "HTTP \(status)" }
-    static func redisMark(role: String) -> String { "Redis is a \(role)" }
-
-    /// Whether a failed check's reason says that the server accepted the connection, and then didn't respond in time.
-    public static func isUnanswered(_ reason: String) -> Bool { reason.hasPrefix(noResponseMark) }
-
-    /// Whether a failed check's reason is status 503 or gRPC's NOT_SERVING, by which the server says that it can't serve.
-    public static func isUnavailable(_ reason: String) -> Bool {
-        reason.hasPrefix(statusMark(503)) || reason.hasPrefix(notServingMark)
-    }
-
-    public var isUnavailable: Bool { verdict == .down && Self.isUnavailable(reason) }
-
-    /// Whether a failed check's reason says that the server works, but has another role than the check asks for.
-    public static func isStandby(_ reason: String) -> Bool {
-        [standbyMark, redisReplicaMark, redisMasterMark].contains(where: reason.hasPrefix)
-    }
+    public var isUnavailable: Bool { verdict == .down && cause == .unavailable }
 
     public init(id: String, address: SocketAddress) {
         self.id = id

@@ -384,7 +384,7 @@ public struct Prober: ~Copyable {
             }
         }
         if isDraining { return .drains("asks to be drained (HTTP 503)") }
-        if let fault { return .failed(fault) }
+        if let fault { return .failed(fault.reason, fault.cause) }
         return .passed("HTTP \(status) in \(probes[slot].milliseconds(now))ms")
     }
 
@@ -414,8 +414,10 @@ public struct Prober: ~Copyable {
     private mutating func abandon(_ index: Int, now: UInt64) {
         guard let slot = targets[index].slot else { return }
         let limit = Probe.milliseconds(targets[index].check.limitNs)
-        let what = probes[slot].connected ? ProbeView.noResponseMark : "no connection"
-        record(index, .failed("\(what) in \(limit)ms"), isAnswered: false, now: now)
+        let outcome: Probe.Outcome =
+            probes[slot].connected
+            ? .failed("no response in \(limit)ms", .unanswered) : .failed("no connection in \(limit)ms")
+        record(index, outcome, isAnswered: false, now: now)
         // Probes by ICMP and UDP count as connected from their start.
         if probes[slot].connected, probes[slot].kind != .icmp, !probes[slot].kind.usesUDP { noteReached(index) }
         release(slot)
@@ -426,13 +428,15 @@ public struct Prober: ~Copyable {
         if let slot = targets[index].slot { targets[index].view.latencyNs = now - probes[slot].startedNs }
         targets[index].view.checkedNs = now
         targets[index].view.shortage = 0
+        targets[index].view.cause = .other
         switch outcome {
         case .passed(let reason), .drains(let reason):
             targets[index].view.passes += 1
             appendResult(index, failureBit: 0, errorResponseBit: 0)
             noteReached(index)
             targets[index].view.reason = reason
-        case .failed(let reason):
+        case .failed(let reason, let cause):
+            targets[index].view.cause = cause
             targets[index].view.failures += 1
             appendResult(index, failureBit: 1, errorResponseBit: isAnswered ? 1 : 0)
             if isAnswered { noteReached(index) }

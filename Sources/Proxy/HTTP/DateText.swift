@@ -1,47 +1,42 @@
 // DateText: formats an HTTP date, such as `Sun, 06 Nov 1994 08:49:37 GMT` (RFC 9110, 5.6.7). Pure except for the
 // buffer.
 
+import Glibc
+
 enum DateText {
     static let bytes = 29
 
     /// - Parameter seconds: since 1970, UTC, not negative.
     static func write(_ seconds: Int, _ pool: borrowing BufferPool, into range: BufferRange) {
-        let (days, second) = seconds.quotientAndRemainder(dividingBy: 86_400)
-        // Count in years that begin in March, so that the leap day comes last.
-        let shifted = days + 719_468
-        let era = shifted / 146_097
-        let dayOfEra = shifted % 146_097
-        let yearOfEra = (dayOfEra - dayOfEra / 1_460 + dayOfEra / 36_524 - dayOfEra / 146_096) / 365
-        let dayOfYear = dayOfEra - (365 * yearOfEra + yearOfEra / 4 - yearOfEra / 100)
-        let fromMarch = (5 * dayOfYear + 2) / 153
-        let day = dayOfYear - (153 * fromMarch + 2) / 5 + 1
-        let month = fromMarch < 10 ? fromMarch + 2 : fromMarch - 10
-        let year = yearOfEra + era * 400 + (month < 2 ? 1 : 0)
+        var moment = time_t(seconds)
+        var parts = tm()
+        gmtime_r(&moment, &parts)
+        let year = parts.tm_year + 1900
         var at = Int(range.start)
         func put(_ text: StaticString) {
             pool.store(text, range.buffer, at)
             at += text.utf8CodeUnitCount
         }
-        func put(_ value: Int) {
+        func put(_ value: Int32) {
             pool.store(UInt8(0x30 + value / 10 % 10), range.buffer, at)
             pool.store(UInt8(0x30 + value % 10), range.buffer, at + 1)
             at += 2
         }
-        put(weekday((days + 4) % 7))
-        put(day)
-        put(Self.month(month))
+        put(weekday(parts.tm_wday))
+        put(parts.tm_mday)
+        put(month(parts.tm_mon))
         put(year / 100)
         put(year % 100)
         put(" ")
-        put(second / 3_600)
+        put(parts.tm_hour)
         put(":")
-        put(second / 60 % 60)
+        put(parts.tm_min)
         put(":")
-        put(second % 60)
+        put(parts.tm_sec)
         put(" GMT")
     }
 
-    private static func weekday(_ day: Int) -> StaticString {
+    private static func weekday(_ day: Int32) -> StaticString {
         switch day {
         case 0: "Sun, "
         case 1: "Mon, "
@@ -53,7 +48,7 @@ enum DateText {
         }
     }
 
-    private static func month(_ month: Int) -> StaticString {
+    private static func month(_ month: Int32) -> StaticString {
         switch month {
         case 0: " Jan "
         case 1: " Feb "

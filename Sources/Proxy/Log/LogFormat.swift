@@ -3,6 +3,8 @@
 // A line is at most `lineBytesMax` long, so that it can be written atomically. All client data is escaped: bytes below
 // 0x20, bytes above 0x7e, and quotes.
 
+import Glibc
+
 /// The names for the slots in log records.
 struct LogNames: Sendable, Equatable {
     var frontends: [[UInt8]] = []
@@ -387,9 +389,10 @@ struct LogFormat {
     private init(style: LogStyle, small: Void) { self.style = style }
 
     private mutating func writeSecond(_ now: Int64) {
-        let days = now >= 0 ? now / 86_400 : (now - 86_399) / 86_400
-        let (year, month, day) = Self.civil(days)
-        let ofDay = Int(now - days * 86_400)
+        var moment = time_t(now)
+        var parts = tm()
+        gmtime_r(&moment, &parts)
+        let (year, month, day) = (Int(parts.tm_year) + 1900, Int(parts.tm_mon) + 1, Int(parts.tm_mday))
         switch style {
         case .json:
             putPadded(year, 4)
@@ -406,26 +409,13 @@ struct LogFormat {
             putPadded(year, 4)
             put(":")
         }
-        for (index, part) in [ofDay / 3_600, ofDay / 60 % 60, ofDay % 60].enumerated() {
+        for (index, part) in [parts.tm_hour, parts.tm_min, parts.tm_sec].enumerated() {
             if index > 0 { put(":") }
-            putPadded(part, 2)
+            putPadded(Int(part), 2)
         }
     }
 
     private static let months = [
         "Jan", "Feb", "Mar", "Apr", "May", "Jun", "Jul", "Aug", "Sep", "Oct", "Nov", "Dec",
     ].map { Array($0.utf8) }
-
-    /// Converts days since 1970 to a date. The 400-year eras begin on 1 March, so that leap days come last.
-    private static func civil(_ days: Int64) -> (year: Int, month: Int, day: Int) {
-        let shifted = days + 719_468
-        let era = (shifted >= 0 ? shifted : shifted - 146_096) / 146_097
-        let dayOfEra = shifted - era * 146_097
-        let yearOfEra = (dayOfEra - dayOfEra / 1_460 + dayOfEra / 36_524 - dayOfEra / 146_096) / 365
-        let dayOfYear = dayOfEra - (365 * yearOfEra + yearOfEra / 4 - yearOfEra / 100)
-        let shiftedMonth = (5 * dayOfYear + 2) / 153
-        let month = shiftedMonth < 10 ? shiftedMonth + 3 : shiftedMonth - 9
-        let year = yearOfEra + era * 400 + (month <= 2 ? 1 : 0)
-        return (Int(year), Int(month), Int(dayOfYear - (153 * shiftedMonth + 2) / 5 + 1))
-    }
 }

@@ -8,7 +8,7 @@
 
 enum GossipFuzz {
     private static let key = [UInt8](repeating: 7, count: 32)
-    private static let tag: UInt64 = 0x0102_0304_0506_0708
+    private static let naming = Naming(cluster: "c", members: ["a", "b", "c"], formerTag: 0x0102_0304_0506_0708)
     private static let (me, peer) = (MemberID(0), MemberID(1))
     private static let (myBoot, peerBoot): (UInt64, UInt64) = (41, 42)
 
@@ -23,7 +23,7 @@ enum GossipFuzz {
     }
 
     private static func envelope(_ me: MemberID, _ boot: UInt64) -> Envelope {
-        Envelope(clusterTag: tag, me: me, memberCount: 3, boot: boot, keys: [key], knownBoots: [myBoot, peerBoot, 0])
+        Envelope(naming, me: me, memberCount: 3, boot: boot, keys: [key], knownBoots: [myBoot, peerBoot, 0])
     }
 
     private static let genuine: [UInt8] = {

@@ -105,8 +105,7 @@ enum MetricFuzz {
                 for row in whole { losses[node].record(sent: NodeRow(row)[.datagramsSent], received: 5) }
             case .tickets(let note): _ = tickets.apply(note, from: MemberID(node), leads: true, now: now)
             case .events(let items): news.record(items, from: node, id: configuration.nodes[node].id, boot: 1)
-            case .outages(let texts): peerProblems = texts.map { Problem(.outage, formerText: $0) }
-            case .problems(let problems, _, _, _): peerProblems = problems
+            case .problems(let problems, _, _): peerProblems = problems
             case .probes(let report): try require(report.doubtedPorts.count <= payload.count, "more ports than bytes")
             case .paths(let report):
                 let faults = PathVerdict.faults(in: report.readings, references: [report.readings])

@@ -18,12 +18,10 @@ RELEASES = {"blue": 8086, "green": 8087}
 # The containers of box.test have the names of the servers, but run on a host of their own.
 DOCKER_HOST, CONTAINER_PORTS = "10.80.0.23", {"a": 8086, "b": 8087}
 LEADERSHIP_PORT = 7200
-# Version 0.2.1039 doesn't know these settings.
-NEW_SETTINGS = {"backend-rules", "docker", "adaptive", "applications", "keep-source"}
-# Version 0.2.1660 doesn't know this setting.
 LAST_NODE = "last-node"
 # `apply` and `reload` turn these on and off.
-SETTINGS = ["compress", "guard", "header", "new-port", "timeout", LAST_NODE, *sorted(NEW_SETTINGS)]
+SETTINGS = ["compress", "guard", "header", "new-port", "timeout", LAST_NODE]
+SETTINGS += ["adaptive", "applications", "backend-rules", "docker", "keep-source"]
 # The sizes of chunked uploads, by path. Both exceed one buffer, and the second exceeds the limit of "applications".
 UPLOADS, UPLOAD_MAX = {"/app/upload": 20_000, "/app/video": 30_000}, 24 << 10
 

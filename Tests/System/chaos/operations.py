@@ -18,10 +18,10 @@ from pathlib import Path
 
 from chaos import model, moves
 from chaos.clients import ADDRESSES
-from chaos.configuration import LAST_NODE, MISTAKES, NEW_SETTINGS, PORTS, RELEASES, ROUTER, SERVERS, SETTINGS
+from chaos.configuration import MISTAKES, PORTS, RELEASES, ROUTER, SERVERS, SETTINGS
 from chaos.history import DELAY, Exchange, Period
 from chaos.invariants import Violation, ViolationError
-from chaos.world import World, knows_last_node, replace_file
+from chaos.world import World, replace_file
 from harness import TOKEN, VIP, Node
 from harness.operations import member
 
@@ -112,22 +112,14 @@ def agree(world: World, changed: set[str], *command: str) -> None:
     world.record_revision(result["revision"], changed)
 
 
-def is_unknown(world: World, settings: set[str]) -> bool:
-    if LAST_NODE in settings:
-        return not knows_last_node(world.binary)
-    return bool(settings & NEW_SETTINGS) and not world.is_current
-
-
 @operation(6, SETTINGS)
 def apply(world: World, setting: str) -> None:
-    unless(is_unknown(world, {setting}))
     agree(world, {setting})
 
 
 @operation(0.7, SETTINGS)
 def canary(world: World, setting: str) -> None:
     """Applies a change under enough traffic for a canary, which takes a minute."""
-    unless(is_unknown(world, {setting}))
     # The new limit refuses the clients' large uploads, and the canary would rightly fail.
     unless(setting == "applications" and not world.has(setting))
     # A busy machine can double a response time of a millisecond, and the canary would rightly fail.
@@ -145,7 +137,7 @@ def canary(world: World, setting: str) -> None:
 @operation(3, SETTINGS)
 def reload(world: World, setting: str) -> None:
     """Edits the file on every node."""
-    unless(is_unknown(world, {setting}) or world.has("away"))
+    unless(world.has("away"))
     with toggling(world, {setting}):
         world.cluster.config |= world.sections()
         for node in world.nodes:
@@ -203,11 +195,10 @@ def damage_list(world: World) -> None:
 
 @operation(4, BLOCKED, model.BAN_OWNERS)
 def ban(world: World, client: str, owner: str) -> None:
-    unless(owner == "tool" and not world.is_current)
     fact = f"banned {client} by {owner}"
     verb = "unban" if fact in world.facts else "ban"
     with world.history.toggling(fact):
-        world.command(verb, ADDRESSES[client], *["--owner", owner] * world.is_current)
+        world.command(verb, ADDRESSES[client], "--owner", owner)
 
 
 @operation(3, list(SERVERS))
@@ -363,7 +354,7 @@ def block_udp(world: World) -> None:
 @operation(3, ["alone", "handover", "kill", "apply"])
 def deploy(world: World, meanwhile: str) -> None:
     """Deploys the other version. The command is killed, something else happens, and the same command finishes the deploy."""
-    unless(not world.is_current or world.has("away") or world.has("failing"))
+    unless(world.has("away") or world.has("failing"))
     address = f"{ROUTER}:{RELEASES['blue' if 'green' in world.facts else 'green']}"
     words = ["deploy", "release", address, "--steps", "50%", "--step-time", "2s", "--watch", "1s"]
     with world.history.toggling("green"):
@@ -436,7 +427,6 @@ def restart(world: World, role: str, means: str) -> None:
 @operation(2, ROLES)
 def evacuate_node(world: World, role: str) -> None:
     """Evacuates a node, kills it the moment that it may go down, and brings it back."""
-    unless(not can_evacuate(world))
     node = victim(world, role)
 
     def reboot() -> None:
@@ -452,7 +442,7 @@ def evacuate_node(world: World, role: str) -> None:
 @operation(2, list(SERVERS))
 def evacuate_server(world: World, server: str) -> None:
     """Evacuates a server's machine for a while. The cluster must refuse the machine of a selected or a last server."""
-    unless(not can_evacuate(world) or world.has("away"))
+    unless(world.has("away"))
     calm(world)
     words = ["evacuate", SERVERS[server], "--drain-timeout", "5s", "--accept", "blog"]
     selected = {one["selected"]["server"] for one in world.owner().status()["backends"] if one["name"] in model.SINGLE}
@@ -468,18 +458,11 @@ def evacuate_server(world: World, server: str) -> None:
         world.command("restore", SERVERS[server])
 
 
-def can_evacuate(world: World) -> bool:
-    return "evacuations" in world.owner().status()
-
-
 @operation(1.5, ["one", "all"])
 def downgrade_and_upgrade(world: World, extent: str) -> None:
     """Installs the previous release, moves the VIP to it, and installs the current binary again."""
     assert world.previous
     heal(world)
-    removes_key = LAST_NODE in world.facts and not knows_last_node(world.previous)
-    if removes_key:
-        agree(world, {LAST_NODE})
     owner = world.owner()
     nodes = world.nodes if extent == "all" else [world.node("standby")]
 
@@ -494,8 +477,6 @@ def downgrade_and_upgrade(world: World, extent: str) -> None:
         hand_over(world, nodes[0])
     time.sleep(2)
     restart_with(world.binary, "--yes")
-    if removes_key:
-        agree(world, {LAST_NODE})
 
 
 # Nodes that return with other data.

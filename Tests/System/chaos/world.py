@@ -30,7 +30,7 @@ from chaos.watch import StatusWatch
 from harness import VIP, Cluster, Config, Host, Node, Ownership, program
 from harness.docker import StandIn, labels
 from harness.kernel import route_replies
-from harness.network import TIMEOUT, NoResponseError, Word, run
+from harness.network import TIMEOUT, NoResponseError, Word
 
 Value = TypeVar("Value")
 FIRST_FACTS = {"compress", "guard", "named a", "container a"}
@@ -43,23 +43,13 @@ def replace_file(file: Path, text: str) -> None:
     file.with_name("new").rename(file)
 
 
-def is_current(binary: Path) -> bool:
-    """Whether it is later than 0.2.1039, which has no rules on backends and no owners of bans."""
-    return run(binary, "help", "check-data").code == 0
-
-
-def knows_last_node(binary: Path) -> bool:
-    return "withoutQuorum" in run(binary, "manual", "triad.json5").out
-
-
 class World:
     def __init__(self, cluster: Cluster, previous: Path | None, seed: int) -> None:
         self.cluster, self.binary, self.previous = cluster, cluster.binary, previous
-        self.is_current = is_current(self.binary)
         chance = random.Random(seed)
         self.workers = chance.choice([1, 2, 4, 16])
-        drawn = {LAST_NODE} if chance.random() < 0.7 and knows_last_node(self.binary) else set()
-        self.history = History(FIRST_FACTS | drawn | ({"docker", "adaptive", "applications"} if self.is_current else set()))
+        drawn = {LAST_NODE} if chance.random() < 0.7 else set()
+        self.history = History(FIRST_FACTS | drawn | {"docker", "adaptive", "applications"})
         self.facts, self.judge, self.servers = self.history.facts, Judge(self.history), Servers(self.history)
         self.nodes = cluster.add_nodes()
         self.hosts: dict[str, Host] = {node.name: node for node in self.nodes}

@@ -20,7 +20,7 @@ from harness import Config, wait
 from harness.manual import manual_keys
 from harness.network import TIMEOUT, run
 from keys import examples
-from releases.corrections import DEFAULTS, GUARD_HOLDS_BELOW_A_ROUTE, SPELLING_CHOOSES_NO_SERVER, WORKING_DEPLOY_STAYS
+from releases.corrections import DEFAULTS, GUARD_HOLDS_BELOW_A_ROUTE
 from releases.pair import Outcome, Pair, json_values
 from releases.side import REPORT_SECONDS, Response, Side
 
@@ -160,10 +160,7 @@ def compare_request(pair: Pair, request: generated_requests.Request, denials: se
         return (plain_spelling(unquote(path)), query) if response.is_served else response.status
 
     old, new = pair.old.send(request.head(0)), pair.new.send(request.head(0))
-    plain = pair.old.send(replace(request, path=plain_spelling(request.path)).head(0))
     correction = GUARD_HOLDS_BELOW_A_ROUTE if new.status in denials else None
-    if correction is None and meaning(new) == meaning(plain):
-        correction = SPELLING_CHOOSES_NO_SERVER
     pair.judge(
         f"{request.method} {request.path}",
         Outcome(old.is_served, str(old)),
@@ -345,9 +342,7 @@ def bad_release(pair: Pair, chance: random.Random, way_back: str, has_crashed: b
     if has_crashed:
         pair.act("the new version crashes", lambda side: side.stop(*GREEN))
     pair.write("triad.json5" if way_back == "reload" else "blue.json5", site(*BLUE))
-    correction = WORKING_DEPLOY_STAYS if way_back in ("rollback", "apply") and not has_crashed else None
-    has_returned = pair.change(*RETURNS[way_back], unless=correction)
-    if has_returned and not correction:
+    if pair.change(*RETURNS[way_back]):
         pair.act("the new version is stopped", lambda side: side.stop(*GREEN))
     expect_clients_served(pair)
     pair.compare_status()

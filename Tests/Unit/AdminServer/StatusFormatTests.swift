@@ -298,7 +298,8 @@ import Testing
             report.backends[0].servers[index].work.lately.requests = 40
         }
         report.backends[0].servers[0].work.lately.responses5 = 30
-        report.backends[0].clients.lately = report.backends[0].estimatedOutcomes
+        report.backends[0].clients.lately = ClientOutcomes(
+            estimatedFrom: ServerOutcomes(sum: report.backends[0].servers.map(\.work.lately)))
         let read = try #require(StatusReport(json: report.json()))
         let lines = StatusTable(width: nil).lines(read)
         #expect(lines.contains { $0.hasPrefix("api/api_1 ") && $0.contains(" 500 ") && $0.contains(" 75% ") })

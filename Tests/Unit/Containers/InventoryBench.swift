@@ -15,7 +15,6 @@ struct InventoryBench {
     var nowMs: Int64 = 1_800_000_000_000
     /// The ids of the stopped containers; nil for an agent that doesn't report them.
     var stopped: [String]?
-    var hasOlderMember = false
     private(set) var documents: [String: Document] = [:]
     private(set) var inventory = Inventory()
     private(set) var writes: UInt64 = 0
@@ -48,7 +47,6 @@ struct InventoryBench {
     /// - Parameter writesMax: the leader crashes after so many writes.
     mutating func edit(writesMax: Int = .max, _ body: (inout InventoryEditor) throws -> Void) throws {
         var editor = InventoryEditor(inventory, file, nowMs: nowMs)
-        editor.recordsRemovals = !hasOlderMember
         try body(&editor)
         for change in try editor.changes(vault).prefix(writesMax) {
             writes += 1

@@ -144,19 +144,6 @@ import Testing
         #expect(routes() == "/ n1.front")
     }
 
-    @Test mutating func noNameChangesHandsBesideAnOlderMember() throws {
-        let admin = service("admin", of: "store", at: "/a", Self.guarded, created: 2)
-        bench.hasOlderMember = true
-        for containers in [[service("front")], [admin], [service("back", created: 3)], [admin]] {
-            try bench.report(containers)
-            try bench.pass(minutes: 5)
-            #expect(routes() == routes(in: withoutAbsences) && !bench.states.contains("admin served"))
-        }
-        bench.hasOlderMember = false
-        try bench.report([admin])
-        #expect(bench.states == "admin served")
-    }
-
     @Test mutating func aGuardOnAnUnknownEntryPointClosesHTTPSToo() throws {
         let admin = "routers.x.rule=Host(`shop.test`) && PathPrefix(`/a`);routers.x.middlewares=lan@file"
         try bench.report([service("front", "routers.web.tls=true;\(admin);routers.x.entrypoints=vpn")])

@@ -11,7 +11,8 @@ import Testing
 
     private func envelope(_ me: Int, boot: UInt64) -> Envelope {
         Envelope(
-            clusterTag: 1, me: MemberID(me), memberCount: 3, boot: boot, keys: [[UInt8](repeating: 1, count: 32)],
+            Naming(cluster: "c", members: ["a", "b", "c"]), me: MemberID(me), memberCount: 3, boot: boot,
+            keys: [[UInt8](repeating: 1, count: 32)],
             knownBoots: [0, 500, 0])
     }
 

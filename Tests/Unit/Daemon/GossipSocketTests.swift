@@ -23,7 +23,8 @@ extension GossipSocket {
 
     private func envelope(_ me: Int, boot: UInt64, knownBoots: [UInt64] = []) -> Envelope {
         Envelope(
-            clusterTag: 1, me: MemberID(me), memberCount: 3, boot: boot, keys: [Self.key], knownBoots: knownBoots)
+            Naming(cluster: "c", members: ["a", "b", "c"]), me: MemberID(me), memberCount: 3, boot: boot,
+            keys: [Self.key], knownBoots: knownBoots)
     }
 
     private func named(_ agreed: [String], file: [String]? = nil) throws -> [GossipAddresses.Named] {
@@ -90,7 +91,7 @@ extension GossipSocket {
         var peer = envelope(1, boot: 200, knownBoots: [100])
         func areHeard(_ agreed: [String], file: [String]) throws -> [Int] {
             socket.setMembers(
-                try named(agreed, file: file), Naming(cluster: "c", members: ["a", "b", "c"], formerTag: 1))
+                try named(agreed, file: file), Naming(cluster: "c", members: ["a", "b", "c"]))
             try #require(socket.listen().isEmpty)
             return try ["127.0.0.2", "127.0.0.5"].map { source in
                 try send([peer.seal(Message.released(term: 7).encode(), to: MemberID(0))], from: source, to: target)
@@ -109,16 +110,16 @@ extension GossipSocket {
     @Test func aMistakeInTheSetupIsRemembered() throws {
         let (socket, target) = try open()
         defer { System.close(socket.descriptor) }
-        func stranger(tag: UInt64, me: Int, key: UInt8) -> [UInt8] {
+        func stranger(cluster: String, me: Int, key: UInt8) -> [UInt8] {
             var envelope = Envelope(
-                clusterTag: tag, me: MemberID(me), memberCount: 3, boot: 200,
+                Naming(cluster: cluster, members: ["a", "b", "c"]), me: MemberID(me), memberCount: 3, boot: 200,
                 keys: [[UInt8](repeating: key, count: 32)], knownBoots: [100])
             return envelope.seal([1], to: MemberID(me == 0 ? 1 : 0))
         }
         #expect(socket.refusal == nil)
         let mistakes: [(DropReason, [UInt8])] = [
-            (.badMAC, stranger(tag: 1, me: 1, key: 2)), (.otherCluster, stranger(tag: 2, me: 1, key: 1)),
-            (.fromOurselves, stranger(tag: 1, me: 0, key: 1)), (.badMagic, [UInt8](repeating: 0x47, count: 200)),
+            (.badMAC, stranger(cluster: "c", me: 1, key: 2)), (.otherCluster, stranger(cluster: "d", me: 1, key: 1)),
+            (.fromOurselves, stranger(cluster: "c", me: 0, key: 1)), (.badMagic, [UInt8](repeating: 0x47, count: 200)),
         ]
         for (reason, datagram) in mistakes {
             try send([datagram, [1, 2, 3]], from: "127.0.0.2", to: target)

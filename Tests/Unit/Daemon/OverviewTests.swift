@@ -40,7 +40,7 @@ import Testing
         let bulletins: [Bulletin] = [
             .metrics([whole(requests: 12_345), row("api/api_1", requests: 7, errors: 1), row("api/api_2", requests: 0)]
             ),
-            .metrics([]), .events([item(1), item(2, "grün 🚀")]), .outages(["nobody can connect", "grün 🚀"]),
+            .metrics([]), .events([item(1), item(2, "grün 🚀")]),
         ]
         for bulletin in bulletins {
             let bytes = bulletin.encode()

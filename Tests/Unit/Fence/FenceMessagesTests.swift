@@ -20,13 +20,15 @@ import Testing
             FenceAddress(address: members[0], prefix: 24, interface: "eth0", routes: routes),
             FenceAddress(address: members[1], prefix: 128, interface: "eth1"),
         ],
-        members: members, me: MemberID(1), clusterTag: 5, boot: 6, keys: keys, gate: .ifUsable, gateTable: "triad_a",
+        members: members, me: MemberID(1), naming: Naming(cluster: "c", members: ["a", "b", "c"]), boot: 6, keys: keys,
+        gate: .ifUsable, gateTable: "triad_a",
         lineGrace: .milliseconds(40))
 
     private static let commands: [FenceCommand] = [
         .hello(settings),
-        .peers(boots: [1, .max, 0]), .reconfigured(members: members, keys: keys),
-        .reconfigured(members: [members[0]], keys: []), .vips(settings.vips, new: [1]), .vips([], new: []),
+        .peers(boots: [1, .max, 0]), .reconfigured(members: members, naming: settings.naming, keys: keys),
+        .reconfigured(members: [members[0]], naming: Naming(cluster: "", members: []), keys: []),
+        .vips(settings.vips, new: [1]), .vips([], new: []),
         .probeConflicts([0, 15]),
         .hold(until: Instant(nanoseconds: 1 << 50), term: 7, order: 9, release: [1, 2, 3]), .drop(order: 10), .bye,
         .yield(order: 11), .forward(to: nil), .forward(to: FlowRoute(MemberID(0))),

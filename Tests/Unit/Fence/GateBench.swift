@@ -137,7 +137,7 @@ final class GateBench {
                 members: (1...3).compactMap {
                     SocketAddress(address: (membersIPv6 ? "fd88::1" : "10.88.0.1") + "\($0)", port: 7946)
                 },
-                me: MemberID(index), clusterTag: 99, boot: 1000, keys: [FenceBench.key], gate: gate,
+                me: MemberID(index), naming: FenceBench.naming, boot: 1000, keys: [FenceBench.key], gate: gate,
                 gateTable: GateTable.name(cluster: "bench", node: "\(index)"), lineGrace: Self.grace)
             settings.lease = .milliseconds(leaseMs)
             let link = FenceLink(settings: settings, token: Token(kind: 1, slot: index), program: program)

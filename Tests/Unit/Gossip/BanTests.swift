@@ -20,7 +20,6 @@ import Testing
 
     private func settled() -> ClusterWorld {
         let world = ClusterWorld.settled()
-        world.reportVersions()
         return world
     }
 
@@ -89,20 +88,6 @@ import Testing
         #expect(world.nodes.allSatisfy { $0.member?.table.bans.all.map(\.network) == ["long"] })
     }
 
-    @Test func aBanWaitsForAllVersionsAndLeavesNothingOnDisk() throws {
-        let world = ClusterWorld.settled()
-        world.propose(.bans(ban(["192.0.2.7"], forMs: 2_000)), at: 0)
-        world.run(.seconds(1))
-        #expect(counts(world) == [0])
-        world.reportVersions()
-        #expect(world.run(atMost: .seconds(1)) { counts($0) == [1] })
-        world.run(.seconds(3))
-        for node in world.nodes {
-            #expect(node.disk.durable.entries.allSatisfy { $0.command.wireVersion < WireVersion.bans })
-            #expect(try #require(node.disk.durable.snapshot?.bytes.first) < WireVersion.bans)
-        }
-    }
-
     @Test func eachOwnerChangesOnlyItsOwnBan() {
         var table = BackendTable()
         func ban(_ owner: String, _ durationMs: UInt64) -> BanChange {
@@ -119,7 +104,7 @@ import Testing
             #expect(Entry.decode(entry.encode()) == entry && table.apply(entry) == .done)
             #expect(table.bans["a"].map(\.owner) == owners && table.bans.all.allSatisfy { $0.note == "why" })
             #expect(BackendTable.decode(table.encode()) == table)
-            #expect((table.wireVersion == WireVersion.banOwners) == (owners.count > 1))
+            #expect((table.wireVersion == SnapshotVersion.banOwners) == (owners.count > 1))
         }
     }
 
@@ -130,48 +115,5 @@ import Testing
         var table = BackendTable()
         #expect(table.apply(entry) == .done && table.encode() == snapshot && BackendTable.decode(snapshot) == table)
         #expect(table.bans.all == [Ban(network: "a", owner: "", note: "x", sinceMs: 100, durationMs: 50)])
-    }
-
-    @Test func onlySeveralBansOfOneNetworkPreventADowngrade() throws {
-        let world = settled()
-        let follower = try (world.someLeader() + 1) % 3
-        func versions(after change: BanChange...) -> Set<Int> {
-            for (offset, change) in change.enumerated() { world.propose(.bans(change), at: (follower + offset) % 3) }
-            world.run(.seconds(1))
-            return Set(
-                world.nodes.map {
-                    RecoveredState(snapshot: $0.disk.durable.snapshot, entries: $0.disk.durable.entries).wireVersion
-                })
-        }
-        let forGood = BanChange.Action.ban(durationMs: 0, note: "")
-        #expect(versions(after: BanChange(forGood, ["a"], owner: "tool")) == [WireVersion.bans])
-        let brief = BanChange(.ban(durationMs: 1_500, note: ""), ["b"], owner: "tool")
-        #expect(versions(after: brief, BanChange(forGood, ["b"])) == [WireVersion.banOwners] && counts(world) == [3])
-        world.run(.seconds(1))
-        #expect(versions() == [WireVersion.bans] && counts(world) == [2] && world.violation == nil)
-    }
-
-    @Test(arguments: 0..<3) func besideAnEarlierVersionTheLongestBanIsKept(earlier: Int) {
-        let world = ClusterWorld.settled()
-        world.crash(earlier)
-        world.nodes[earlier].wireVersion = WireVersion.bans
-        world.start(earlier)
-        world.run(.seconds(2))
-        world.reportVersions()
-        world.checksVersions = true
-        func ban(_ owner: String, _ durationMs: UInt64) -> BanChange {
-            BanChange(.ban(durationMs: durationMs, note: ""), ["a"], owner: owner)
-        }
-        let steps: [(BanChange, [String])] = [
-            (ban("tool", 60_000), ["tool"]), (BanChange(.unban, ["a"], owner: "tool"), []),
-            (ban("tool", 60_000), ["tool"]),
-            (ban("", 0), [""]), (ban("tool", 0), [""]), (BanChange(.unban, ["a"], owner: "tool"), [""]),
-        ]
-        for (number, (change, owners)) in steps.enumerated() {
-            world.propose(.bans(change), at: (earlier + 1 + number % 2) % 3)
-            world.run(.seconds(1))
-            #expect(world.nodes.allSatisfy { $0.member?.table.bans["a"].map(\.owner) == owners })
-        }
-        #expect(world.violation == nil)
     }
 }

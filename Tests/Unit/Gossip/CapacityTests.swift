@@ -1,5 +1,4 @@
-// CapacityTests: the replicated table grows beyond the limits of earlier versions only when it must, and only once all
-// members support that.
+// CapacityTests: the replicated table grows when it must, and drops the records of former servers.
 
 import Testing
 
@@ -24,12 +23,12 @@ import Testing
         for number in 0..<initial.documents { _ = apply(piece(number), to: &table) }
         let more: [Command] = [.setWeight(server(initial.records), weight: 2), piece(initial.documents)]
         let refused = more.map { apply($0, to: &table) }
-        #expect(!refused.contains(.done) && table.wireVersion == WireVersion.documents)
+        #expect(!refused.contains(.done) && table.wireVersion == SnapshotVersion.documents)
         let digest = table.digest
         _ = apply(.enlarge, to: &table)
         #expect(table.digest != digest)
         let accepted = more.map { apply($0, to: &table) }
-        #expect(accepted == [.done, .done] && table.wireVersion >= WireVersion.largeTables)
+        #expect(accepted == [.done, .done] && table.wireVersion == SnapshotVersion.bans)
         #expect(BackendTable.decode(table.encode()) == table)
     }
 
@@ -40,33 +39,16 @@ import Testing
         #expect(large.records * record + documents + (1 << 20) < Limits.snapshotBytesMax)
     }
 
-    @Test func theLeaderWaitsForTheLastUpgrade() throws {
+    @Test func theLeaderEnlargesATableThatFills() throws {
         let world = ClusterWorld.settled()
         let leader = try world.someLeader()
-        let former = (leader + 1) % 3
-        func restartFormer(as version: Int) {
-            world.killMain(former)
-            world.nodes[former].wireVersion = version
-            world.start(former)
-            world.run(.seconds(1))
-            world.reportVersions()
-            world.run(.seconds(1))
-        }
-        func capacities() -> [TableCapacity?] { world.nodes.map { $0.member?.table.capacity } }
-        world.checksVersions = true
-        restartFormer(as: WireVersion.current)
-        #expect(capacities() == [.initial, .initial, .initial], "a small site can still be downgraded")
-
-        restartFormer(as: WireVersion.largeTables - 1)
+        #expect(world.nodes.allSatisfy { $0.member?.table.capacity == .initial })
         for number in 0..<TableCapacity.initial.documents {
             world.propose(piece(number), at: leader)
             world.run(.milliseconds(5))
         }
         world.run(.seconds(1))
-        #expect(world.nodes[leader].member?.needsLargerTable == true && capacities() == [.initial, .initial, .initial])
-
-        restartFormer(as: WireVersion.current)
-        #expect(capacities() == [.large, .large, .large] && world.violation == nil)
+        #expect(world.nodes.allSatisfy { $0.member?.table.capacity == .large } && world.violation == nil)
     }
 
     @Test func theLeaderRemovesRecordsOfFormerServers() throws {

@@ -62,7 +62,6 @@ extension ClusterWorld {
         seed: UInt64
     ) throws {
         let world = ClusterWorld.settled(seed: seed, .allGated)
-        world.reportVersions()
         let leader = try world.someLeader()
         let (current, outdated) = ((leader + 1) % 3, (leader + 2) % 3)
         world.step(outdated, .revision(isUsable: false))

@@ -61,7 +61,6 @@ import Testing
 
     @Test("a document written through a follower is on all nodes after a restart") func agreed() throws {
         let world = ClusterWorld.settled()
-        world.reportVersions()
         let leader = try world.someLeader()
         let writer = (leader + 1) % 3
         let commands = staged(text, upload: 9) + [.publish(document: "site", upload: 9, replacing: 0)]

@@ -8,12 +8,20 @@ private let first = repeated(1, 32)
 private let second = repeated(2, 32)
 private let tag: UInt64 = 0x1122_3344_5566_7788
 private let members = [MemberID(0), MemberID(1), MemberID(2)]
+private let naming = Naming(cluster: "c", members: ["a", "b", "c"], formerTag: tag)
 
-private func envelope(
-    _ me: Int, boot: UInt64, keys: [[UInt8]] = [first], clusterTag: UInt64 = tag, memberCount: Int = 3
-) -> Envelope {
-    Envelope(clusterTag: clusterTag, me: MemberID(me), memberCount: memberCount, boot: boot, keys: keys)
+private func envelope(_ me: Int, boot: UInt64, keys: [[UInt8]] = [first], naming: Naming = naming) -> Envelope {
+    Envelope(naming, me: MemberID(me), memberCount: 3, boot: boot, keys: keys)
 }
+
+/// A datagram with other bytes in its header, signed again.
+private func altered(_ datagram: [UInt8], _ changes: [Int: [UInt8]]) -> [UInt8] {
+    var signed = Array(datagram.dropLast(16))
+    for (offset, bytes) in changes { signed.replaceSubrange(offset..<offset + bytes.count, with: bytes) }
+    return signed + HMAC(key: first).tag(signed).prefix(16)
+}
+
+private let tagBytes: [UInt8] = [0x11, 0x22, 0x33, 0x44, 0x55, 0x66, 0x77, 0x88]
 
 /// Two members that know each other's boots, as after an exchange of hellos.
 private func acquainted(bootA: UInt64 = 100, bootB: UInt64 = 200) -> (a: Envelope, b: Envelope) {
@@ -40,47 +48,35 @@ private func acquainted(bootA: UInt64 = 100, bootB: UInt64 = 200) -> (a: Envelop
     /// comment, and its authentication tag by another implementation (Python's hmac).
     @Test func layoutIsAsWritten() {
         var a = Envelope(
-            clusterTag: tag, me: MemberID(0), memberCount: 3, boot: 100, keys: [first], sequenceStart: 7,
+            naming, me: MemberID(0), memberCount: 3, boot: 100, keys: [first], sequenceStart: 7,
             knownBoots: [0, 200, 0])
         let expected =
-            "54524941" + "01" + "00" + "01" + "1122334455667788" + "0000000000000064" + "00000000000000c8"
-            + "0000000000000007" + "6869" + "6fa109ee05846462b7631469c2dd9333"
+            "54524941" + "01" + "00" + "01" + "45d14e8cd36e9ebf" + "0000000000000064" + "00000000000000c8"
+            + "4000000000000007" + "6869" + "9edb2d020a171e1e9a647972e9abb5cb"
         #expect(hex(a.seal(Array("hi".utf8), to: members[1])) == expected)
     }
 
-    /// Who knows names goes by them, whatever numbers the two have for each other; who doesn't gets what it understands.
-    @Test func namesSayWhoIsMeant() {
-        func named(_ me: Int, _ names: String..., boots: [UInt64]) -> Envelope {
-            var envelope = envelope(me, boot: boots[me], memberCount: 4)
-            envelope.name(Naming(cluster: "c", members: names, formerTag: tag))
-            envelope.learn(boots: boots)
-            return envelope
-        }
-        var a = named(0, "a", "b", "c", boots: [100, 200, 300, 0])
-        var b = named(2, "a", "x", "b", boots: [100, 0, 200, 0])
+    @Test func namesSayWhoIsMeantWhateverTheNumbers() {
+        var a = acquainted().a
+        var b = envelope(2, boot: 200, naming: Naming(cluster: "c", members: ["a", "x", "b"]))
+        b.learn(boots: [100])
         #expect(
-            a.open(b.seal([1], to: members[0], isNamed: true))
-                == .message(from: members[1], boot: 200, payload: [1], fromFence: false))
-        #expect(!a.countsAlike && a.knowsNames(members[1]) == true)
+            a.open(b.seal([1], to: members[0])) == .message(from: members[1], boot: 200, payload: [1], fromFence: false)
+        )
+        #expect(!a.countsAlike)
         #expect(
             b.open(a.seal([2], to: members[1])) == .message(from: members[0], boot: 100, payload: [2], fromFence: false)
         )
-        // To the one that b has this number for: nobody here has that name.
-        #expect(a.open(b.seal([1], to: members[1], isNamed: true)) == .dropped(.otherCluster))
-        var c = named(2, "a", "b", "c", boots: [100, 200, 300, 0])
+        #expect(a.open(b.seal([1], to: members[1])) == .dropped(.otherCluster))
+    }
+
+    @Test func thePreviousReleaseIsHeardUnderItsOtherTagAndTheFirstOnesAreRefused() {
+        var (a, b) = acquainted()
+        let datagram = a.seal([1], to: members[1])
+        #expect(b.open(altered(datagram, [7: tagBytes, 31: [0]])) == .dropped(.otherVersion))
         #expect(
-            a.open(c.seal([3], to: members[0], isNamed: true))
-                == .message(from: members[2], boot: 300, payload: [3], fromFence: false))
-        #expect(a.countsAlike)
-        var former = envelope(1, boot: 201)
-        former.learn(boots: [100, 0, 0])
-        #expect(
-            a.open(former.seal([4], to: members[0]))
-                == .message(from: members[1], boot: 201, payload: [4], fromFence: false))
-        #expect(a.countsAlike && a.knowsNames(members[1]) == false)
-        #expect(
-            former.open(a.seal([5], to: members[1]))
-                == .message(from: members[0], boot: 100, payload: [5], fromFence: false))
+            b.open(altered(datagram, [7: tagBytes]))
+                == .message(from: members[0], boot: 100, payload: [1], fromFence: false))
     }
 
     // MARK: getting acquainted
@@ -285,7 +281,7 @@ private func acquainted(bootA: UInt64 = 100, bootB: UInt64 = 200) -> (a: Envelop
     @Test func theFenceSharesTheBootButNotTheWindow() {
         var (a, b) = acquainted()
         var fence = Envelope(
-            clusterTag: tag, me: members[0], memberCount: 3, boot: 100, keys: [first],
+            naming, me: members[0], memberCount: 3, boot: 100, keys: [first],
             sequenceStart: Envelope.fenceSequenceBit | 5000, knownBoots: a.knownBoots)
         let before = a.seal([1], to: members[1])
         let release = fence.seal([2], to: members[1])
@@ -299,7 +295,7 @@ private func acquainted(bootA: UInt64 = 100, bootB: UInt64 = 200) -> (a: Envelop
                 == .message(from: members[0], boot: 100, payload: [2], fromFence: true))
         // A second fence of the same boot starts above the first.
         var next = Envelope(
-            clusterTag: tag, me: members[0], memberCount: 3, boot: 100, keys: [first],
+            naming, me: members[0], memberCount: 3, boot: 100, keys: [first],
             sequenceStart: Envelope.fenceSequenceBit | 9000, knownBoots: a.knownBoots)
         #expect(
             b.open(next.seal([3], to: members[1]))
@@ -309,7 +305,7 @@ private func acquainted(bootA: UInt64 = 100, bootB: UInt64 = 200) -> (a: Envelop
     @Test func theFenceLearnsNewBootsFromItsMainProcess() {
         var (a, b) = acquainted()
         var fence = Envelope(
-            clusterTag: tag, me: members[0], memberCount: 3, boot: 100, keys: [first],
+            naming, me: members[0], memberCount: 3, boot: 100, keys: [first],
             sequenceStart: Envelope.fenceSequenceBit | 1, knownBoots: a.knownBoots)
         b = envelope(1, boot: 201)
         #expect(b.open(fence.seal([1], to: members[1])) == .hello(from: members[0], boot: 100))
@@ -387,11 +383,11 @@ private func acquainted(bootA: UInt64 = 100, bootB: UInt64 = 200) -> (a: Envelop
             .tooLong: good + repeated(0, 1201 - good.count),
             .badMagic: changed(3, UInt8(ascii: "B")),
             .otherVersion: changed(4, 2),
-            .unknownSender: changed(5, 3),
-            .fromOurselves: changed(5, 1),
-            .notForMe: changed(6, 2),
+            .unknownSender: altered(good, [5: [3], 7: tagBytes]),
+            .fromOurselves: b.seal([1], to: members[0]),
+            .notForMe: a.seal([1], to: members[2]),
         ]
-        var otherCluster = envelope(0, boot: 100, clusterTag: tag + 1)
+        var otherCluster = envelope(0, boot: 100, naming: Naming(cluster: "d", members: naming.members))
         otherCluster.learn(boots: [0, 200])
         provoked[.otherCluster] = otherCluster.seal([1], to: members[1])
         var earlier = envelope(0, boot: 99)
@@ -419,10 +415,7 @@ private func acquainted(bootA: UInt64 = 100, bootB: UInt64 = 200) -> (a: Envelop
 
     @Test func nobodyHasBootZero() {
         var (a, b) = acquainted()
-        var datagram = a.seal([1], to: members[1])
-        datagram.replaceSubrange(15..<23, with: repeated(0, 8))
-        let mac = HMAC(key: first).tag(Array(datagram.dropLast(16)))
-        datagram.replaceSubrange((datagram.count - 16)..., with: mac.prefix(16))
+        let datagram = altered(a.seal([1], to: members[1]), [15: repeated(0, 8)])
         var fresh = envelope(1, boot: 200)
         #expect(fresh.open(datagram) == .dropped(.oldBoot))
         #expect(b.open(datagram) == .dropped(.oldBoot))
@@ -473,22 +466,5 @@ private func acquainted(bootA: UInt64 = 100, bootB: UInt64 = 200) -> (a: Envelop
                 continue
             }
         }
-    }
-
-    // MARK: cluster tag
-
-    @Test func theClusterTagTellsGenerationsApart() {
-        func tag(
-            _ name: String = "web", _ members: [String] = ["n1", "n2", "n3"], lease: Int = 150, election: Int = 200
-        ) -> UInt64 {
-            clusterTag(
-                name: name, members: members, lease: .milliseconds(lease), electionTimeoutMin: .milliseconds(election))
-        }
-        let all = [
-            tag(), tag("wec"), tag("web", ["n1", "n2", "n4"]), tag("web", ["n1", "n2"]), tag("web", ["n1n2", "n3"]),
-            tag("webn", ["1", "n2", "n3"]), tag(lease: 151), tag(election: 201), tag(lease: 200, election: 150),
-        ]
-        #expect(Set(all).count == all.count)
-        #expect(tag("web", ["n3", "n1", "n2"]) == tag(), "the order of nodes in the file doesn't matter")
     }
 }

@@ -39,14 +39,13 @@ import Testing
 
     @Test("a resolved address reaches all nodes in one entry, and survives a restart") func agreed() throws {
         let world = ClusterWorld.settled()
-        world.reportVersions()
         let leader = try world.someLeader()
         for _ in 0..<3 { world.step(leader, .locate([LocatedServer(server, address: "10.0.0.1:80")])) }
         #expect(
             world.run(atMost: .seconds(1)) { world in
                 world.nodes.allSatisfy { $0.member?.table[server]?.address == "10.0.0.1:80" }
             })
-        #expect(world.nodes[leader].member?.log.entries.count { $0.command.wireVersion > 2 } == 1)
+        #expect(world.nodes[leader].member?.log.entries.count { $0.command.wireVersion == 3 } == 1)
         for node in 0..<3 { world.crash(node) }
         for node in 0..<3 { world.start(node) }
         #expect(world.run(atMost: .seconds(4)) { $0.hasConverged })

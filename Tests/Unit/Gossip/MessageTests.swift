@@ -66,11 +66,11 @@ private let messages: [Message] = [
     .append(
         Append(
             term: 5, round: 6, previousIndex: 7, previousTerm: 4, commit: 3, ownsVIP: true, isGated: true,
-            entries: Array(entries(from: 8).prefix(4)))),
+            entries: Array(entries(from: 8).prefix(4)), leaseTerms: Timing.standard.leaseTerms)),
     .append(
         Append(
             term: 1, round: ordinalMax, previousIndex: 0, previousTerm: 0, commit: 0, ownsVIP: false, isGated: false,
-            entries: [])),
+            entries: [], leaseTerms: Timing.standard.leaseTerms)),
     .appendReply(AppendReply(term: 1, round: 2, accepted: true, match: 3, released: 4)),
     .voteRequest(
         VoteRequest(
@@ -79,8 +79,10 @@ private let messages: [Message] = [
         VoteReply(
             term: 1, isPreVote: false, granted: true,
             answers: [
-                RecentAnswer(leader: nil, term: 0, isGated: false, age: .milliseconds(3)),
-                RecentAnswer(leader: MemberID(2), term: 8, isGated: true, age: .zero),
+                RecentAnswer(
+                    leader: nil, term: 0, isGated: false, age: .milliseconds(3), leaseTerms: Timing.standard.leaseTerms),
+                RecentAnswer(
+                    leader: MemberID(2), term: 8, isGated: true, age: .zero, leaseTerms: Timing.standard.leaseTerms),
             ])),
     .offerWanted(after: ordinalMax), .selectionReport(digest: .max, stamp: ordinalMax), .sessionLease(stamp: 7),
     .checkRequest(stamp: ordinalMax, failingFor: .milliseconds(250)), .checkReply(stamp: 7),
@@ -165,7 +167,9 @@ private let messages: [Message] = [
             count: Limits.membersMax)
         #expect(Message.summary(wide).encode().count <= Envelope.payloadBytesMax)
         let answers = (0..<30).map {
-            RecentAnswer(leader: MemberID($0 % 7), term: ordinalMax, isGated: true, age: .seconds(2))
+            RecentAnswer(
+                leader: MemberID($0 % 7), term: ordinalMax, isGated: true, age: .seconds(2),
+                leaseTerms: Timing.standard.leaseTerms)
         }
         let reply = Message.voteReply(VoteReply(term: ordinalMax, isPreVote: false, granted: true, answers: answers))
         #expect(reply.encode().count <= Envelope.payloadBytesMax)
@@ -206,7 +210,7 @@ private let messages: [Message] = [
     @Test func refusesNumbersThatNothingLeavesRoomFor() {
         let append = Append(
             term: .max, round: 1, previousIndex: 0, previousTerm: 0, commit: 0, ownsVIP: false, isGated: false,
-            entries: [])
+            entries: [], leaseTerms: Timing.standard.leaseTerms)
         #expect(Message.decode(Message.append(append).encode()) == nil)
         #expect(Message.decode(Message.released(term: 1 << 62).encode()) == nil)
         #expect(Message.decode(Message.released(term: ordinalMax).encode()) != nil)

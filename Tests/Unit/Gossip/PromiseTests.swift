@@ -55,7 +55,7 @@ private final class Voter {
     func answers(leader: Int, term: UInt64) -> Bool {
         let append = Append(
             term: term, round: 7, previousIndex: 0, previousTerm: 0, commit: 0, ownsVIP: true, isGated: false,
-            entries: [])
+            entries: [], leaseTerms: Timing.standard.leaseTerms)
         return receive(.append(append), from: leader).contains {
             if case .appendReply(let reply) = $0 { reply.round == 7 } else { false }
         }

@@ -90,7 +90,6 @@ import Testing
     @Test func theLogCarriesIt() {
         let entry = Entry(index: 1, term: 1, request: nil, command: three.command)
         #expect(Entry.decode(entry.encode())?.command.roster == three)
-        #expect(three.command.wireVersion == WireVersion.documents, "versions that don't know it keep it")
         let long = (0..<7).map {
             Roster.Node(name: String(repeating: "n", count: 63) + "\($0)", address: Array(repeating: 1, count: 20))
         }

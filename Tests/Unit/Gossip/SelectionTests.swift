@@ -50,7 +50,7 @@ import Testing
 
     @Test func onlyASelectionNeedsTheNewerWireVersion() {
         let selected = table(up: ["b"], [onB])
-        #expect(selected.wireVersion == WireVersion.selections)
+        #expect(selected.wireVersion == SnapshotVersion.bans)
         #expect(BackendTable.decode(selected.encode()) == selected)
         #expect(table(up: ["b"], [onB, .select(backend: "db", nil)]).encode() == table(up: ["b"]).encode())
     }

@@ -68,7 +68,7 @@ import Testing
         let (named, extra) = (ServerID(backend: "api", server: "a"), ServerID(backend: "api", server: "b"))
         var table = BackendTable()
         apply([.setAdmin(named, .drain), .add(extra, address: "10.0.0.9:80")], to: &table)
-        #expect(table.wireVersion == WireVersion.oldest)
+        #expect(table.wireVersion == 1)
         let restored = try #require(BackendTable.decode(table.encode()))
         #expect(restored[named]?.origin == .file && restored[extra]?.origin == .operator)
         #expect(restored.added.map(\.id) == [extra])

@@ -148,6 +148,8 @@ struct TranscriptWorld {
 
     private mutating func carryOut(_ effect: Effect, _ node: Int) {
         switch effect {
+        // These nodes propose no members.
+        case .send(.wanted, _): break
         case .send(let message, let to): send(message, from: node, to: to.index)
         case .persist(let operations, let ticket):
             nodes[node].disk.ask(operations, ticket: ticket, now: now)
@@ -288,11 +290,9 @@ struct TranscriptWorld {
     // MARK: Starting and stopping
 
     mutating func start(_ node: Int) {
-        var configuration = ClusterConfiguration(
+        let configuration = ClusterConfiguration(
             members: nodes.map(\.name), me: MemberID(node), timing: .standard, fencing: fencing, hasVIP: hasVIP,
             digest: 7, leadership: leadership, servers: servers)
-        // These nodes announce no version, so they send none of the messages that later versions add.
-        configuration.assumedWireVersion = WireVersion.oldest
         nodes[node].boot += 1
         nodes[node].lastRequest = 0
         nodes[node].portrait = ""

@@ -6,6 +6,10 @@ import Testing
 
 @Suite struct HTTPCheckTests {
     private func fault(_ check: HTTPCheck, _ body: String, status: Int = 200) -> String? {
+        failure(check, body, status: status)?.reason
+    }
+
+    private func failure(_ check: HTTPCheck, _ body: String, status: Int) -> (reason: String, cause: FailureCause)? {
         var response = ResponseReader(readsBodyOf: check.readsBodyOf)
         let text = "HTTP/1.1 \(status) X\r\nContent-Length: \(body.utf8.count)\r\n\r\n\(body)"
         #expect(response.read(Array(text.utf8)) == .status(status))
@@ -26,12 +30,32 @@ import Testing
 
     @Test func replicasAreStandbys() {
         func isStandby(_ path: String, _ status: Int, _ body: String = "") -> Bool? {
-            fault(HTTPCheck(path: path), body, status: status).map(ProbeView.isStandby)
+            failure(HTTPCheck(path: path), body, status: status).map { $0.cause == .standby }
         }
         #expect(isStandby("/primary", 503, #"{"state": "running", "role": "replica"}"#) == true)
         #expect(isStandby("/primary", 503, #"{"state": "stopped", "role": "replica"}"#) == false)
         #expect(isStandby("/v1/sys/health", 429) == true && isStandby("/v1/sys/health", 503) == false)
         #expect(isStandby("/health", 503) == false && isStandby("/primary", 200) == nil)
+    }
+
+    /// Other nodes and stored logs have only the reason. The tests of each check pin the reasons that it gives.
+    @Test func aReasonTellsOtherNodesTheCause() throws {
+        let causes: [String: FailureCause] = [
+            "no response in 400ms": .unanswered, "no connection in 400ms": .other,
+            "HTTP 503, expected 200": .unavailable,
+            "gRPC: not serving": .unavailable, "standby: HTTP 503": .standby, "Redis is a replica": .standby,
+            "Redis is a master": .standby, "Redis is a sentinel": .other, "HTTP 500, expected 200": .other, "": .other,
+        ]
+        for (reason, cause) in causes { #expect(FailureCause(agreedReason: reason) == cause, "\(reason)") }
+        for status in [200, 429, 500, 503] {
+            let (reason, cause) = try #require(
+                failure(HTTPCheck(path: "/v1/sys/health", expectBody: "ok"), "", status: status))
+            #expect(FailureCause(agreedReason: reason) == cause, "\(reason)")
+        }
+        var answer = ResponseReader(readsBodyOf: HTTPCheck(path: "/", expectBody: "ok").readsBodyOf)
+        _ = answer.read(Array("HTTP/1.1 200 OK\r\ngrpc-status: 0\r\nContent-Length: 0\r\n\r\n".utf8))
+        #expect(GRPCHealth.evaluate(answer, status: 200) == .failed("gRPC: not serving", .unavailable))
+        #expect(GRPCHealth.evaluate(answer, status: 503) == .failed("HTTP 503 instead of gRPC", .unavailable))
     }
 
     @Test func theBodyMustHoldTheText() {

@@ -99,8 +99,8 @@ import Testing
         let replica = "*5\r\n$5\r\nslave\r\n$8\r\n10.0.0.1\r\n:6379\r\n$9\r\nconnected\r\n:0\r\n"
         let (sent, end) = talk(check, ["+PONG\r\n*3\r\n$6", "\r\nmaster\r\n:0\r\n*0\r\n"])
         #expect(sent == ["*1\r\n$4\r\nPING\r\n*1\r\n$4\r\nROLE\r\n"] && end == .passed("Redis is a master"))
-        #expect(talk(check, ["+PONG\r\n", replica]).end == .failed("Redis is a replica"))
-        #expect(talk(check, ["-NOPERM\r\n", replica]).end == .failed("Redis is a replica"))
+        #expect(talk(check, ["+PONG\r\n", replica]).end == .failed("Redis is a replica", .standby))
+        #expect(talk(check, ["-NOPERM\r\n", replica]).end == .failed("Redis is a replica", .standby))
         #expect(talk(check, ["-LOADING data\r\n", replica]).end == .failed("Redis: LOADING data"))
         #expect(
             talk(check, ["-NOAUTH Authentication required.\r\n"]).end

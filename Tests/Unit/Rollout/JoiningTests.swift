@@ -76,7 +76,7 @@ import Testing
         var admission = Admission()
         (admission.node, admission.waits, admission.file.text) = ("n2", true, [1, 2])
         admission.file.others = CarriedFiles([CarriedFile(path: "gossip.key", mode: 0o600, bytes: [3])])
-        #expect(Admission(Array(admission.bytes.dropLast()))?.supportsWitnesses == false)
+        #expect(Admission(Array(admission.bytes.dropLast())) == nil)
         #expect(Admission(admission.bytes) == admission)
         for answer in [PresenceResponse.belongs(admission.file), .waits(ticket: 7, problem: "why")] {
             #expect(PresenceResponse(answer.bytes) == answer)
@@ -140,16 +140,16 @@ import Testing
     @Test(
         arguments: [
             ("{ nodes: [{ A }] }", "{ nodes: [{ A }, { B }, { C }] }"),
-            ("{ nodes: [{ A },] }", "{ nodes: [{ A }, { B }, { C }] }"),
+            ("{ nodes: [{ A },] }", "{ nodes: [{ A }, { B }, { C },] }"),
             ("{\n  nodes: [\n    { A },\n  ],\n}", "{\n  nodes: [\n    { A },\n    { B },\n    { C },\n  ],\n}"),
-            ("{\n  nodes: [\n    { A }\n  ],\n}", "{\n  nodes: [\n    { A },\n    { B },\n    { C },\n  ],\n}"),
+            ("{\n  nodes: [\n    { A }\n  ],\n}", "{\n  nodes: [\n    { A },\n    { B },\n    { C }\n  ],\n}"),
             (
                 "{\n  x: [1], // nodes: []\n  nodes: [\n    { A }, // rack ]\n  ],\n}",
                 "{\n  x: [1], // nodes: []\n  nodes: [\n    { A }, // rack ]\n    { B },\n    { C },\n  ],\n}"
             ),
             (
                 "{ nodes: [\n  { A } // rack\n] }",
-                "{ nodes: [\n  { A } // rack\n  , { B },\n  { C },\n] }"
+                "{ nodes: [\n  { A }, // rack\n  { B },\n  { C }\n] }"
             ),
         ]) func nodesComeInAsOneWritesThem(before: String, after: String)
     {

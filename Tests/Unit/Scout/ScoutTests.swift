@@ -59,6 +59,7 @@ import Testing
         var view = ProbeView(id: id, address: try Self.address(address))
         (view.verdict, view.reason, view.latencyNs) = (verdict, "HTTP 200 in 1 ms", 1_000_000)
         (view.checkedNs, view.reachedNs, view.passes, view.failures) = (.max, 4, 5, 6)
+        view.cause = .standby
         return view
     }
 

@@ -27,7 +27,7 @@ import Testing
             members, founding, clocks, alerts, vip, node, BackendFact(name: "api", servers: servers),
             AbsenceFact(node: "n2", losses: number, waitSeconds: number),
             AddressFact(node: "n1", address: "10.0.0.\(number)", strangers: names, portProblems: []),
-            CapacityFact(needsLargerTable: true, needsMoreVIPs: false, late: names), CertificateFact(late: names),
+            OldNodesFact(nodes: names),
             CheckProbationFact(failures: number, waitSeconds: number), DriftFact(revision: number, nodes: names),
             DNSCredentialsFact(node: "n1", error: nil, others: names), FileFact(awaitsRestart: names),
             DuplicateNodeFact(node: "n2", boots: [1, UInt64(number)]), NewcomerFact(names: names, problem: ""),
@@ -66,7 +66,7 @@ import Testing
         let long = String(repeating: "x", count: 2_000)
         let problem = Problem(.warning, .diskSlow, node: String(long.prefix(Limits.nameBytesMax)), of: "data", long)
         let bytes = Bulletin.parts(of: [problem])[0].encode()
-        guard case .problems(let problems, _, _, _)? = Bulletin.decode(bytes) else { return #expect(Bool(false)) }
+        guard case .problems(let problems, _, _)? = Bulletin.decode(bytes) else { return #expect(Bool(false)) }
         #expect(problems.map(\.id) == [problem.id] && bytes.count <= Envelope.payloadBytesMax)
     }
 
@@ -81,11 +81,16 @@ import Testing
         ("anything else: why", Problem.ID(.other, of: "anything else")),
     ])
     func anOlderPeerSendsOnlyTexts(text: String, id: Problem.ID) {
-        let bytes = Bulletin.parts(of: [Problem(.warning, .other, text)], hasIDs: false)[0].encode()
+        let bytes = {
+            var writer = ByteWriter()
+            writer.raw([0x84, 0, 1, 0])
+            writer.string(text)
+            return writer.bytes
+        }()
         #expect(
             Bulletin.decode(bytes)
                 == .problems(
-                    [Problem(.warning, id.kind, node: id.node, of: id.subject, text)], part: 0, count: 1, hasIDs: false)
+                    [Problem(.warning, id.kind, node: id.node, of: id.subject, text)], part: 0, count: 1)
         )
     }
 

@@ -58,7 +58,8 @@ import Testing
     ])
     func anOutageSaysWhetherRequestsAreStillTried(serverWaitMs: Int, reason: String, areTried: Bool) throws {
         let configuration = try Example.least.with(backend: "check: { path: \"/health\" }").load()
-        var fact = BackendFact(name: "web", servers: [.init(id: "a", isDown: true, reason: reason)])
+        var fact = BackendFact(
+            name: "web", servers: [.init(id: "a", isDown: true, cause: FailureCause(agreedReason: reason))])
         fact.outage = "all servers are down"
         fact.serverWaitMs = serverWaitMs
         fact.addAdaptive(
@@ -265,7 +266,7 @@ import Testing
         var peerProblems: [Problem] = []
         for bulletin in Bulletin.parts(of: many) {
             #expect(bulletin.encode().count <= Envelope.payloadBytesMax)
-            if case .problems(let problems, _, 8, true)? = Bulletin.decode(bulletin.encode()) {
+            if case .problems(let problems, _, 8)? = Bulletin.decode(bulletin.encode()) {
                 peerProblems += problems
             }
         }

@@ -74,14 +74,6 @@ import Testing
         #expect(mistakes.count == 1 && mistakes[0].hasPrefix("\(path): \(most + 1) \(key); at most \(most): "))
     }
 
-    @Test func theStatusNamesTheNodesToUpgrade() {
-        func texts(table: Bool, late: [String]) -> [String] {
-            CapacityFact(needsLargerTable: table, needsMoreVIPs: false, late: late).problems.map(\.text)
-        }
-        #expect(texts(table: true, late: ["n3"]).map { $0.hasSuffix("upgrade or start n3") } == [true])
-        #expect(texts(table: false, late: ["n3"]).isEmpty && texts(table: true, late: []).isEmpty)
-    }
-
     @Test func aVIPListMustFitTheLog() {
         let routes = (1...Bound.vipRoutes).map { "{ to: \"10.1.\($0).0/24\", via: \"10.0.0.1\" }" }.joined(
             separator: ", ")

@@ -24,15 +24,14 @@ enum AdminToken {
         var text = Environment.variable("TRIAD_TOKEN") ?? ""
         if text.isEmpty, urls.count == 1 { text = ProxyToken.read(for: urls[0]) ?? "" }
         if file == nil, text.isEmpty, let bytes = try? Disk().read(LocalNode.tokenFile, limit: 4096) {
-            text = (try? SavedText.decode(bytes)) ?? ""
+            text = try decode(bytes, of: LocalNode.tokenFile)
         }
         if let file {
-            do throws(DiskError) {
-                let bytes = try Disk().read(file, limit: 4096)
-                text = (try? SavedText.decode(bytes)) ?? String(decoding: bytes, as: UTF8.self)
-            } catch {
+            let bytes: [UInt8]
+            do { bytes = try Disk().read(file, limit: 4096) } catch {
                 throw HTTPError(description: "--token-file \(error.path): \(error.reason.lowercased())")
             }
+            text = try decode(bytes, of: file)
         }
         let token = text.trimmed
         guard token.utf8.allSatisfy({ $0 > 32 && $0 < 127 }) else {
@@ -42,5 +41,11 @@ enum AdminToken {
         }
         if token.isEmpty, let file { throw HTTPError(description: "--token-file \(file): the file is empty") }
         return token.isEmpty ? nil : String(token)
+    }
+
+    private static func decode(_ bytes: [UInt8], of file: String) throws(HTTPError) -> String {
+        do { return try SavedText.decode(bytes) } catch {
+            throw HTTPError(description: "\(file): \(error)")
+        }
     }
 }

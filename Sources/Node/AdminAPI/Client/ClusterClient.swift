@@ -11,7 +11,7 @@ import Synchronization
 package final class ClusterClient: Sendable {
     /// When a request for reading carries the admin token.
     package enum TokenUse {
-        case always
+        case always, never
         /// Only to this machine and its cluster, or if `--token-file` or TRIAD_TOKEN names the token. A URL's password goes first.
         case ifLocalOrNamed
     }

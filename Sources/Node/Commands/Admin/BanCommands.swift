@@ -45,11 +45,7 @@ package enum BanCommands {
             let cluster = try ClusterClient(arguments)
             do throws(HTTPError) {
                 let response = try cluster.get("/bans", timeoutMs: 20_000, token: .always)
-                guard response.status == 200 else {
-                    let older = ClusterClient.earlierVersion(without: "bans")
-                    throw HTTPError(
-                        description: response.status == 404 ? older : StatusText.firstLine(response.text))
-                }
+                guard response.status == 200 else { throw HTTPError(description: StatusText.firstLine(response.text)) }
                 Console.raw(arguments.has("json") ? Printable.lines(response.text) : table(response.body))
                 return 0
             } catch {
@@ -77,9 +73,6 @@ package enum BanCommands {
                 whole.action, Array(whole.networks[start...].prefix(Limits.bansPerChangeMax)), owner: whole.owner)
             do throws(HTTPError) {
                 let response = try AdminResponse(to: .bans(part), name, cluster)
-                if response.text == ResponseText.unknownField("owner") {
-                    throw HTTPError(description: ClusterClient.earlierVersion(without: "--owner"))
-                }
                 code = max(code, response.print())
                 if !response.isOK, response.status != 409 { break }
             } catch {

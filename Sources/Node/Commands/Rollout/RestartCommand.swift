@@ -33,9 +33,12 @@ package enum RestartCommand {
         let cluster = try ClusterClient(arguments)
         let before: StatusReport
         do { before = try report(cluster) } catch {
+            // The oldest releases can't check this command's token.
+            if let open = try? StatusCommand.fetch(cluster, token: .never).0, !acceptsReleases(in: open) { return 1 }
             Console.error("triad restart: can't get the cluster's status: \(error)")
             return 1
         }
+        guard acceptsReleases(in: before) else { return 1 }
         // The order of the restarts, and the wait for each, depend on which node receives the requests.
         cluster.pin()
         let known = before.nodes.map(\.id)
@@ -71,6 +74,17 @@ package enum RestartCommand {
             }
         }
         return 0
+    }
+
+    /// Prints the reason if the result is false.
+    private static func acceptsReleases(in report: StatusReport) -> Bool {
+        let old = report.nodes.compactMap { node -> String? in
+            guard let version = node.id == report.node ? report.version : node.version else { return nil }
+            return Version.isUnsupported(Version.number(of: version)) ? "\(node.id) runs \(version.printable)" : nil
+        }
+        if old.isEmpty { return true }
+        Console.error("triad restart: nothing was restarted, because \(old.listed): \(Version.upgradeRemedy)")
+        return false
     }
 
     private static func announceCuts(_ nodes: [StatusReport.Peer]) {

@@ -95,7 +95,7 @@ package enum JoinCommand {
             )
         }
         let listed = configuration.nodes.first { $0.id == admission.node }
-        if isWitness { try requireWitness(admission, listed) }
+        if isWitness { try requireWitness(listed) }
         let newcomer = Newcomer(
             id: admission.node, address: address, interface: machine.interfaces(for: configuration.vips),
             isWitness: listed?.votesOnly ?? isWitness)
@@ -133,17 +133,12 @@ package enum JoinCommand {
 
     /// Throws if the machine would become a full node although the operator asked for a witness.
     /// - Parameter listed: the entry of the machine's former node, if it was reinstalled.
-    private static func requireWitness(_ admission: Admission, _ listed: Configuration.NodeEntry?) throws(ChangeError) {
+    private static func requireWitness(_ listed: Configuration.NodeEntry?) throws(ChangeError) {
         if let listed, !listed.votesOnly {
             throw ChangeError(
                 description:
                     "the cluster lists \(listed.address) as node \(listed.id), which isn't a witness: omit --witness, or first "
                     + "set `votesOnly: true` for \(listed.id) with `triad apply`")
-        }
-        if listed == nil, !admission.supportsWitnesses {
-            throw ChangeError(
-                description:
-                    "the node in the code runs a version of Triad without `join --witness`: upgrade the cluster first")
         }
     }
 

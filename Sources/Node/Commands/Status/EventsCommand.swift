@@ -41,9 +41,6 @@ package enum EventsCommand {
     private static func fetch(_ cluster: ClusterClient, _ window: TimeWindow) throws(HTTPError) -> JSONValue {
         let path = "/timeline?since=\(window.sinceMs ?? 0)&until=\(window.untilMs ?? .max)"
         let response = try cluster.get(path, timeoutMs: 10_000, token: .ifLocalOrNamed)
-        if response.status == 404 {
-            throw HTTPError(description: ClusterClient.earlierVersion(without: "this command"))
-        }
         try StatusCommand.requireSuccess(response, from: cluster)
         let json = StatusCommand.json(response.body)
         guard !json["events"].isMissing else {

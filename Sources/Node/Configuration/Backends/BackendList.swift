@@ -97,6 +97,7 @@ struct BackendList {
             id: id, name: id.description, address: address, names: names, weight: record?.weight ?? weight,
             ownWeight: weight, isBackup: isBackup, isSpare: isSpare, connectionsMax: connectionsMax ?? 0,
             admin: record?.admin ?? .ready, operatorState: record?.admin ?? .ready, health: record?.health ?? .unknown,
-            reason: record?.reason ?? "", sinceMs: record?.sinceMs ?? 0)
+            reason: record?.reason ?? "", sinceMs: record?.sinceMs ?? 0,
+            cause: record.flatMap { $0.health == .down ? FailureCause(agreedReason: $0.reason) : nil } ?? .other)
     }
 }

@@ -74,8 +74,6 @@ extension ServerList {
 
 /// Why the cluster can't select a server.
 package enum SelectionFailure: Sendable {
-    /// These nodes haven't announced a version that knows selections.
-    case oldNodes([String])
     case cannotCommit
     /// The node serves alone. After `triad force-leader` it would use this server, although it may have missed a switch.
     case needsQuorum(node: String, server: String?)
@@ -83,8 +81,6 @@ package enum SelectionFailure: Sendable {
     package func text(backend: String) -> String {
         let why =
             switch self {
-            case .oldNodes(let nodes):
-                "balance: \"single\" needs a version that supports it on every node; upgrade or start \(nodes.listed)"
             case .cannotCommit: "a switch must be stored by a majority of the nodes; restore the quorum and their disks"
             case .needsQuorum(let node, let server):
                 "balance: \"single\" serves no clients without a quorum, because other nodes may have switched; "

@@ -27,6 +27,8 @@ package struct ActiveServer: Sendable, Equatable {
     package let health: Health
     package let reason: String
     package let sinceMs: Int64
+    /// Why the agreed health is down.
+    package let cause: FailureCause
     package internal(set) var origin = ServerOrigin.file
     /// The id of the file's entry for the server, which may differ from the server's; nil without an entry.
     package internal(set) var listedID: String?
@@ -330,14 +332,14 @@ package struct ServerList: Sendable, Equatable {
             names: server.names)
         (entry.cohort, entry.newPercent) = (server.deploy.cohort, server.deploy.newPercent)
         entry.failsCheck = !isPanicking && (server.health == .down || ownHealth == .down)
-        entry.mayBeBusy = entry.failsCheck && (server.health != .down || ProbeView.isUnanswered(server.reason))
+        entry.mayBeBusy = entry.failsCheck && (server.health != .down || server.cause == .unanswered)
         let onlyFailsCheck = entry.failsCheck && server.servesInPanic && ownHealth != .drain
         entry.mayBeRestarting = awaitsRestarts[backend] && onlyFailsCheck
         if failsOpen[backend], onlyFailsCheck {
             // A failure that the cluster hasn't agreed on yet is the latest.
             entry.lastResortSinceMs = server.health == .down ? server.sinceMs : .max
             entry.isUnavailable =
-                ownHealth == .down ? isUnavailable(server.name) : ProbeView.isUnavailable(server.reason)
+                ownHealth == .down ? isUnavailable(server.name) : server.cause == .unavailable
         }
         return entry
     }

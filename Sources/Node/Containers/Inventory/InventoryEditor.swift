@@ -37,8 +37,6 @@ package struct InventoryEditor {
         + "run `triad containers forget` for them"
 
     package private(set) var inventory: Inventory
-    /// false while a member may not know `Absence`. If a name changed hands, it would drop one project's guarded paths.
-    var recordsRemovals = true
     private let file: Configuration
     private let nowMs: Int
 
@@ -138,7 +136,7 @@ package struct InventoryEditor {
         let wasStopped = container.isStopped
         if stopped?.includes(container) == true {
             container.standing.absence = .stopped
-        } else if stopped != nil, recordsRemovals {
+        } else if stopped != nil {
             container.standing.absence = .removed
         } else {
             container.standing.absence = .unknown

@@ -8,11 +8,6 @@ package import NodeConfiguration
 import NodeSupport
 package import Proxy
 
-extension WireVersion {
-    /// The first version that tells a removed container from a stopped one.
-    package static let removals = 9
-}
-
 package struct InventoryJob: Sendable {
     private typealias Refusal = InventoryEditor.Refusal
     package typealias Stamp = (boot: String, sequence: Int, lines: AgentReport.Lines)
@@ -47,10 +42,6 @@ package struct InventoryJob: Sendable {
     package var wallMs: Int64 = 0
     /// The latest report of each host.
     package var stamps: [SocketAddress: Stamp] = [:]
-    /// The nodes whose version can't serve containers.
-    package var outdated: [String] = []
-    /// All members have `WireVersion.removals`.
-    package var recordsRemovals = false
 
     /// - Parameter known: may be older than the documents.
     package init(_ configuration: Configuration, _ documents: [Document], keys: [[UInt8]], known: Inventory) {
@@ -63,7 +54,6 @@ package struct InventoryJob: Sendable {
     package func run(_ work: Work) -> Outcome {
         let vault = Vault(gossipKeys: keys)
         var editor = InventoryEditor(Inventory(documents, vault, former: known), configuration, nowMs: wallMs)
-        editor.recordsRemovals = recordsRemovals
         var text = ""
         do {
             switch work {
@@ -99,8 +89,6 @@ package struct InventoryJob: Sendable {
             reply.containers = editor.statuses(on: reply.host)
         } else if !leads {
             reply.progress = .elsewhere
-        } else if !outdated.isEmpty {
-            throw Refusal(409, "an earlier version of Triad runs on \(outdated.listed); upgrade it")
         } else if let last = stamps[reply.host], last.boot == report.boot, last.sequence >= report.sequence {
             throw Refusal(409, "a later report of this agent has arrived already")
         } else if report.containers != nil || !report.problem.isEmpty {

@@ -69,9 +69,6 @@ final class Bans: Component {
             return respond(
                 ticket, 409, "bans apply to frontends, and this cluster has none; block the address in the firewall")
         }
-        if let error = versionError(view) {
-            return isBan ? respond(ticket, 409, error) : respond(ticket, 200, "nobody is banned")
-        }
         // One protected address must not keep the others of a request from being banned.
         let protected = isBan ? view.configuration.unbannable : []
         var (networks, objections) = ([String](), [String]())
@@ -114,23 +111,8 @@ final class Bans: Component {
                 + line(change.networks.filter { !own.contains($0) }) { "\($0) had no ban\(whose)" }
                 + line(shared) { "another owner's ban of \($0) still holds; see `triad bans`" }
         }
-        let isKept = view.core.wireVersion >= WireVersion.banOwners
         return [change.text] + line(own) { "this replaces the earlier ban of \($0)" }
-            + line(shared) {
-                isKept
-                    ? "another owner's ban of \($0) holds too"
-                    : "another owner has banned \($0) too; until all nodes are upgraded, only the longer ban is kept"
-            }
-    }
-
-    /// Why the cluster can't store bans. A node that has just started announces its version in a moment.
-    private func versionError(_ view: NodeView) -> String? {
-        let support = view.support(for: WireVersion.bans)
-        let nodes = support.lacking.compactMap { member -> String? in
-            if support.older.contains(member) { return "\(view.name(member)) runs an earlier version" }
-            return view.isAlive(member) ? nil : "\(view.name(member)) is unreachable and hasn't reported its version"
-        }
-        return nodes.isEmpty ? nil : "all nodes must support bans, but \(nodes.listed); upgrade, start or remove it"
+            + line(shared) { "another owner's ban of \($0) holds too" }
     }
 }
 

@@ -55,8 +55,6 @@ final class AgreedCertificates: Component {
             situation.facts.append(
                 DNSCredentialsFact(node: view.name(view.me), error: error, others: differing))
         }
-        let late = view.support(for: WireVersion.documents).lacking
-        if !late.isEmpty, !view.configuration.orderedSites.isEmpty { situation.late = late.map(view.name) }
     }
 
     private func publish() {

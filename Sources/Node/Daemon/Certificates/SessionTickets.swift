@@ -26,7 +26,7 @@ final class SessionTickets: Component {
         case .secondElapsed where view.configuration.frontends.contains { $0.settings.tls != nil }:
             sharing.begin()
             if view.leads, sharing.rotate(now: view.now) { sharing.install(in: ring) }
-            for member in view.peers(with: .sharesTickets) { share(with: member, view) }
+            for member in view.otherMembers { share(with: member, view) }
         case .bulletin(.tickets(let message), let sender, _): received[sender] = message
         case .tick where !received.isEmpty:
             for (member, message) in exchange(&received, with: [:]).sorted(by: { $0.key < $1.key }) {
@@ -40,8 +40,6 @@ final class SessionTickets: Component {
         default: break
         }
     }
-
-    override func addMetrics(to row: inout NodeRow, _ view: NodeView) { row[.sharesTickets] = 1 }
 
     private func share(with member: MemberID, _ view: NodeView) {
         if let message = sharing.message(for: member, leads: view.leads, now: view.now) {

@@ -105,10 +105,7 @@ final class GossipSocket {
         return status
     }
 
-    func send(_ message: Message, to member: MemberID) {
-        let isNamed = envelope.isNamed(member)
-        transmit(envelope.seal(message.encode(isFormer: !isNamed), to: member, isNamed: isNamed), to: member)
-    }
+    func send(_ message: Message, to member: MemberID) { send(message.encode(), to: member) }
 
     func send(_ payload: [UInt8], to member: MemberID) {
         transmit(envelope.seal(payload, to: member), to: member)

@@ -160,6 +160,9 @@ extension Configuration {
 
     func naming(_ roster: Roster) -> Naming {
         let names = (0..<Limits.memberSlotsMax).map { roster.name(MemberID($0)) }
-        return Naming(cluster: cluster, members: names, formerTag: roster.isPlain ? clusterTag(roster) : nil)
+        let tag = clusterTag(
+            name: cluster, members: roster.members.map(roster.name), lease: gossip.lease,
+            electionTimeoutMin: gossip.electionTimeoutMin)
+        return Naming(cluster: cluster, members: names, formerTag: roster.isPlain ? tag : nil)
     }
 }

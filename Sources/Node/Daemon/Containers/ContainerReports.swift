@@ -87,8 +87,6 @@ final class ContainerReports: Component {
         job.leads = view.maintainsDocuments
         job.wallMs = view.wallMs
         job.stamps = heard.mapValues(\.stamp)
-        job.outdated = view.support(for: WireVersion.containers).older.filter(view.isAlive).map(view.name)
-        job.recordsRemovals = view.support(for: WireVersion.removals).lacking.isEmpty
         self.ticket = ticket
         if !task.start({ [job] in job.run(work) }), let ticket { emit(.respond(ticket, .busy)) }
     }

@@ -115,7 +115,12 @@ final class DeployRequests: Component {
             return respond(
                 ticket, 409, "\(target) is evacuated with \(machine); leave it out, or deploy after its return")
         }
-        if let (code, text) = clusterRefusal(view) { return respond(ticket, code, text) }
+        let others = view.nodesWithOtherBackends
+        guard others.isEmpty else {
+            return respond(
+                ticket, 503,
+                "the backends of \(others.listed) differ from those of \(view.node.id); run `triad apply` first")
+        }
         guard view.servers.list.backends.reduce(targets.count, { $0 + $1.count }) <= Limits.serversMax else {
             return respond(
                 ticket, 409, "the old and the new servers together would exceed the limit of \(Limits.serversMax)")
@@ -127,24 +132,6 @@ final class DeployRequests: Component {
                 ticket, 409,
                 "backend \(request.backend) has too many servers for a deploy; change them with `triad apply`")
         }
-    }
-
-    private func clusterRefusal(_ view: NodeView) -> (code: Int, text: String)? {
-        let prefix = "all nodes must support deploys, but"
-        let support = view.support(for: WireVersion.deploys)
-        if let member = support.older.first {
-            return (409, "\(prefix) \(view.name(member)) runs an earlier version; upgrade it")
-        }
-        if let unknown = support.unknown.first {
-            return (
-                view.isAlive(unknown) ? 503 : 409,
-                "\(prefix) \(view.name(unknown)) hasn't reported its version; start or remove it"
-            )
-        }
-        let others = view.nodesWithOtherBackends
-        return others.isEmpty
-            ? nil
-            : (503, "the backends of \(others.listed) differ from those of \(view.node.id); run `triad apply` first")
     }
 
     /// Serves a request about a running deploy.

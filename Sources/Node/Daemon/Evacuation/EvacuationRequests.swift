@@ -117,12 +117,6 @@ final class EvacuationRequests: Component {
         let text = outer.map {
             "\(machine) has no evacuation of its own now, but stays out with \($0.machine); run `triad restore \($0.machine)`"
         }
-        if view.core.wireVersion < WireVersion.evacuations {
-            let awaitsReport = view.peers.contains { $0.isAlive && $0.applied == nil }
-            let isBehind = view.isBehindPeers || awaitsReport
-            return respond(
-                ticket, isBehind ? 503 : 200, isBehind ? "\(view.node.id) is catching up" : "\(machine) is in service")
-        }
         // The entry is needed even without a record, because this node may not have applied the grant yet.
         let down =
             contents.nodes.filter { !view.isAlive($0) }.map(view.name)
@@ -190,8 +184,6 @@ final class EvacuationRequests: Component {
 
     /// Why a grant has to wait although the cluster could do without the machine.
     private func obstacle(to call: Call, _ machine: MachineContents, _ view: NodeView) -> String? {
-        let old = view.support(for: WireVersion.evacuations).lacking.map(view.name)
-        if !old.isEmpty { return "every node needs a version with `triad evacuate`; upgrade or start \(old.listed)" }
         if let member = machine.nodes.first(where: { view.isAlive($0) && view.metrics(of: $0) == nil }) {
             return "\(view.name(member)) has sent no metrics yet"
         }

@@ -145,8 +145,8 @@ final class Evacuations: Component {
         let missing = machine.servers.filter { server in
             if server.health == .up || server.operatorState != .ready || server.isSpare { return false }
             // A replica always counts as down, so only the latest check shows that it is back.
-            if ProbeView.isStandby(scout.views[server.name]?.reason ?? "") { return false }
-            return server.health != .down || server.sinceMs >= record.atMs || ProbeView.isStandby(server.reason)
+            if scout.views[server.name]?.cause == .standby { return false }
+            return server.health != .down || server.sinceMs >= record.atMs || server.cause == .standby
         }
         return missing.isEmpty ? nil : "\(missing.map(\.name).listed(atMost: 3)) to be up"
     }

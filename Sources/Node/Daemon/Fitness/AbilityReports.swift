@@ -48,7 +48,6 @@ final class AbilityReports: Component {
     override func addMetrics(to row: inout NodeRow, _ view: NodeView) {
         row[.presentAbilities] = own.present
         row[.absentAbilities] = own.absent
-        row[.followsVIPRoutes] = 1
     }
 
     private func addRoutes(_ view: NodeView) {
@@ -56,14 +55,12 @@ final class AbilityReports: Component {
             routedAsStandby.formUnion(view.paths.replyRoutes.filter { $0.route != nil }.map(\.vip))
         }
         let others = view.otherMembers.filter { !view.isWitness($0) }
-        let hasOlderPeer = others.contains { view.metrics(of: $0)?[.followsVIPRoutes] == 0 }
         // A node that never had a route has local clients, even if other nodes have a default route for another purpose.
         for (isIPv6, replies) in Dictionary(grouping: view.paths.replyRoutes.filter(\.hasExisted), by: \.vip.isIPv6) {
             let ability: Ability = isIPv6 ? .ipv6Route : .ipv4Route
             let lost = replies.filter { $0.route == nil }.map(\.vip)
             if lost.isEmpty {
-                // An older version doesn't see a route that only the VIP has, and would blame itself for lacking it.
-                if !hasOlderPeer || machine.defaultRoute(isIPv6: isIPv6, from: nil) != nil { own[ability] = true }
+                own[ability] = true
                 own[isIPv6 ? .ipv6NextHop : .ipv4NextHop] = view.paths.nextHopResponds[isIPv6]
             } else if !routedAsStandby.isDisjoint(with: lost)
                 || others.allSatisfy({ view.abilities(of: $0)[ability] == true })

@@ -31,8 +31,6 @@ final class FlakyServers: Component {
         }
     }
 
-    override func addMetrics(to row: inout NodeRow, _ view: NodeView) { row[.readsCheckResults] = 1 }
-
     private func report(_ view: NodeView) {
         let own = view.core.contestedServers.compactMap { server in
             scout.views[server.description].map {
@@ -41,7 +39,7 @@ final class FlakyServers: Component {
             }
         }.filter(\.isMixed)
         reports[view.me] = (own, view.now)
-        if !own.isEmpty { send(.results(own), to: view.peers(with: .readsCheckResults)) }
+        if !own.isEmpty { send(.results(own), to: view.otherMembers) }
     }
 
     private func judge(_ view: NodeView) {

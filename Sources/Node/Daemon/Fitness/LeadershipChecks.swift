@@ -97,9 +97,7 @@ final class LeadershipChecks: Component {
     }
 
     private func share(_ view: NodeView) {
-        if state.own.isEmpty { return }
-        let readers = view.otherMembers.filter { view.isKnown($0, toSupport: WireVersion.checks) }
-        send(.checks(state.own), to: readers)
+        if !state.own.isEmpty { send(.checks(state.own), to: view.otherMembers) }
     }
 
     override func addStatus(to report: inout StatusReport, _ view: NodeView) {

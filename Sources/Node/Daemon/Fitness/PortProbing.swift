@@ -72,7 +72,7 @@ final class PortProbing: Component {
             // In a rolling restart, the nodes that remember a port in doubt would report it to the restarted ones.
             var report = ProbeReport(term: view.core.term)
             report.isReset = true
-            send(.probes(report), to: view.peers(with: .readsProblems))
+            send(.probes(report), to: view.otherMembers)
             reset(now: view.now)
         default: break
         }
@@ -158,7 +158,7 @@ final class PortProbing: Component {
         }
         if report.isEmpty && sent.isEmpty || report == sent && !isRepeat { return }
         sent = report
-        send(.probes(report), to: view.peers(with: .readsProblems))
+        send(.probes(report), to: view.otherMembers)
     }
 
     // MARK: Evaluating

@@ -212,7 +212,7 @@ extension NodeView {
             return ([], "no VIP has the IP version of the nodes' addresses")
         }
         let isAvailable = isMet { canaryFlags(of: $0).contains(.available) }
-        return (members, isAvailable ? "" : "the other nodes are draining, stopping or run an older version")
+        return (members, isAvailable ? "" : "the other nodes are draining or stopping")
     }
 
     /// Empty for a node that has been unreachable for some seconds.

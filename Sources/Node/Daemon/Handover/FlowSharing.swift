@@ -89,13 +89,13 @@ final class FlowSharing: Component {
     }
 
     override func addMetrics(to row: inout NodeRow, _ view: NodeView) {
-        (row[.sharesFlows], row[.vipConnections]) = (1, UInt64(flows.scannedCount))
+        row[.vipConnections] = UInt64(flows.scannedCount)
     }
 
     override func addStatus(to report: inout StatusReport, _ view: NodeView) {
         if view.configuration.vips.isEmpty { return }
         report.updateNodes(view) { node, member in
-            let reported = view.freshMetrics(of: member).flatMap { $0[.sharesFlows] == 1 ? $0[.vipConnections] : nil }
+            let reported = view.freshMetrics(of: member)?[.vipConnections]
             node.vipConnections = member == view.me ? flows.scannedCount : reported.map { Int(clamping: $0) }
         }
     }
@@ -164,7 +164,7 @@ final class FlowSharing: Component {
     private func sendChanges(_ view: NodeView) -> Bool {
         guard flows.log.version > 0 else { return false }
         var isSending = false
-        for member in view.peers(with: .sharesFlows) where view.isAlive(member) {
+        for member in view.otherMembers where view.isAlive(member) {
             let boots = [view.boots[member.index], view.boot]
             var sender = senders[member].flatMap { $0.boots == boots ? $0.sender : nil } ?? FlowSender()
             guard sender.isBehind(flows.log) else { continue }

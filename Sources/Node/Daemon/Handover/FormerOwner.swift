@@ -15,8 +15,6 @@ final class FormerOwner: Component {
     private static let faultTimeout = Duration.seconds(3)
     /// Packet loss that the traffic has caused is over this long after a move.
     private static let lossTimeout = Duration.seconds(20)
-    /// The gate of an older version forgets its node's connections after an hour of forwarding, and breaks them.
-    private static let olderOwnerTimeout = Duration.seconds(50 * 60)
 
     private let dataPlane: any DataPlaneDriver
     private let outbound: any OutboundDriver
@@ -102,11 +100,7 @@ final class FormerOwner: Component {
         if view.core.isLossy(view.me), movedAt.duration(to: view.now) >= Self.lossTimeout {
             return "this node loses packets"
         }
-        if !view.roster.votes(view.me) { return "this node is leaving the cluster" }
-        guard movedAt.duration(to: view.now) >= Self.olderOwnerTimeout, let owner = view.owner, owner != view.me,
-            !view.peers(with: .sharesFlows).contains(owner)
-        else { return nil }
-        return "the VIP's owner runs an older version, which can't forward packets to this node any longer"
+        return view.roster.votes(view.me) ? nil : "this node is leaving the cluster"
     }
 
     private func isOwnerOffLink(_ view: NodeView) -> Bool { view.owner.map(view.links.offLink.contains) ?? false }

@@ -82,6 +82,7 @@ struct LinuxInspector: MachineInspector {
     }
 
     func checkBinary(file: String?, data: String) throws(PeerRequestError) {
+        try InstalledBinary.checkRelease()
         if let file { try InstalledBinary.checkSettings(in: file) }
         try InstalledBinary.checkData(in: data)
     }

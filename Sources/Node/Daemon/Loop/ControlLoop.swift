@@ -279,10 +279,6 @@ final class ControlLoop {
                 feed(.ended(sender))
             }
             feed(.message(message, from: sender, boot: boot))
-            // The exact wire version comes with the metrics a second later, but a new cluster needs one now.
-            if peek({ $0.core.wireVersion(of: sender) }) == nil {
-                feed(.speaks(sender, boot: boot, version: WireVersion.assumed))
-            }
             drain()
         }
         if gossip.hasMoved { handle(.gossipMoved) }

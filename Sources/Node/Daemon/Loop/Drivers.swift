@@ -158,7 +158,7 @@ protocol FenceDriver: AnyObject {
     func link(_ order: LinkOrder)
     func use(ports: [FencePorts])
     func peers(boots: [UInt64])
-    func reconfigure(members: [SocketAddress], naming: Naming?, keys: [[UInt8]])
+    func reconfigure(members: [SocketAddress], naming: Naming, keys: [[UInt8]])
     func nextAnswer() -> FenceAnswer?
     func finish()
 }

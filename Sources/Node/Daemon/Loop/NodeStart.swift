@@ -60,10 +60,8 @@ struct NodeStart {
             boot: storage.boot, seed: storage.boot ^ UInt64(me.index) << 56, now: now, kept: promises)
 
         let named = file.nodes.gossipAddresses(roster)
-        var envelope = Envelope(
-            clusterTag: file.clusterTag(roster), me: me, memberCount: named.count, boot: storage.boot,
-            keys: file.gossip.keys)
-        envelope.name(file.naming(roster))
+        let envelope = Envelope(
+            file.naming(roster), me: me, memberCount: named.count, boot: storage.boot, keys: file.gossip.keys)
         gossip = GossipSocket(named, envelope: envelope, ports, clock)
         for (address, error) in gossip.listen() where address == named[me.index].file {
             throw StartError(description: OwnPorts.gossipProblem(error, at: address))
@@ -76,12 +74,6 @@ extension Configuration {
     var hasPrivateKeys: Bool {
         !agreedCertificates.isEmpty || !certificates.isEmpty || !orderedSites.isEmpty
             || frontends.contains { $0.settings.tls != nil }
-    }
-
-    func clusterTag(_ roster: Roster) -> UInt64 {
-        Gossip.clusterTag(
-            name: cluster, members: roster.members.map(roster.name), lease: gossip.lease,
-            electionTimeoutMin: gossip.electionTimeoutMin)
     }
 
     var timing: Timing {

@@ -23,8 +23,8 @@ extension NodeView {
         return Coverage(heard: heard, serving: 2 * heard.count > members.count ? heard : nil)
     }
 
-    /// This node leads a cluster that supports documents, and has applied all earlier writes.
-    var maintainsDocuments: Bool { core.hasAppliedOwnTerm && hasQuorum && core.wireVersion >= WireVersion.documents }
+    /// This node leads a quorum, and has applied all earlier writes.
+    var maintainsDocuments: Bool { core.hasAppliedOwnTerm && hasQuorum }
 
     /// A live peer has applied entries that this node doesn't use yet.
     var isBehindPeers: Bool { peers.contains { $0.isAlive && ($0.applied ?? 0) > core.indexInUse } }

@@ -1,33 +1,20 @@
-// VersionSupport: whether all nodes support a wire version, and which of them don't.
+// VersionSupport: which nodes lack a wire version, and which run a release that this one can't work beside.
 
 import Gossip
 import NodeStatus
-
-struct VersionSupport {
-    /// The members that keep the cluster from using the version, whether they are older or unknown.
-    let lacking: [MemberID]
-    /// The other members that have reported an earlier version.
-    let older: [MemberID]
-
-    /// The members that haven't reported their exact version. One that has just started does so within a second.
-    var unknown: [MemberID] { lacking.filter { !older.contains($0) } }
-}
+import NodeSupport
 
 extension NodeView {
-    func support(for version: Int) -> VersionSupport {
-        VersionSupport(
-            lacking: core.wireVersion >= version ? [] : members.filter { !isKnown($0, toSupport: version) },
-            older: otherMembers.filter { isKnown($0, toPrecede: version) })
+    /// Whether a member keeps the cluster from using a wire version.
+    func lacks(wireVersion: Int, _ member: MemberID) -> Bool {
+        core.wireVersion(of: member) ?? WireVersion.oldest < wireVersion
     }
 
-    func isKnown(_ member: MemberID, toSupport version: Int) -> Bool {
-        guard let own = core.wireVersion(of: member) else { return false }
-        return own >= version
-    }
-
-    /// Until the first metrics of a node's run arrive, the core only assumes its version.
-    private func isKnown(_ member: MemberID, toPrecede version: Int) -> Bool {
-        guard let own = core.wireVersion(of: member) else { return false }
-        return own < version && metrics(of: member)?[.wireVersion] == UInt64(own)
+    /// A build without its history has no release number, so there only the wire version tells.
+    var unsupportedMembers: [MemberID] {
+        otherMembers.filter { member in
+            guard let row = freshMetrics(of: member) else { return false }
+            return Version.isUnsupported(row[.version]) || lacks(wireVersion: WireVersion.oldest, member)
+        }
     }
 }

@@ -9,7 +9,7 @@ import NodeStatus
 import NodeStorage
 
 struct JournalPeers {
-    /// In a node's metrics: it keeps no such journal. 0 is an earlier version, and higher numbers count changes.
+    /// In a node's metrics: it keeps no such journal. Higher numbers count changes.
     static let off: UInt64 = 1
     private static let retryPause = Duration.seconds(5)
 
@@ -73,11 +73,7 @@ struct JournalPeers {
     /// Why the records of other nodes may be missing.
     func problems(_ view: NodeView) -> [String] {
         view.otherMembers.compactMap { member in
-            let isEarlierVersion = view.freshMetrics(of: member)?[kind.field] == 0
-            let cause =
-                if !view.isAlive(member) { "it is unreachable" } else if isEarlierVersion {
-                    "its version of Triad records none"
-                } else { peers[view.name(member)]?.failure?.text }
+            let cause = view.isAlive(member) ? peers[view.name(member)]?.failure?.text : "it is unreachable"
             return cause.map { "events that only \(view.name(member)) knows may be missing: \($0)" }
         }
     }

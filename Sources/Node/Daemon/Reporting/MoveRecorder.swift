@@ -11,8 +11,6 @@ final class MoveRecorder: Component {
     private var fenceDiedAt: Instant?
     /// This node has the VIP by force, or has yet to release it to the elected leader.
     private var holdsByForce = false
-    /// The last owner other than this node, and when it was last heard with the VIP.
-    private var watched: (member: MemberID, at: Instant)?
 
     override func step(_ event: NodeEvent, _ view: NodeView) {
         switch event {
@@ -23,8 +21,7 @@ final class MoveRecorder: Component {
         case .vipAcquired(let move):
             motive = nil
             if let move { logMove(move, view) }
-            keep(arrival(of: view.me, after: move, view), isUrgent: true)
-            watched = (view.me, view.now)
+            keep(arrival(after: move, view), isUrgent: true)
         case .vipReleased:
             keep(departure(view), isUrgent: true)
             motive = nil
@@ -33,7 +30,6 @@ final class MoveRecorder: Component {
             if view.leads { holdsByForce = view.core.isForced }
             // The handover has failed.
             if view.leads, !view.move.isActive { motive = nil }
-            watchEarlierVersions(view)
         default: break
         }
     }
@@ -44,15 +40,15 @@ final class MoveRecorder: Component {
         record(.vipMoved, "\(from) → \(view.node.id): \(gap)ms after \(from) was last heard with the VIP", about: .vip)
     }
 
-    private func arrival(of owner: MemberID, after move: RoleHistory.Move?, _ view: NodeView) -> KeptEvent {
-        var event = view.event(.vipAcquired, "", about: view.name(owner))
+    private func arrival(after move: RoleHistory.Move?, _ view: NodeView) -> KeptEvent {
+        var event = view.event(.vipAcquired, "", about: view.name(view.me))
         event.term = view.core.term
         if let move {
             event.former = view.name(move.from)
             event.gapMs = Int64(move.gap.wholeMilliseconds)
             event.reason = guess(about: move.from, lastHeardAt: move.lastHeardAt, view)
         }
-        if owner == view.me, view.core.isForced { event.reason = .forced }
+        if view.core.isForced { event.reason = .forced }
         return event
     }
 
@@ -64,16 +60,6 @@ final class MoveRecorder: Component {
         if hasHandedOver { return .unknown }
         let hasExited = view.roles.exits[former].map { $0 >= lastHeardAt } ?? false
         return hasExited ? .killed : .unreachable
-    }
-
-    /// A node of an earlier version records nothing, so the others record that it took the VIP.
-    private func watchEarlierVersions(_ view: NodeView) {
-        guard let owner = view.owner, owner == view.leader else { return }
-        if let watched, watched.member != owner, view.metrics(of: owner)?[.eventsJournal] == 0 {
-            let move = RoleHistory.Move(from: watched.member, lastHeardAt: watched.at, now: view.now)
-            keep(arrival(of: owner, after: move, view), key: "owner \(view.name(owner)) \(view.core.term)")
-        }
-        watched = (owner, owner == view.me ? view.now : view.core.lastContactAt(owner) ?? view.now)
     }
 
     /// A lost link explains any other fault, but no planned move: it may only be on probation.

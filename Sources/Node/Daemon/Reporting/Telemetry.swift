@@ -27,8 +27,6 @@ final class Telemetry: Component {
     @Output private var state: TelemetryState
     private var losses = Array(repeating: LossMeter(), count: Limits.memberSlotsMax)
     private var clocks = Array(repeating: ClockWatch(), count: Limits.memberSlotsMax)
-    /// The runs of peers that read the identities of problems. A peer's next run may be an older version.
-    private var idReaders: [MemberID: UInt64] = [:]
     private var divergence = Divergence()
     private var processor: ProcessorFact?
     /// A frontend that most clients can't connect to.
@@ -76,18 +74,12 @@ final class Telemetry: Component {
         }
     }
 
-    /// Sends the problems that only this node can see. Older versions get the texts, and the oldest only those of outages.
+    /// Sends the problems that only this node can see.
     private func share(_ problems: [Problem], _ view: NodeView) {
         let hadProblems = hasSharedProblems
         hasSharedProblems = !problems.isEmpty
         guard hadProblems || hasSharedProblems else { return }
-        let readers = view.peers(with: .readsProblems)
-        let current = readers.filter { idReaders[$0] == view.boots[$0.index] }
-        let older = readers.filter { !current.contains($0) }
-        for part in Bulletin.parts(of: problems) { send(part, to: current) }
-        for part in Bulletin.parts(of: problems, hasIDs: false) where !older.isEmpty { send(part, to: older) }
-        let outages = problems.filter { $0.level == .outage }.map(\.text)
-        if !outages.isEmpty { send(.outages(outages), to: view.otherMembers.filter { !readers.contains($0) }) }
+        for part in Bulletin.parts(of: problems) { send(part, to: view.otherMembers) }
     }
 
     private func receive(_ bulletin: Bulletin, from sender: MemberID, boot: UInt64, _ view: NodeView) {
@@ -96,16 +88,13 @@ final class Telemetry: Component {
             guard let row = rows.first(where: { $0.name.isEmpty }) else { return }
             state.metrics.record([row], from: sender.index, boot: boot, now: view.now)
             let totals = NodeRow(row)
-            idReaders[sender] = totals[.readsProblemIDs] == 1 ? boot : nil
             compareClock(of: sender, wallMs: Int64(clamping: totals[.wallMs]), view)
             losses[sender.index].record(sent: totals[.datagramsSent], received: gossip.receivedUntilTotals[sender] ?? 0)
             if let (sent, received) = losses[sender.index].latest {
                 announce(.gossipCounted(from: sender, PathRound(sent: sent, received: received)))
             }
-            feed(.speaks(sender, boot: boot, version: max(WireVersion.oldest, Int(clamping: totals[.wireVersion]))))
-        case .outages(let texts):
-            state.problems[sender] = ([0: texts.map { Problem(.outage, formerText: $0) }], view.now)
-        case .problems(let problems, let part, let count, _):
+            feed(.speaks(sender, boot: boot, version: Int(clamping: totals[.wireVersion])))
+        case .problems(let problems, let part, let count):
             var parts = state.problems[sender].flatMap { view.isFresh($0.at) ? $0.parts : nil } ?? [:]
             parts[part] = problems
             state.problems[sender] = (parts.filter { $0.key < count }, view.now)
@@ -128,10 +117,10 @@ final class Telemetry: Component {
         (row[.uptimeMs], row[.leaseLowMs]) = (milliseconds(view.uptime), milliseconds(view.leaseLow))
         // The last summaries of lost peers still name this node as the owner after it has released the VIP.
         (row[.leadsMs], row[.ownsMs]) = (held(view.roles.leader), view.core.holdsAddress ? held(view.roles.owner) : 0)
-        (row[.version], row[.wireVersion], row[.readsProblems]) = (Version.number, UInt64(WireVersion.current), 1)
+        (row[.version], row[.wireVersion]) = (Version.number, UInt64(WireVersion.current))
+        for capability in NodeField.capabilities { row[capability] = 1 }
         (row[.stateIndex], row.stateDigest) = (view.core.appliedIndex, view.core.table.digest)
         row[.shutOut] = view.configuration.frontends.firstIndex { $0.name == shutOut }.map { UInt64($0 + 1) } ?? 0
-        row[.readsProblemIDs] = 1
         row[.wallMs] = UInt64(clamping: view.wallMs)
         if let processor { row.processor = processor }
     }
@@ -149,7 +138,7 @@ final class Telemetry: Component {
             if frontends.indices.contains(index) { fact.shutOut = frontends[index].name }
             if member != view.me, !fact.reported.isEmpty || fact.shutOut != nil { situation.peerProblems.append(fact) }
         }
-        situation.facts.append(clockFact)
+        situation.facts += [clockFact, OldNodesFact(nodes: view.unsupportedMembers.map(view.name))]
         situation.node.hasDiverged = state.hasDiverged
     }
 
@@ -171,9 +160,6 @@ final class Telemetry: Component {
 extension NodeView {
     /// This node's committed state isn't the cluster's.
     var hasDiverged: Bool { telemetry.hasDiverged }
-
-    /// The other members whose version has a capability. Older versions would count its bulletins as undecodable.
-    func peers(with capability: NodeField) -> [MemberID] { otherMembers.filter { metrics(of: $0)?[capability] == 1 } }
 
     /// The problems that a peer reports about itself.
     func problems(of member: MemberID) -> [Problem] {

@@ -61,15 +61,6 @@ final class Autoscaling: Component {
 
     private func pauseReason(_ backend: Int, _ view: NodeView) -> String? {
         if !view.hasQuorum { return "no quorum" }
-        let version = Command.scale(backend: "", nil).wireVersion
-        if view.core.wireVersion < version {
-            let support = view.support(for: version)
-            let nodes = support.lacking.map { member in
-                let reported = support.older.contains(member) ? view.core.wireVersion(of: member) : nil
-                return view.name(member) + (reported.map { " speaks \($0)" } ?? " hasn't reported its version")
-            }
-            return "it needs wire version \(version) on every node: \(nodes.joined(separator: ", "))"
-        }
         if view.servers.list.panics[backend] != nil { return "so few servers are up that health checks are ignored" }
         // Any live node may be carrying the traffic.
         let stale = view.peers.filter { $0.isAlive && view.freshMetrics(of: $0.member) == nil }.map {

@@ -35,7 +35,7 @@ final class Overrides: Component {
         let mayRollBack = view.revisions.log?.last?.awaitsConfirmation == true
         guard view.maintainsDocuments, !mayRollBack else { return }
         let isFileFinal = view.revisions.isSettled && view.nodesWithOtherBackends.isEmpty
-        guard isFileFinal, !awaitsVersions(view) else { return reviewAt = view.now.advanced(by: Self.interval) }
+        guard isFileFinal else { return reviewAt = view.now.advanced(by: Self.interval) }
         needsReview = false
         let commands = nextCommands(view)
         isProposing = !commands.isEmpty
@@ -44,22 +44,13 @@ final class Overrides: Component {
         }
     }
 
-    /// The steps depend on the nodes' versions, which are unknown for a moment after a start.
-    private func awaitsVersions(_ view: NodeView) -> Bool {
-        let hasJustStarted = view.uptime < PeerFact.settlingTime
-        return view.support(for: WireVersion.overrides).unknown.contains { hasJustStarted || view.isAlive($0) }
-    }
-
     private func nextCommands(_ view: NodeView) -> [Command] {
         let table = view.table
         guard !table.deploys.all.isEmpty || !table.overriddenBackends.isEmpty else {
             return table.commands(storing: [])
         }
         reviewAt = view.now.advanced(by: Self.interval)
-        let next = FileFollower(
-            view.configuration.located(by: view.names), table,
-            canEndOverrides: view.core.wireVersion >= WireVersion.overrides
-        ) {
+        let next = FileFollower(view.configuration.located(by: view.names), table) {
             // The baselines may be newer than the list.
             var site = view.servers.site
             site.refresh([], of: view.configuration, view.serverInputs(checks: [:]))

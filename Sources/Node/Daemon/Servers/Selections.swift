@@ -64,10 +64,7 @@ final class Selections: Component {
             let server = isUsable && !view.core.hasUnappliedSelection ? selected?.name : nil
             return .needsQuorum(node: view.node.id, server: server)
         }
-        if selected == nil {
-            let old = view.hasQuorum ? view.support(for: WireVersion.selections).lacking.map(view.name) : []
-            return old.isEmpty ? nil : .oldNodes(old)
-        }
+        if selected == nil { return nil }
         return !isUsable && (view.core.lacksDisks || view.core.isForced) ? .cannotCommit : nil
     }
 }

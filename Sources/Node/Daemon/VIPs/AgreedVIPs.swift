@@ -37,7 +37,7 @@ struct AgreedVIPs {
     private(set) var differs = false
     /// The state of the log when the daemon last read the list from it.
     var readAt: Member.LogPosition?
-    /// The encoded list in the log. A leader of an earlier version removes it.
+    /// The encoded list in the log.
     private var bytes: [UInt8]?
     private var isInLog = false
     /// When this node proposes its file's VIPs; nil: no majority wants them.
@@ -46,12 +46,6 @@ struct AgreedVIPs {
     private var setups: [String: Setup] = [:]
 
     init(file: [Configuration.VIP]) { (self.file, wanted) = (file, VIPList(file)) }
-
-    /// The file has more VIPs than versions before `WireVersion.largeTables` accept. Such a node would ignore the list.
-    var areMany: Bool { file.count > 16 }
-
-    /// The version that all nodes need before the file's VIPs are proposed.
-    var wireVersion: Int { areMany ? WireVersion.largeTables : WireVersion.documents }
 
     /// The log lacks the file's VIPs.
     var isProposing: Bool { differs || !isInLog }

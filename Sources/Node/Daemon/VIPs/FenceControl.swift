@@ -70,10 +70,10 @@ final class FenceControl: Component {
         let configuration = view.configuration
         var settings = FenceSettings(
             vips: view.vips.addresses, members: configuration.gossipAddresses, me: view.me,
-            clusterTag: configuration.clusterTag(view.roster), boot: view.boot, keys: configuration.gossip.keys,
+            naming: configuration.naming(view.roster), boot: view.boot, keys: configuration.gossip.keys,
             gate: configuration.gateUse, gateTable: view.gateTableName,
             lineGrace: configuration.gossip.electionTimeoutMin / 5)
-        (settings.naming, settings.lease) = (configuration.naming(view.roster), configuration.gossip.lease)
+        settings.lease = configuration.gossip.lease
         settings.ports = Self.ports(view)
         machine.replaceFence(settings)
         machine.fence?.probeConflicts(view.vips.neverOwned)

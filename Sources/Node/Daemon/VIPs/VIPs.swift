@@ -84,7 +84,7 @@ final class VIPs: Component {
     }
 
     private func propose(_ view: NodeView) {
-        guard vips.isProposing, view.core.wireVersion >= vips.wireVersion else { return }
+        guard vips.isProposing else { return }
         let supporters = supporters(view)
         let isMajority = view.roster.isMajority(supporters.contains) && view.hasQuorum
         guard vips.isDue(rank: isMajority ? supporters.count { $0 < view.me } : nil, now: view.now) else { return }
@@ -114,7 +114,7 @@ final class VIPs: Component {
 
     override func addFacts(to situation: inout Situation, _ view: NodeView) {
         let roster = view.roster
-        if vips.differs, let agreed = vips.agreed, view.core.wireVersion >= vips.wireVersion || !vips.areMany {
+        if vips.differs, let agreed = vips.agreed {
             let supporters = supporters(view)
             let awaited =
                 roster.isMajority(supporters.contains) ? [] : roster.voters.filter { !supporters.contains($0) }
@@ -124,10 +124,5 @@ final class VIPs: Component {
                     changes: Configuration.changes(from: agreed.all, to: vips.wanted.all),
                     awaited: awaited.map(roster.name)))
         }
-        let late = view.support(for: WireVersion.largeTables).lacking.filter(roster.votes).map(roster.name)
-        if late.isEmpty { return }
-        situation.facts.append(
-            CapacityFact(
-                needsLargerTable: view.core.needsLargerTable, needsMoreVIPs: vips.areMany && vips.differs, late: late))
     }
 }

@@ -5,6 +5,8 @@
 // the kernel's changes across all nodes. Overlaps are detected by that order. Timestamps say when a line was printed,
 // and are used only to measure durations.
 
+import NodeSupport
+
 /// Every change of ownership, in order. Times are CLOCK_BOOTTIME nanoseconds. Reordered replies can make times go
 /// slightly backwards; such a span has zero length.
 struct OwnershipRecord: Sendable {
@@ -127,15 +129,8 @@ struct AddressEvent: Equatable, Sendable {
 
     /// `2026-11-23T08:46:14.761610`, UTC.
     private static func time(_ text: Substring) -> UInt64? {
-        let numbers = text.split { !$0.isNumber }.map { Int($0) }
-        guard numbers.count == 7, let year = numbers[0], let month = numbers[1], let day = numbers[2],
-            let hour = numbers[3], let minute = numbers[4], let second = numbers[5], let micro = numbers[6]
-        else { return nil }
-        // Days since 1970 in the Gregorian calendar, with the year beginning in March.
-        let shifted = month <= 2 ? year - 1 : year
-        let dayOfYear = (153 * (month + (month > 2 ? -3 : 9)) + 2) / 5 + day - 1
-        let days = shifted * 365 + shifted / 4 - shifted / 100 + shifted / 400 + dayOfYear - 719_468
-        let seconds = ((days * 24 + hour) * 60 + minute) * 60 + second
-        return seconds < 0 ? nil : UInt64(seconds) * 1_000_000_000 + UInt64(micro) * 1000
+        let fraction = text.drop { $0 != "." }.dropFirst()
+        guard let ms = WallTime.ms("\(text)Z"), let micro = UInt64(fraction) else { return nil }
+        return UInt64(ms / 1000) * 1_000_000_000 + micro * 1000
     }
 }

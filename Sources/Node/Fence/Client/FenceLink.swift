@@ -181,7 +181,7 @@ package final class FenceLink {
     }
 
     /// Sets the members' addresses and the gossip keys for this fence and its successors. Only changes are sent.
-    package func reconfigure(members: [SocketAddress], naming: Naming? = nil, keys: [[UInt8]]) {
+    package func reconfigure(members: [SocketAddress], naming: Naming, keys: [[UInt8]]) {
         if members == settings.members, naming == settings.naming, keys == settings.keys { return }
         (settings.members, settings.naming, settings.keys) = (members, naming, keys)
         put(.reconfigured(members: members, naming: naming, keys: keys))

@@ -17,24 +17,21 @@ package struct FileFollower {
 
     private let configuration: Configuration
     private let table: BackendTable
-    private let canEndOverrides: Bool
     private let awaitsHealth: Bool
     private let knownServers: () -> ServerList?
     private lazy var servers = knownServers() ?? ServerList(configuration: configuration, table: table)
 
     /// - Parameters:
     ///   - configuration: with its host names resolved.
-    ///   - canEndOverrides: all nodes have `WireVersion.overrides`.
     ///   - awaitsHealth: a working server leaves only when another one works.
     ///   - servers: returns the list for both, if that is quicker than building it.
     package init(
-        _ configuration: Configuration, _ table: BackendTable, canEndOverrides: Bool = true, awaitsHealth: Bool = true,
+        _ configuration: Configuration, _ table: BackendTable, awaitsHealth: Bool = true,
         servers: @escaping () -> ServerList? = { nil }
     ) {
         knownServers = servers
         self.configuration = configuration
         self.table = table
-        self.canEndOverrides = canEndOverrides
         self.awaitsHealth = awaitsHealth
         let all = BackendOverrides.all(in: configuration, table)
         for (index, name) in configuration.backendNames.enumerated() {
@@ -76,13 +73,13 @@ package struct FileFollower {
         // Older versions know no aliases, and would use the address twice.
         let hidden = overrides.aliases.keys.sorted().map { ServerID(backend: backend.name, server: $0) }
             .filter { table[$0]?.isRemoved != true }
-        if canEndOverrides, !changed.isEmpty {
+        if !changed.isEmpty {
             commands += changed.map { .endOverride($0, $1) }
         } else if let plan = planToFile(index, overrides) {
             plans.append(plan)
         } else if !hidden.isEmpty {
             commands += hidden.map(Command.remove)
-        } else if canEndOverrides, !deleted.isEmpty, mayLeave(Set(deleted.map(\.id)), index) {
+        } else if !deleted.isEmpty, mayLeave(Set(deleted.map(\.id)), index) {
             commands += deleted.map {
                 .endOverride($0.id, $0.address.map(Override.address) ?? .removal(predecessor: nil))
             }
@@ -148,17 +145,17 @@ package struct FileFollower {
         return plan
     }
 
-    /// The deployed servers without an entry. One that had an entry is left to `endOverride`, if all nodes know that.
+    /// The deployed servers without an entry. One that had an entry is left to `endOverride`.
     private func unlistedDeployedServers(_ overrides: BackendOverrides) -> [ServerRecord] {
         let unlisted = overrides.records.filter { overrides.isDeployed($0) && overrides.entry(of: $0.id) == nil }
-        return canEndOverrides ? unlisted.filter { !overrides.wasListed($0) } : unlisted
+        return unlisted.filter { !overrides.wasListed($0) }
     }
 
-    /// The entries that are out of use. One that was an alias is left to `endOverride`, if all nodes know that.
+    /// The entries that are out of use. One that was an alias is left to `endOverride`.
     private func replacedEntries(_ overrides: BackendOverrides) -> [ServerID] {
         let removed = overrides.records.filter { $0.isRemoved && overrides.entry(of: $0.id)?.isBackup != true }.map(
             \.id)
-        return canEndOverrides ? removed.filter { overrides.predecessor(of: $0) == nil } : removed
+        return removed.filter { overrides.predecessor(of: $0) == nil }
     }
 
     private mutating func mayLeave(_ ids: Set<ServerID>, _ index: Int) -> Bool {
@@ -201,14 +198,14 @@ extension BackendOverrides {
 
 extension BackendTable {
     /// The table once the leader has followed this file, if its new servers work. Running deploys stay as they are.
-    func following(_ configuration: Configuration, canEndOverrides: Bool = true) -> BackendTable {
+    func following(_ configuration: Configuration) -> BackendTable {
         var table = self
         func apply(_ command: Command) { _ = table.apply(Entry(index: 1, term: 0, request: nil, command: command)) }
         var done = Deploy.Progress()
         done.phase = .deployed
         // A backend needs at most five rounds, unless a full table refuses its entries.
         for _ in 0..<8 {
-            let next = FileFollower(configuration, table, canEndOverrides: canEndOverrides, awaitsHealth: false)
+            let next = FileFollower(configuration, table, awaitsHealth: false)
             if next.commands.isEmpty, next.plans.isEmpty { break }
             for command in next.commands { apply(command) }
             for plan in next.plans {

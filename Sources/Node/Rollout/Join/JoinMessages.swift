@@ -106,8 +106,6 @@ package struct Admission: Sendable, Equatable {
     /// Another machine has to join before this one can take part.
     package var waits = false
     package var file = SharedFile()
-    /// False from an older version, which would add a witness as a full node.
-    package var supportsWitnesses = true
 
     var bytes: [UInt8] {
         var writer = ByteWriter(reserving: 4_096)
@@ -115,7 +113,8 @@ package struct Admission: Sendable, Equatable {
         writer.string(node)
         writer.flag(waits)
         writer.block(file.bytes)
-        writer.flag(supportsWitnesses)
+        // Without this flag, 0.2.1964 refuses to join as a witness.
+        writer.flag(true)
         return writer.bytes
     }
 
@@ -125,11 +124,10 @@ package struct Admission: Sendable, Equatable {
         var reader = ByteReader(bytes)
         problem = reader.string(limit: 4_096)
         (node, waits) = (reader.string(limit: Limits.nameBytesMax), reader.flag())
-        guard let file = SharedFile(reader.block(limit: SharedFile.bytesMax)), !reader.failed,
+        guard let file = SharedFile(reader.block(limit: SharedFile.bytesMax)), reader.flag(), !reader.failed,
             Limits.isName(node) || !problem.isEmpty
         else { return nil }
         self.file = file
-        supportsWitnesses = reader.remaining > 0 && reader.flag()
     }
 }
 

@@ -74,8 +74,7 @@ extension StatusReport.Backend {
         queue.longestWaitMs = Int(clamping: json["queue"]["longestWaitMs"].count)
         unservedLately = json["unserved"]["recent"].count
         unservedInMinute = json["unserved"]["lastMinute"].count
-        let outcomes = json["recentOutcomes"]
-        clients.lately = outcomes.isMissing ? estimatedOutcomes : ClientOutcomes(json: outcomes)
+        clients.lately = ClientOutcomes(json: json["recentOutcomes"])
         panic = json["panic"].flag
         isAdaptive = json["adaptive"].flag
         failsOpen = json["failsOpen"].flag
@@ -126,8 +125,7 @@ extension StatusReport.Server {
         var work = StatusReport.ServerWork()
         work.metrics = ServerRow(sums: MetricTables.server, in: json["cluster"])
         work.minute = ServerOutcomes(json["cluster"]["lastMinute"])
-        // Older versions report only the last minute.
-        work.lately = json["cluster"]["recent"].isMissing ? work.minute : ServerOutcomes(json["cluster"]["recent"])
+        work.lately = ServerOutcomes(json["cluster"]["recent"])
         work.requestsPerSecond = json["cluster"]["requestsPerSecond"].number
         var metrics = ServerMetrics()
         for (name, metric) in Self.counted { metrics.counted[metric] = Int(clamping: json[name].count) }

@@ -49,11 +49,8 @@ package enum Bulletin: Equatable, Sendable {
     case tickets(TicketMessage)
     /// The latest events, oldest first. They are repeated, so that a lost datagram loses no event.
     case events([PeerEvent])
-    /// The messages of the sender's current outages, for nodes that don't read `problems`.
-    case outages([String])
-    /// One of the `count` parts of the list of problems that only the sender can see. Older versions exchange them
-    /// without their identities.
-    case problems([Problem], part: Int, count: Int, hasIDs: Bool = true)
+    /// One of the `count` parts of the list of problems that only the sender can see.
+    case problems([Problem], part: Int, count: Int)
     case probes(ProbeReport)
     case paths(PathReport)
     /// The results of the sender's leadership checks.
@@ -76,7 +73,6 @@ package enum Bulletin: Equatable, Sendable {
         static let values = 64
         static let kindBytes = 32
         static let textBytes = 300
-        static let outages = 3
         static let problemBytes = 700
         static let subjectBytes = 200
         static let problemParts = 8
@@ -86,6 +82,7 @@ package enum Bulletin: Equatable, Sendable {
     private static let metricsByte: UInt8 = 0x80
     private static let eventsByte: UInt8 = 0x81
     private static let ticketsByte: UInt8 = 0x82
+    /// 0.2.1964 sends these two, which have bare texts, until it has the recipient's metrics.
     private static let outagesByte: UInt8 = 0x83
     private static let problemTextsByte: UInt8 = 0x84
     private static let probesByte: UInt8 = 0x85
@@ -105,7 +102,10 @@ package enum Bulletin: Equatable, Sendable {
         var bulletin: Bulletin?
         if kind == metricsByte { bulletin = .metrics(reader.rows { MetricRow(from: &$0) }) }
         if kind == eventsByte { bulletin = .events(reader.rows { PeerEvent(from: &$0) }) }
-        if kind == outagesByte { bulletin = .outages(reader.rows { $0.string(limit: Limit.textBytes) }) }
+        if kind == outagesByte {
+            let texts = reader.rows { $0.string(limit: Limit.textBytes) }
+            bulletin = .problems(texts.map { Problem(.outage, formerText: $0) }, part: 0, count: 1)
+        }
         if kind == probesByte { bulletin = .probes(ProbeReport(from: &reader)) }
         if kind == pathsByte { bulletin = .paths(PathReport(from: &reader)) }
         if kind == checksByte { bulletin = .checks(reader.rows { CheckReport(from: &$0) }) }
@@ -117,8 +117,7 @@ package enum Bulletin: Equatable, Sendable {
         if kind == problemsByte || kind == problemTextsByte {
             let hasIDs = kind == problemsByte
             let (part, count) = (reader.count(limit: Limit.problemParts), reader.count(limit: Limit.problemParts))
-            bulletin = .problems(
-                reader.rows { Problem(from: &$0, hasID: hasIDs) }, part: part, count: count, hasIDs: hasIDs)
+            bulletin = .problems(reader.rows { Problem(from: &$0, hasID: hasIDs) }, part: part, count: count)
         }
         if kind == ticketsByte {
             let publicKey = reader.raw(KeyExchange.keyBytes)
@@ -142,12 +141,10 @@ package enum Bulletin: Equatable, Sendable {
         case .flows(let message): Self.flowsByte.followed(by: [message.bytes])
         case .mirror(let bytes): Self.mirrorByte.followed(by: [bytes])
         case .journal(let code, let bytes): Self.journalByte.followed(by: [[code], bytes])
-        case .problems(let problems, let part, let count, let hasIDs):
-            (hasIDs ? Self.problemsByte : Self.problemTextsByte).followed(
-                by: [[UInt8(clamping: part), UInt8(clamping: count)], problems.flatMap { $0.bytes(withID: hasIDs) }])
-        case .outages(let texts):
-            Self.outagesByte.followed(
-                by: texts.prefix(Limit.outages).map { ByteWriter.text(String($0.cut(toBytes: Limit.textBytes))) })
+        case .problems(let problems, let part, let count):
+            Self.problemsByte.followed(by: [
+                [UInt8(clamping: part), UInt8(clamping: count)], problems.flatMap(\.bytes),
+            ])
         }
     }
 
@@ -173,11 +170,11 @@ package enum Bulletin: Equatable, Sendable {
     }
 
     /// Splits a list of problems into datagrams. An empty list gives one datagram, which ends the earlier problems.
-    package static func parts(of problems: [Problem], hasIDs: Bool = true) -> [Bulletin] {
+    package static func parts(of problems: [Problem]) -> [Bulletin] {
         var parts: [[Problem]] = [[]]
         var room = Limit.bytes - 3
         for problem in problems {
-            let size = problem.bytes(withID: hasIDs).count
+            let size = problem.bytes.count
             if size > room {
                 if parts.count == Limit.problemParts - 1 {
                     let text = "this node has more problems than are listed here: see its status"
@@ -190,7 +187,7 @@ package enum Bulletin: Equatable, Sendable {
             parts[parts.count - 1].append(problem)
             room &-= size
         }
-        return parts.enumerated().map { .problems($1, part: $0, count: parts.count, hasIDs: hasIDs) }
+        return parts.enumerated().map { .problems($1, part: $0, count: parts.count) }
     }
 
     /// The latest items that fit one datagram; nil when there are none.
@@ -260,11 +257,10 @@ extension Problem {
     /// The order is the wire format. A level that only a later version knows is read as a warning.
     private static let levels: [Level] = [.warning, .outage, .notice]
 
-    fileprivate func bytes(withID: Bool) -> [UInt8] {
+    fileprivate var bytes: [UInt8] {
         var writer = ByteWriter()
         writer.byte(UInt8(clamping: Self.levels.firstIndex(of: level) ?? 0))
         writer.string(String(text.cut(toBytes: Bulletin.Limit.problemBytes)))
-        guard withID else { return writer.bytes }
         writer.string(id.kind.name)
         writer.string(String(id.node.cut(toBytes: Limits.nameBytesMax)))
         writer.string(String(id.subject.cut(toBytes: Bulletin.Limit.subjectBytes)))

@@ -33,13 +33,12 @@ package enum NodeField: Int, RowField, CaseIterable {
     case stateDigestHigh, stateDigestLow
     /// The datagrams sent to the recipient so far, from which the recipient computes the packet loss.
     case datagramsSent
-    /// The binary's version (see `Version.number`); 0 from versions that don't send it.
+    /// The binary's version (see `Version.number`).
     case version
-    /// The node's `WireVersion`; 0 from versions that don't send it.
+    /// The node's `WireVersion`.
     case wireVersion
     /// The node's link faults, and the peers from which it gets no gossip: see `Links`, `PeerDiagnosis`.
     case linkFaults, notReceivingFrom
-    /// 1 from a node that accepts `Bulletin.tickets`.
     case sharesTickets
     /// 1 + the index of a frontend that most clients can't connect to; 0: none.
     case shutOut
@@ -50,37 +49,41 @@ package enum NodeField: Int, RowField, CaseIterable {
     case driftedFrom
     /// The node's part in canaries: see `CanaryFlags`.
     case canary
-    /// 1 from a node that accepts `Bulletin.problems` and `Bulletin.probes`.
     case readsProblems
-    /// 1 from a node that accepts `Bulletin.flows`, and the connections that it serves at the VIPs.
-    case sharesFlows, vipConnections
+    case sharesFlows
+    /// The connections that the node serves at the VIPs.
+    case vipConnections
     /// For evacuations: a number that changes at a reboot; the applied index once an evacuated node has no clients; and 1
     /// from a node that is shutting down.
     case machineBoot, vacatedIndex, isStopping
     /// Digests of the DNS credentials and of the gossip key that conceals them; 0 from a node that doesn't use any.
     case dnsCredentials, dnsCredentialsKey
-    /// 1 from a node that accepts `Bulletin.paths`.
     case measuresPaths
-    /// The node's `Abilities`, and 1 from a node that sends each ICMP echo at its own time.
-    case presentAbilities, absentAbilities, spreadsEchoes
-    /// The state of the node's journals: see `JournalKeeper`. 0 from versions without journals.
+    /// The node's `Abilities`.
+    case presentAbilities, absentAbilities
+    case spreadsEchoes
+    /// The state of the node's journals: see `JournalKeeper`.
     case eventsJournal, requestsJournal
-    /// The time of day in milliseconds since 1970; 0 from versions that don't send it.
+    /// The time of day in milliseconds since 1970.
     case wallMs
     /// The node's `AlertMachine.Standing`, and the `CredentialsDigest` of its URLs; 0 without `alerts`.
     case alertsWorking, alertsReporting, alertURLs, alertURLsKey
-    /// 1 from a node whose `Abilities` include the routes that apply only to packets from a VIP.
     case followsVIPRoutes
     /// The node's own `LinkTest`.
     case linkTest
-    /// 1 from a node that accepts `Bulletin.problems` with identities.
     case readsProblemIDs
     /// `AlertMachine.Standing.attempts`.
     case alertAttempts
-    /// 1 from a node that accepts `Bulletin.results`.
     case readsCheckResults
 
     package static let count = allCases.count
+
+    /// Always 1, and never read. Without them, 0.2.1964 withholds tickets, flows and reports.
+    package static let capabilities: [NodeField] = [
+        .sharesTickets, .readsProblems, .sharesFlows, .measuresPaths, .spreadsEchoes, .followsVIPRoutes,
+        .readsProblemIDs,
+        .readsCheckResults,
+    ]
 
     package static func limit(_ rowIndex: Int) -> UInt64 {
         switch NodeField(rawValue: rowIndex) {

@@ -117,7 +117,7 @@ package struct ServerLedger: Sendable {
     /// Evaluates the current problems.
     package mutating func findings(_ second: ServerSecond) -> Findings {
         let certificates = evaluate(
-            second.configuration, second.agreed, late: second.situation.late, wallMs: second.wallMs, now: second.now)
+            second.configuration, second.agreed, wallMs: second.wallMs, now: second.now)
         let backends = second.situation.backends(second.configuration, second.servers, metrics, now: second.now)
         var situation = second.situation
         situation.facts += lastMinute.facts
@@ -130,10 +130,10 @@ package struct ServerLedger: Sendable {
 
     /// Evaluates the certificates, or returns the cached result.
     package mutating func evaluate(
-        _ configuration: Configuration, _ agreed: AgreedState, late: [String], wallMs: Int64, now: Instant
+        _ configuration: Configuration, _ agreed: AgreedState, wallMs: Int64, now: Instant
     ) -> CertificateFact {
         if certificates.isOld(configuration, agreed, now: now) {
-            certificates = CachedCertificateFact(configuration, agreed, late: late, wallMs: wallMs, now: now)
+            certificates = CachedCertificateFact(configuration, agreed, wallMs: wallMs, now: now)
             lastMinute.lostNames = configuration.lostNames
         }
         return certificates.fact
@@ -169,9 +169,9 @@ private struct CachedCertificateFact {
 
     init() {}
 
-    init(_ configuration: Configuration, _ agreed: AgreedState, late: [String], wallMs: Int64, now: Instant) {
+    init(_ configuration: Configuration, _ agreed: AgreedState, wallMs: Int64, now: Instant) {
         fact = CertificateFact(
-            configuration.servedCertificates, configuration, agreed, late: late, now: Int(wallMs / 1000))
+            configuration.servedCertificates, configuration, agreed, now: Int(wallMs / 1000))
         (at, digest, self.agreed) = (now, configuration.digest, configuration.agreedCertificates)
         (revisions, certificates) = (agreed.revisions, configuration.certificates)
     }

@@ -51,7 +51,7 @@ extension BackendFact {
     /// What an outage of servers that only fail their checks means for requests.
     private func lastResortText(isAdaptive: Bool) -> String {
         let down = servers.filter(\.isDown)
-        if down.contains(where: { ProbeView.isUnavailable($0.reason) }) {
+        if down.contains(where: { $0.cause == .unavailable }) {
             return
                 "; a server that reports itself unavailable gets no requests: if it can still serve, check a liveness path instead, "
                 + "or set `panicThreshold`"

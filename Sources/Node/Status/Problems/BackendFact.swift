@@ -17,6 +17,7 @@ package struct BackendFact: Fact {
         var isIdle = false
         /// For a server that is down, the result of the last health check.
         package var reason = ""
+        var cause = FailureCause.other
         /// Outcomes on all nodes together: in the last minute, and in the last ten to twenty seconds.
         package var minute = ServerOutcomes()
         package var lately = ServerOutcomes()
@@ -216,8 +217,9 @@ extension BackendFact {
                     let reason = server.health == .down ? server.lastReason(situation.checks) : ""
                     return Server(
                         id: server.id.server, isDown: server.health == .down && server.admin == .ready,
-                        isOutOfService: server.admin != .ready, isIdle: server.idleness(reason: reason) != nil,
-                        reason: reason, minute: work?.minute ?? .idle, lately: work?.now ?? .idle)
+                        isOutOfService: server.admin != .ready, isIdle: server.idleness(situation.checks) != nil,
+                        reason: reason, cause: server.health == .down ? server.lastCause(situation.checks) : .other,
+                        minute: work?.minute ?? .idle, lately: work?.now ?? .idle)
                 })
             (fact.isUsed, fact.isDiscovered) = (used.contains(index), backend.isDiscovered)
             fact.clients = metrics.outcomes(of: backend.name, now: now)

@@ -23,8 +23,6 @@ package struct CertificateFact: Fact {
     var unreadable: [String] = []
     /// Some documents are encrypted with an old gossip key.
     var hasAged = false
-    /// The nodes not yet seen running a version that shares certificates. Empty unless an order is pending.
-    var late: [String] = []
     /// The TXT records of challenges that couldn't be deleted.
     var leftoverRecords: [String] = []
     /// Why revoked clients may be admitted. Each text names the file.
@@ -52,13 +50,6 @@ package struct CertificateFact: Fact {
         problems += agreed.map { Problem(.warning, .certificateUnusable, quoting: $0) }
         problems += revocations.map { Problem(.warning, .revocationsOutdated, quoting: $0) }
         problems += leftoverRecords.prefix(10).map { Problem(.warning, .challengeRecordLeft, quoting: $0) }
-        if !late.isEmpty {
-            problems.append(
-                Problem(
-                    .warning, .ordersOnHold,
-                    "certificate orders are on hold until \(late.joined(separator: ", ")) \(late.count == 1 ? "has" : "have") been "
-                        + "seen running a version that shares certificates"))
-        }
         problems += unreadable.map {
             Problem(
                 .warning, .certificateUndecryptable, of: $0,
@@ -88,7 +79,7 @@ extension CertificateFact {
     ///   - state: the certificates and orders in the agreed state.
     ///   - now: seconds since 1970.
     init(
-        _ certificates: [TLSCertificate], _ configuration: Configuration, _ state: AgreedState, late: [String], now: Int
+        _ certificates: [TLSCertificate], _ configuration: Configuration, _ state: AgreedState, now: Int
     ) {
         // A name that no client requests causes no outage. A standby node sees no requests, so it assumes all are used.
         let asked = Configuration.askedNames.lately
@@ -111,7 +102,7 @@ extension CertificateFact {
             return Served(names: names, objection: isAsked ? certificate.objection(now: now) : nil, concern: concern)
         }
         (agreed, unreadable, hasAged) = (state.problems, state.unreadable, !state.aged.isEmpty)
-        (self.late, leftoverRecords) = (late, state.leftoverRecords)
+        leftoverRecords = state.leftoverRecords
         let clientCAs = configuration.frontends.compactMap { $0.settings.tls?.clientCertificates.caBundle }
         revocations = Set(clientCAs.flatMap { $0.revocationProblems(now: now) }).sorted()
         failing = plans.filter { $0.failures > 0 }.map { ($0.site.names[0], $0.problem) }

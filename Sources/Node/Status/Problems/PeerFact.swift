@@ -5,6 +5,7 @@ import Glibc
 package import Gossip
 import Proxy
 import NodeConfiguration
+import NodeSupport
 
 package struct PeerFact: Fact {
     /// Gossip from a node counts as interrupted after this time. Nodes send ten times a second.
@@ -171,7 +172,8 @@ extension DropReason {
         switch self {
         case .badMAC: "it is signed with a different key"
         case .otherCluster: "it comes from a cluster with a different name, or with different nodes or timings"
-        case .otherVersion, .badMagic: "it comes from a different version of Triad, or from another program"
+        case .otherVersion: "it comes from a release before \(Version.previous)"
+        case .badMagic: "it comes from another program"
         case .unknownSender, .notForMe: "the two configuration files list different nodes, or mix up their addresses"
         case .fromOurselves: "both nodes have the same id"
         case .oldBoot:
@@ -187,8 +189,8 @@ extension DropReason {
         case .otherCluster:
             "the sender's cluster has a different name, or different nodes or timings (lease, electionTimeout): copy one "
                 + "configuration file to every node, and restart the nodes that used a different one"
-        case .otherVersion, .badMagic:
-            "it comes from a different version of Triad, or from another program: find out what sends to this port from there"
+        case .otherVersion: "it comes from a release before \(Version.previous): \(Version.upgradeRemedy)"
+        case .badMagic: "it comes from another program: find out what sends to this port from there"
         case .unknownSender, .notForMe:
             "it is addressed to another node: the configuration files differ, or their addresses are mixed up"
         case .fromOurselves: "another node runs with this node's id: check --node (TRIAD_NODE) there"

@@ -5,7 +5,7 @@ package struct PeerProblemsFact: Fact {
     var node: String
     /// The problems in that node's words.
     package var reported: [Problem]
-    /// A frontend of that node to which most clients can't connect. The oldest versions report only this.
+    /// A frontend of that node to which most clients can't connect.
     package var shutOut: String?
 
     package init(node: String, reported: [Problem] = [], shutOut: String? = nil) {

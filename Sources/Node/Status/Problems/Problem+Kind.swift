@@ -9,7 +9,7 @@ extension Problem {
         // The cluster
         case noQuorum, forced, servesAlone, cannotServeAlone, changesBlocked, clocksDiffer, foundersAwaited
         case membersChanging, membersDiffer, notAMember, joinIncomplete, removedNodeRuns, duplicateNode
-        case oldNodesLimitSite, evacuationOverdue
+        case releaseTooOld, evacuationOverdue
         // The network between the nodes
         case nodeUnreachable, nodeFlapping, gossipIndirect, gossipUnsendable, gossipRejected, gossipUnheard
         case strangeGossip, keyDiffers, notANeighbour, statusPortUnreachable, addressLost, cannotListen
@@ -35,7 +35,7 @@ extension Problem {
         case dockerHostOutdated, containerUnserved, siteUnserved
         // Certificates
         case certificateRefused, certificateDue, certificateUnusable, certificateUndecryptable, certificatesRejected
-        case oldKeyInUse, orderFails, ordersOnHold, challengeRecordLeft, revocationsOutdated, dnsCredentialsInvalid
+        case oldKeyInUse, orderFails, challengeRecordLeft, revocationsOutdated, dnsCredentialsInvalid
         case dnsCredentialsDiffer
         // Forwarding in the kernel
         case cannotForward, forwardingImpaired, conntrackFull, flowsUnstored, flowsAtLimit, flowsLag
@@ -43,6 +43,8 @@ extension Problem {
         case deliveryFails, alertsUnusable, alertURLsDiffer, heartbeatFails
         /// A node has more problems than fit into its datagrams.
         case listShortened
+        /// Only in stored alerts and events.
+        case oldNodesLimitSite, ordersOnHold
         /// From another version, which has no kinds or more of them.
         case other
 

@@ -17,8 +17,6 @@ package struct Situation: Sendable {
     package var missedByOwner: [String: String] = [:]
     /// A current or recent owner of the VIP that loses packets.
     package var lossyOwner: String?
-    /// The nodes not yet seen running a version that shares certificates. Empty unless an order is pending.
-    package var late: [String] = []
     /// This node has no quorum and serves no clients, so servers of unknown health don't indicate an outage.
     package var isCutOff = false
     /// This node's latest health checks.
@@ -44,7 +42,7 @@ package struct Situation: Sendable {
         NewcomerFact.self, ProcessorFact.self, PlatformFact.self, PeerFact.self, FitnessFact.self,
         MissedBackendsFact.self, LossyNodeFact.self, DiskFact.self,
         DuplicateNodeFact.self, AbsenceFact.self, StatusPortFact.self, SelectionFact.self, MembersFact.self,
-        VIPProposalFact.self, AddressFact.self, CapacityFact.self,
+        VIPProposalFact.self, AddressFact.self, OldNodesFact.self,
     ]
 
     private var ordered: [any Fact] {

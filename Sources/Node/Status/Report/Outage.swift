@@ -4,17 +4,20 @@ import Proxy
 package import NodeConfiguration
 
 extension ActiveServer {
-    /// The result of this node's last check if that check agrees with the cluster; otherwise the agreed reason.
-    func lastReason(_ checks: Prober.Views) -> String {
-        checks[name].flatMap { $0.verdict.rawValue == health.rawValue && !$0.reason.isEmpty ? $0.reason : nil }
-            ?? reason
+    /// This node's last check, if it agrees with the cluster.
+    private func agreeing(_ checks: Prober.Views) -> ProbeView? {
+        checks[name].flatMap { $0.verdict.rawValue == health.rawValue && !$0.reason.isEmpty ? $0 : nil }
     }
 
+    func lastReason(_ checks: Prober.Views) -> String { agreeing(checks)?.reason ?? reason }
+
+    func lastCause(_ checks: Prober.Views) -> FailureCause { agreeing(checks)?.cause ?? cause }
+
     /// Why the server is down by design; nil if it isn't down, or has failed.
-    func idleness(reason: String) -> StatusReport.Idleness? {
+    func idleness(_ checks: Prober.Views) -> StatusReport.Idleness? {
         health != .down
             ? nil
-            : evacuatedWith != nil ? .maintenance : ProbeView.isStandby(reason) ? .standby : isSpare ? .spare : nil
+            : evacuatedWith != nil ? .maintenance : lastCause(checks) == .standby ? .standby : isSpare ? .spare : nil
     }
 }
 
@@ -81,7 +84,7 @@ extension ServerList {
             tally("evacuated") { $0.evacuatedWith != nil },
             tally("in maintenance") { $0.admin == .maint },
             tally("drained") { $0.admin == .drain || $0.health == .drain },
-            tally("standby or spare") { $0.idleness(reason: $0.lastReason(checks)) != nil },
+            tally("standby or spare") { $0.idleness(checks) != nil },
             tally("down") { $0.health == .down }, tally("not checked yet") { $0.health != .up },
             tally("with weight 0") { _ in true },
         ]

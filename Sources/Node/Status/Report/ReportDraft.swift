@@ -121,7 +121,7 @@ package struct ReportDraft: Sendable {
             metrics: metrics, checkSeconds: check.flatMap { $0.checkedNs > 0 ? Double($0.latencyNs) / 1e9 : nil },
             work: work)
         shown.origin = server.origin.rawValue
-        shown.idle = server.idleness(reason: server.lastReason(checks))
+        shown.idle = server.idleness(checks)
         if server.evacuatedWith != nil { (shown.admin, shown.isEvacuated) = (server.operatorState.rawValue, true) }
         if server.health == .up, server.sinceMs > 0, backend.slowStartMs > 0 {
             shown.slowStart = StatusReport.SlowStart(upSeconds: since, spanMs: backend.slowStartMs)

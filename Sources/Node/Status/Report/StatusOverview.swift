@@ -132,13 +132,6 @@ extension StatusReport.Backend {
             if let position = servers.firstIndex(where: { $0.id == id }) { servers[position].isSlow = true }
         }
     }
-
-    /// The recent outcomes in the status of an older version, which reports only attempts.
-    var estimatedOutcomes: ClientOutcomes {
-        var outcomes = ClientOutcomes(estimatedFrom: ServerOutcomes(sum: servers.map(\.work.lately)))
-        outcomes[.failed] = outcomes[.failed] +| unservedLately
-        return outcomes
-    }
 }
 
 extension StatusReport.ServerSample {

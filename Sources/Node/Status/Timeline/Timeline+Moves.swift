@@ -138,7 +138,7 @@ extension Timeline {
         if arrival.reason == .forced { why += "; \(arrival.subject) \(Reason.forced.predicate)" }
         let length = gapMs.map { isGapUnknown ? "an unknown time (at most \(StatusText.age($0)))" : StatusText.age($0) }
         let gap = "\(length ?? "some time") without an owner"
-        // The former owner's reason is still on its way, or its version records none, as during an upgrade.
+        // The former owner's reason is still on its way, or an earlier version recorded none.
         let isUnexplainedHandover = known == nil && guess == .unknown
         let isPlanned = (reason.isPlanned || isUnexplainedHandover) && arrival.reason != .forced
         // No node was ready to take over: a handover takes milliseconds, and a standby has seen the former owner.

@@ -32,7 +32,7 @@ import Testing
         }
         try cluster.request(.deploy(DeployRequest(.forget, of: "api")))
         #expect(cluster["n1"].addresses == ["10.0.0.21:8080", "10.0.0.22:8080"])
-        #expect(cluster["n1"].view.core.table.wireVersion < WireVersion.deploys)
+        #expect(cluster["n1"].view.core.table.deploys.all.isEmpty)
     }
 
     @Test(arguments: [10, 50]) func aDeployThatPassesWithManyNew4xxHasAWarning(refused: Int) throws {

@@ -102,16 +102,16 @@ import Testing
         #expect(owner.view.core.table.evacuations[owner.id]?.closed == 1)
     }
 
-    @Test func removingAMachineEndsItsEvacuationAndAllowsADowngrade() throws {
+    @Test func removingAMachineEndsItsEvacuation() throws {
         let cluster = try SimulatedCluster.settled()
         try cluster.evacuate("10.0.0.22")
         let table = cluster["n1"].view.core.table
-        #expect(BackendTable.decode(table.encode()) == table && table.wireVersion == WireVersion.evacuations)
+        #expect(BackendTable.decode(table.encode()) == table && !table.evacuations.isEmpty)
         let site = SimulatedCluster.site.replacing(".22:", with: ".23:")
         let plan = try cluster.request(.change(.plan, ["text": SimulatedCluster.text(site)]))
         #expect(plan.bodyText.contains("the evacuation of 10.0.0.22 ends"))
         for node in cluster.nodes { try cluster.reload(site, on: node.id) }
-        try cluster.run { cluster["n1"].view.core.table.wireVersion < WireVersion.evacuations }
+        try cluster.run { cluster["n1"].view.core.table.evacuations.isEmpty }
     }
 
     @Test func aDeploySendsNoClientToAnEvacuatedMachine() throws {

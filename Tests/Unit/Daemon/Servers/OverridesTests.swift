@@ -48,7 +48,6 @@ import Testing
             try cluster.run(for: .seconds(8))
             #expect(server.weight == weight)
         }
-        #expect(cluster["n1"].view.core.table.wireVersion < WireVersion.overrides)
     }
 
     @Test func aRefusedFileStaysRefusedAfterARestart() throws {
@@ -95,16 +94,5 @@ import Testing
         #expect(try cluster.request(.change(.apply, ["text": Self.text(nodes: 1, port: 8082)])).status == 200)
         try cluster.run(for: .seconds(1))
         #expect(try cluster.request(.change(.rollback)).bodyText.contains("traffic leaves a (10.0.0.21:8082)"))
-    }
-
-    @Test func olderNodesGetNoEntryThatTheyCannotRead() throws {
-        let cluster = try SimulatedCluster.settled(nodes: 1)
-        try cluster.request(.deploy("api", ["10.0.0.21:8082"], ["watch": "0s"]))
-        try cluster.run(to: .deployed)
-        var file = cluster["n1"].view.configuration
-        file.backends[0].servers = [.init(id: "10.0.0.21_8082", address: try #require(SocketAddress("10.0.0.21:8082")))]
-        let steps = [true, false].map { FileFollower(file, cluster["n1"].view.core.table, canEndOverrides: $0) }
-        #expect(steps.map { $0.commands.map(\.wireVersion) } == [[WireVersion.overrides], []])
-        #expect(steps[1].plans.count == 1)
     }
 }

@@ -56,6 +56,7 @@ final class FenceBench {
     private let startedAt: Instant
 
     static let key = [UInt8](repeating: 7, count: 32)
+    static let naming = Naming(cluster: "c", members: ["a", "b", "c"])
 
     /// - Parameters:
     ///   - vips: addresses, with a prefix where it isn't the address alone.
@@ -102,9 +103,9 @@ final class FenceBench {
             },
             members: [try Self.address("10.88.0.11", 7946), peer, try Self.address("10.88.0.13", 7946)],
             me: MemberID(0),
-            clusterTag: 99, boot: 1000, keys: [Self.key], gate: .never, gateTable: "triad_bench",
+            naming: Self.naming, boot: 1000, keys: [Self.key], gate: .never, gateTable: "triad_bench",
             lineGrace: .milliseconds(40))
-        envelope = Envelope(clusterTag: 99, me: MemberID(1), memberCount: 3, boot: 2000, keys: [Self.key])
+        envelope = Envelope(Self.naming, me: MemberID(1), memberCount: 3, boot: 2000, keys: [Self.key])
         let link = FenceLink(settings: settings, token: Token(kind: 1, slot: 0), program: Project.program)
         startedAt = Instant(nanoseconds: System.bootNanoseconds())
         try reactor.registerForReading(watch.descriptor, Token(kind: 2, slot: 0))

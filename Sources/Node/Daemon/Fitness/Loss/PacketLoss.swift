@@ -87,11 +87,6 @@ final class PacketLoss: Component {
         }
     }
 
-    override func addMetrics(to row: inout NodeRow, _ view: NodeView) {
-        row[.measuresPaths] = 1
-        row[.spreadsEchoes] = 1
-    }
-
     override func addFacts(to situation: inout Situation, _ view: NodeView) {
         for fault in PathFault.Symptom.allCases.compactMap({ faults[$0]?.fault }) {
             let outlook = view.outlook(of: view.me, with: .packetLoss)
@@ -210,11 +205,6 @@ final class PacketLoss: Component {
         isClose = own.isInDoubt || received.values.contains { $0.report.isInDoubt }
         own.readings = isClose ? histories.mapValues(\.reading) : [:]
         guard isClose || wasClose || !own.addresses.isEmpty else { return }
-        let spreading = view.peers(with: .spreadsEchoes)
-        send(.paths(own), to: spreading)
-        // An older version sends bursts, which a host's rate limit treats worse. It would blame itself for that.
-        var limited = own
-        limited.readings = own.readings.filter { $0.key.kind == .gossip }
-        send(.paths(limited), to: view.peers(with: .measuresPaths).filter { !spreading.contains($0) })
+        send(.paths(own), to: view.otherMembers)
     }
 }

@@ -68,7 +68,7 @@ final class SimulatedFence: FenceDriver {
         if let selection = order.selection { report(.split(.active(id: selection.id))) }
     }
 
-    func reconfigure(members: [SocketAddress], naming: Naming?, keys: [[UInt8]]) {
+    func reconfigure(members: [SocketAddress], naming: Naming, keys: [[UInt8]]) {
         (settings.members, settings.naming, settings.keys) = (members, naming, keys)
     }
 
@@ -87,9 +87,8 @@ final class SimulatedFence: FenceDriver {
         defer { finish() }
         if isFinished || release.isEmpty { return }
         var envelope = Envelope(
-            clusterTag: settings.clusterTag, me: settings.me, memberCount: settings.members.count, boot: settings.boot,
+            settings.naming, me: settings.me, memberCount: settings.members.count, boot: settings.boot,
             keys: settings.keys, sequenceStart: Envelope.fenceSequenceBit | world.now.nanoseconds)
-        if let naming = settings.naming { envelope.name(naming) }
         envelope.learn(boots: boots)
         let own = settings.members[settings.me.index]
         for (index, address) in settings.members.enumerated() where address != own && address != .nowhere {
