@@ -149,6 +149,21 @@ def test_the_canary_nodes_programs_reach_the_owner_and_its_clients_get_icmp_erro
         assert {ask(connection) for connection in earlier} == {OLD}
 
 
+def test_a_new_site_needs_no_canary_but_a_rule_without_a_host_does(cluster, site):
+    backends = [*servers(GOOD)["backends"], backend("wiki", OTHER)]
+    http = HTTP | {"routes": [{"host": "wiki.example", "backend": "wiki"}]}
+    with site.crowd() as outcomes:
+        cluster.nodes[0].apply(frontends=[http, DB], backends=backends).expect("no recent request reaches")
+        with closing(Client(site, name="wiki.example")) as client:
+            assert client.ask() == NEW
+        assert set(outcomes) <= {OLD}
+        # The plan can't know what a header does to the servers.
+        http |= {"rules": [{"setRequestHeaders": {"X-Site": "wiki"}}]}
+        command, _ = start_canary(cluster, cluster.nodes[0], frontends=[http, DB], backends=backends)
+        cluster.nodes[0].triad("cancel").expect()
+        wait("the command to end", lambda: not command.running)
+
+
 def test_a_wrong_change_fails_and_harms_few_clients(cluster, site):
     with site.crowd() as outcomes:
         for sections, reason in [

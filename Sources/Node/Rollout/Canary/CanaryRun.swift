@@ -86,10 +86,12 @@ struct CanaryRun: ChangeProcedure {
             return "clients have to connect in another way after the change"
         }
         if !revision.fileNames.isEmpty { return "the change adds or replaces files, which a canary can't test" }
+        let noEffect = "the change doesn't affect how requests are served"
+        if plan?.onlyAddsUnusedSites == true { return "\(noEffect): no recent request reaches its additions" }
         // The sections are relative to the last revision, so they miss a manual edit that the change undoes.
         if plan?.keys.contains(where: { [.sample, .canary].contains($0.check) }) == true { return nil }
         return revision.sections.contains { $0 != "comments" && ConfigurationDifference.affectsRequests($0) }
-            ? nil : "the change doesn't affect how requests are served"
+            ? nil : noEffect
     }
 
     /// The canary node, once it gets clients.

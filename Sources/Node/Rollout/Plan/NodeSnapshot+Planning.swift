@@ -39,6 +39,10 @@ extension NodeSnapshot {
                 return Plan.Change(text, can: Impact.altersGuard)
             } + Self.edits(findings))
         plan.notes += missing
+        // On a node that uses another configuration, the change does more than this plan shows.
+        if !missing.isEmpty || findings.values.contains(where: { $0.running != running }) {
+            plan.onlyAddsUnusedSites = false
+        }
         let regressions = configuration.certificateRegressions(in: new, now: Int(wallMs / 1_000))
         plan.warnings += regressions.filter { $0.kind == .older }.map(\.text.printable)
         plan.warnings += warnings(ofVIPsIn: new, replacing: old)

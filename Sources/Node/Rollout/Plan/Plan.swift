@@ -46,6 +46,8 @@ package struct Plan: Sendable {
     var warnings: [String] = []
     /// Notes on effects of this change that the plan can't predict.
     var notes: [String] = []
+    /// The change only adds backends, frontends and host names, and no sampled request reaches them.
+    var onlyAddsUnusedSites = false
     /// The estimated number of requests and TCP connections that the samples represent.
     private let requests: Int
     private let connections: Int
@@ -90,6 +92,11 @@ package struct Plan: Sendable {
             sampled: Set(tally.localAddresses.map(\.port)), replacesFiles: !replacedFiles.isEmpty)
         warnings = comparison.newWarnings(in: difference).map { "\($0.path): \($0.text)".printable }
         changes += replacedFiles.map { Change(kind: .fileReplaced, text: "file \($0.printable) would be written") }
+        // The keys also show a changed file, which the texts don't.
+        let isHarmless = fileChanges.isEmpty && !changes.contains { $0.isDisruptive || $0.example != nil }
+        onlyAddsUnusedSites =
+            isHarmless && !keys.isEmpty && keys.allSatisfy { $0.kind == .added }
+            && comparison.onlyAddsSites(unusedBy: samples)
         notes = comparison.notes
         if !new.isBypassSearchComplete, !keys.isEmpty {
             notes.append(
