@@ -5,6 +5,7 @@ import signal
 import socket
 import time
 from contextlib import ExitStack, closing, suppress
+from datetime import datetime
 from http.client import HTTPConnection, HTTPException
 
 import pytest
@@ -103,7 +104,10 @@ def test_a_correct_change_passes_and_cuts_no_connection(cluster, site):
     assert {client.ask() for client in pool} == {OLD}
     assert {download.ask("GET", "/private") for _ in range(30)} == {"403"}
     download.send_request(path="/hold")
+    during_canary = time.time()
     assert complete(site, command, canary) == 0, command.output
+    revision = json.loads(coordinator.triad("history", "--json").out)["revisions"][-1]
+    assert datetime.fromisoformat(revision["at"]).timestamp() >= during_canary
     assert json.loads(command.output.splitlines()[-1])["canary"]["result"] == "passed", command.output
     assert cluster.uses(frontends=restricted, **servers(OTHER))
 

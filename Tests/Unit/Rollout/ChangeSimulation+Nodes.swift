@@ -99,6 +99,7 @@ extension ChangeSimulation {
     // MARK: - The shell
 
     func step(_ node: ModelNode, _ event: ChangeMachine.Event) {
+        node.view.wallMs = Int64(nowMs)
         node.machine.step(event, node.view, now: now)
         while let effect = node.machine.nextEffect() {
             switch effect {
@@ -136,7 +137,9 @@ extension ChangeSimulation {
             later(.drafted(draft(order, proposal, findings, log, on: node)))
         case .write(let next, let version):
             if next.last?.number != node.view.log?.last?.number, let request = request(id) {
-                request.decidedAtMs = request.decidedAtMs ?? nowMs
+                let decidedAtMs = request.decidedAtMs ?? nowMs
+                request.decidedAtMs = decidedAtMs
+                require(next.last?.atMs == Int64(decidedAtMs), "the revision of #\(id) lacks the time of its commit")
             }
             write(next, ifVersion: version, from: node, for: id)
             disturb(percent: 15)

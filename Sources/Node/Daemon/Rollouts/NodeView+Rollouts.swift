@@ -26,6 +26,7 @@ extension NodeView {
         (view.hasQuorum, view.leads, view.owner) = (hasCaughtUp, leads, owner.map(name))
         (view.log, view.version, view.undoneAlone) = (revisions.log, revisions.version, revisions.follower.undoneAlone)
         view.older = members.filter { $0 != me && (metrics(of: $0)?[.version] ?? .max) < Version.number }.map(name)
+        view.wallMs = wallMs
         view.hasVIP = !configuration.vips.isEmpty
         view.evacuated = members.filter(isEvacuated).map(name)
         (view.reloads, view.canary, view.peerTimeout) = (

@@ -292,6 +292,8 @@ struct ApplyProcedure: ChangeProcedure {
     }
 
     private mutating func beginCommit(_ view: ChangeView, now: Instant) {
+        // The draft is older by the length of the canary.
+        draft.revision?.log.postponeLast(toMs: view.wallMs)
         enter(.committing, timeout: writeTimeout(view), now: now)
         commit(view, now: now)
     }

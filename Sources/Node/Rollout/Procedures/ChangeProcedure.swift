@@ -57,6 +57,8 @@ package struct ChangeView: Sendable {
     package var peers: [NodeSnapshot.Peer] = []
     /// A peer counts as unreachable after this long without gossip. It grows with `gossip.electionTimeout`.
     package var peerTimeout = Duration.seconds(1)
+    /// Milliseconds since 1970.
+    package var wallMs: Int64 = 0
     package var hasQuorum = false
     package var leads = false
     package var hasVIP = true

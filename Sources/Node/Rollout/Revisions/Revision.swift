@@ -26,7 +26,7 @@ package struct Revision: Sendable, Equatable {
     var sentFiles: String?
     /// The files that it replaced, added or removed on any node.
     package var fileNames: [String] = []
-    /// Milliseconds since 1970.
+    /// When it was committed, in milliseconds since 1970.
     package var atMs: Int64 = 0
     /// The coordinator, and the author.
     package var node = ""

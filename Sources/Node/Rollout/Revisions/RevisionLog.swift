@@ -92,6 +92,12 @@ package struct RevisionLog: Sendable, Equatable {
         return log
     }
 
+    /// Gives the last revision a later time.
+    mutating func postponeLast(toMs atMs: Int64) {
+        guard let last, last.atMs < atMs else { return }
+        revisions[revisions.count - 1].atMs = atMs
+    }
+
     /// Marks the last revision as confirmed.
     mutating func confirm() {
         guard !revisions.isEmpty else { return }
