@@ -13,6 +13,7 @@ from pathlib import Path
 import pytest
 
 from harness import TOKEN, wait
+from harness.cluster import SERVERS
 from harness.site import GOOD, NOT_FOUND, OTHER, Client, Site, backend
 
 pytestmark = [pytest.mark.needs("nft", "diff3"), pytest.mark.xdist_group("edit")]
@@ -148,6 +149,38 @@ def test_an_error_is_shown_with_its_line_and_can_be_corrected(cluster, desk):
     screen = desk.edit(script).answer("Edit again?", "y\n").expect(f"triad.json5:{line}:", "is in use on")
     assert "my drafts" not in screen, "a node in systemd's sandbox would report that it can't read that path"
     assert cluster.uses(timeouts={"server": "40s"}) and desk.is_tidy
+
+
+def test_the_editor_shows_the_error_and_the_servers_in_use_and_stores_neither(cluster, desk):
+    n1 = cluster.nodes[0]
+    n1.triad("add", "api/b", f"{SERVERS}:{OTHER}").expect()
+    script = 'cp "$1" opened; sed -i -e "/^ /s/soon/40s/;t" -e "s/30s/soon/" "$1"; test -e first || cp "$1" first'
+    screen = desk.edit(script).answer("Edit again?", "y\n").expect("is in use on")
+    first, reopened = ((desk.folder / name).read_text() for name in ("first", "opened"))
+    assert f"// triad> backend api uses {SERVERS}:{GOOD} and {SERVERS}:{OTHER}" in first
+    for error, text in ((screen, first), (reopened, reopened)):
+        assert text.splitlines()[int(re.search(r"triad.json5:(\d+):", error)[1]) - 1] == '  "server": "soon"'
+    assert "triad>" not in screen and cluster.uses(timeouts={"server": "40s"}) and desk.is_tidy
+    n1.triad("remove", "api/b").expect()
+
+
+def test_ctrl_c_is_left_to_an_editor_that_survives_it(cluster, desk):
+    script = f"trap 'echo survived' INT; echo opened; until read -r line; do :; done; {LONGER}"
+    desk.edit(script).answer("opened", "\x03").answer("survived", "\n").expect("is in use on")
+    assert cluster.uses(timeouts={"server": "40s"})
+
+
+@pytest.mark.parametrize("script", [LONGER, 'sed s/30s/40s/ "$1" >"$1.save"'])
+def test_the_next_edit_mentions_the_draft_of_a_lost_connection(cluster, desk, script):
+    session = desk.edit(f"{script}; echo saved; exec cat").answer("saved", "")
+    assert "earlier edit" not in desk.edit("true").expect(), "the first edit is still open"
+    os.close(session.keyboard)
+    wait("the command to end", lambda: session.popen.poll() is not None)
+    assert "earlier edit" not in desk.edit("true", USER="bob").expect()
+    desk.edit('cp "$1" opened').expect("an earlier edit of yours")
+    command = re.search("continue it:\n// triad> (.*)", (desk.folder / "opened").read_text())[1]
+    desk.run(shlex.split(command), 'test ! -e "$1.save" || mv "$1.save" "$1"; echo >>"$1"').expect("is in use on")
+    assert '"40s"' in cluster.nodes[0].triad("show").out and desk.is_tidy
 
 
 def test_a_refused_edit_is_kept(cluster, desk):

@@ -1,9 +1,11 @@
 // Draft: the file that `triad edit` opens, in a private directory that outlives the command unless the edit is applied.
 //
-//   /var/tmp/triad-edit-ID/triad.json5         the operator's text
-//   /var/tmp/triad-edit-ID/triad.json5.base    the cluster's text that it is based on
+//   /var/tmp/triad-edit-ID/triad.json5          the operator's text
+//   /var/tmp/triad-edit-ID/triad.json5.base     the cluster's text that it is based on
+//   /var/tmp/triad-edit-ID/triad.json5.about    who began it, and how to continue; locked while a command uses the draft
 
 import Glibc
+import NodeAdminAPI
 import NodeRollout
 import NodeSupport
 
@@ -11,15 +13,24 @@ struct Draft {
     static let name = "triad.json5"
     private static let folderPrefix = "triad-edit-"
     private static let baseSuffix = ".base"
+    private static let aboutSuffix = ".about"
 
     let path: String
     private var basePath: String { path + Self.baseSuffix }
+    private var aboutPath: String { path + Self.aboutSuffix }
+    private var folder: String { Disk.parent(of: path) }
+    private var about: JSONValue { JSONValue((try? Self.read(aboutPath)).flatMap { JSON5.parse($0).value }) }
+
+    /// The directory of all drafts. Unlike /tmp, /var/tmp survives a reboot.
+    private static var parent: String {
+        let usual = access("/var/tmp", W_OK) == 0 ? "/var/tmp" : "/tmp"
+        return Environment.variable("TMPDIR").flatMap { $0.isEmpty ? nil : $0 } ?? usual
+    }
 
     /// Creates a draft with the cluster's text.
-    init(text: String) throws {
-        // Unlike /tmp, /var/tmp survives a reboot.
-        let usual = access("/var/tmp", W_OK) == 0 ? "/var/tmp" : "/tmp"
-        let parent = Environment.variable("TMPDIR").flatMap { $0.isEmpty ? nil : $0 } ?? usual
+    /// - Parameter command: returns the command that continues the draft with this path.
+    init(_ base: EditBase, command: (String) -> String) throws {
+        let parent = Self.parent
         var template = Array(Disk.absolute("\(parent)/\(Self.folderPrefix)XXXXXX").utf8CString)
         guard mkdtemp(&template) != nil else {
             let reason = DiskError(call: "mkdir", path: parent, code: errno).reason
@@ -28,7 +39,15 @@ struct Draft {
         }
         let folder = String(decoding: template.dropLast().map { UInt8(bitPattern: $0) }, as: UTF8.self)
         path = "\(folder)/\(Self.name)"
-        do { try store(text, base: text) } catch {
+        var writer = JSONWriter()
+        writer.object { writer in
+            writer.field("user", Environment.user)
+            writer.field("command", command(path))
+        }
+        do {
+            try Disk().replace(aboutPath, with: writer.bytes)
+            try store(base.content, base: base.content)
+        } catch {
             remove()
             throw error
         }
@@ -47,50 +66,114 @@ struct Draft {
         }
     }
 
-    /// Whether the draft holds work that would be lost with it. An unreadable draft may.
-    var isEdited: Bool {
-        guard let text = try? ChangeCommands.read(path) else { return Disk.mode(of: path) != nil }
-        return text != (try? ChangeCommands.read(basePath))
+    /// Marks the draft as in use until this process ends, however it ends.
+    func claim() { _ = try? Disk().lock(Disk().open(aboutPath, .read)) }
+
+    /// Describes each draft of this user that has unapplied work, and that no command uses.
+    static func reminders() -> [String] {
+        let folders = (Disk.names(in: parent) ?? []).filter { $0.hasPrefix(folderPrefix) }.sorted()
+        return folders.map { "\(parent)/\($0)" }.filter(isOwnFolder).flatMap { folder in
+            (Disk.names(in: folder) ?? []).filter { $0.hasSuffix(aboutSuffix) }.compactMap { name in
+                (try? Draft(kept: "\(folder)/\(name.dropLast(aboutSuffix.count))"))?.reminder
+            }
+        }
     }
+
+    /// Anybody can create a directory or a symlink in /var/tmp, and a reminder tells the operator to run a command.
+    private static func isOwnFolder(_ path: String) -> Bool {
+        var facts = stat()
+        return lstat(path, &facts) == 0 && facts.st_mode & S_IFMT == S_IFDIR && facts.st_uid == geteuid()
+    }
+
+    private var reminder: String? {
+        guard about["user"].text == Environment.user, let command = about["command"].text,
+            let file = try? Disk().open(aboutPath, .read)
+        else { return nil }
+        defer { Disk().close(file) }
+        guard (try? Disk().lock(file)) == true, holdsWork else { return nil }
+        let saved = otherFiles.isEmpty ? "" : "\nThe editor has also saved \(otherFiles.listed)"
+        return "an earlier edit of yours wasn't applied. Delete \(folder), or continue it:\n  \(command)\(saved)"
+    }
+
+    /// Whether something would be lost with the draft. An unreadable draft may hold work.
+    var holdsWork: Bool {
+        guard let text = try? read().text else { return Disk.mode(of: path) != nil }
+        return text != (try? Self.read(basePath)) || !otherFiles.isEmpty
+    }
+
+    /// The files that may hold edits under another name, as when the editor has lost its terminal.
+    var otherFiles: [String] {
+        let known = [path, basePath].compactMap { try? text(at: $0).text }
+        return files.filter { file in
+            ![path, path + "~", basePath, aboutPath].contains(file)
+                && (try? text(at: file).text).map(known.contains) != true
+        }
+    }
+
+    func read() throws(DiskError) -> DraftNotes { try text(at: path) }
 
     /// Some editors replace the file with one that has the default mode.
     func makePrivate() { chmod(path, 0o600) }
 
-    /// Merges the changes that the cluster's text has had since the draft began, and tells the operator.
-    func rebase(on text: String) throws {
-        if try ChangeCommands.read(basePath) == text { return }
+    /// Prepares the draft for the editor: merges the changes that the cluster has had since, and replaces the notes.
+    /// - Parameter error: why the draft was refused.
+    func prepare(on base: EditBase, notes: [String], error: String?) throws {
+        var text = try read().text
+        var notes = notes
+        let isCurrent = try Self.read(basePath) == base.content
+        if !isCurrent {
+            let merged = try merge(text, with: base.content)
+            let overlaps = merged.overlaps ? ". Some overlap with yours: choose between <<<<<<< and >>>>>>>" : ""
+            text = merged.text
+            notes.append("merged the cluster's changes into your draft\(overlaps)")
+        }
+        // After a merge, the error's line numbers are wrong.
+        try store(DraftNotes.adding(notes, error: isCurrent ? error : nil, to: text), base: base.content)
+        for note in notes { Console.error("triad edit: \(note)") }
+    }
+
+    /// Removes the draft, and the editor's backups of it or of its base. `otherFiles` stay.
+    func remove() {
+        for file in Set(files).subtracting(otherFiles) { try? Disk().remove(file) }
+        rmdir(folder)
+    }
+
+    private var files: [String] { (Disk.names(in: folder) ?? []).sorted().map { "\(folder)/\($0)" } }
+
+    private static func read(_ path: String) throws(DiskError) -> [UInt8] {
+        try Disk().read(path, limit: ChangeRequest.bytesMax)
+    }
+
+    private func text(at path: String) throws(DiskError) -> DraftNotes {
+        DraftNotes(removingFrom: try Self.read(path), base: (try? Self.read(basePath)) ?? [])
+    }
+
+    private func merge(_ text: [UInt8], with current: [UInt8]) throws -> (text: [UInt8], overlaps: Bool) {
+        let former = try Self.read(basePath)
+        if text == former { return (current, false) }
+        guard [text, former, current].allSatisfy({ !$0.contains(0) && String(validating: $0, as: UTF8.self) != nil })
+        else {
+            throw ChangeError(
+                description: "can't merge the cluster's changes into the draft, because it isn't UTF-8 text; "
+                    + "repeat your change in a new edit")
+        }
         let disk = Disk()
+        let ownPath = "\(path).own"
         let newPath = "\(path).cluster"
-        try disk.replace(newPath, with: Array(text.utf8))
-        defer { try? disk.remove(newPath) }
-        let words = ["-m", "-E", "-L", "your draft", "-L", "base", "-L", "the cluster", path, basePath, newPath]
+        defer { for path in [ownPath, newPath] { try? disk.remove(path) } }
+        try disk.replace([(ownPath, text, 0o600), (newPath, current, 0o600)])
+        let words = ["-m", "-E", "-L", "your draft", "-L", "base", "-L", "the cluster", ownPath, basePath, newPath]
         guard let merged = Subprocess.output(of: "diff3", words, timeoutMs: 10_000),
             [.exited(0), .exited(1)].contains(merged.end)
         else {
             throw ChangeError(
                 description: "can't merge the cluster's changes into the draft with `diff3`: install diffutils")
         }
-        try store(merged.text, base: text)
-        let overlaps = merged.end == .exited(0) ? "" : ". Some overlap with yours: choose between <<<<<<< and >>>>>>>"
-        Console.error("triad edit: merged the cluster's changes into your draft\(overlaps)")
-    }
-
-    /// Removes the draft, and the editor's backups of it or of its base.
-    /// - Returns: the paths of the other files, which may hold edits that were saved under another name.
-    @discardableResult func remove() -> [String] {
-        let folder = Disk.parent(of: path)
-        let known = [path, basePath].compactMap { try? ChangeCommands.read($0) }
-        var others: [String] = []
-        for file in (Disk.names(in: folder) ?? []).sorted().map({ "\(folder)/\($0)" }) {
-            let isCopy = (try? ChangeCommands.read(file)).map(known.contains) ?? false
-            if isCopy || file == path + "~" { try? Disk().remove(file) } else { others.append(file) }
-        }
-        rmdir(folder)
-        return others
+        return (Array(merged.text.utf8), merged.end != .exited(0))
     }
 
     /// The draft is replaced first. With a new base, the old draft would undo the cluster's changes.
-    private func store(_ text: String, base: String) throws(DiskError) {
-        try Disk().replace([(path, Array(text.utf8), 0o600), (basePath, Array(base.utf8), 0o600)])
+    private func store(_ text: [UInt8], base: [UInt8]) throws(DiskError) {
+        try Disk().replace([(path, text, 0o600), (basePath, base, 0o600)])
     }
 }

@@ -17,6 +17,9 @@ struct EditBase {
     let notes: [String]
     private let report: StatusReport
 
+    /// What the editor opens.
+    var content: [UInt8] { Array(text.utf8) }
+
     /// The last revision; 0 if there is none.
     var revision: Int { report.revisions.last?.number ?? 0 }
 

@@ -2,6 +2,7 @@
 // A draft with unapplied edits is never removed.
 
 import NodeAdminAPI
+import NodeConfiguration
 import NodeRollout
 import NodeSupport
 
@@ -37,8 +38,8 @@ struct EditCommand {
     private enum Ending {
         /// The cluster has the draft's text, so the draft can go.
         case done(exitCode: Int32)
-        /// Another edit may help.
-        case refused
+        /// Another edit may help. The line numbers of the reason don't count the notes.
+        case refused(String)
         case stopped
     }
 
@@ -51,61 +52,57 @@ struct EditCommand {
         try order.requireSafeTransport()
         let kept = try arguments["DRAFT"].map { try Draft(kept: $0) }
         guard let base = try currentBase() else { return 1 }
-        let draft = try kept ?? Draft(text: base.text)
-        let advice = "triad edit: your draft is kept in \(draft.path)\nto continue, run: \(commandLine(for: draft))"
+        let draft = try kept ?? Draft(base, command: commandLine)
+        draft.claim()
+        let advice = "triad edit: your draft is kept in \(draft.path)\nto continue, run: \(commandLine(draft.path))"
         Interruption.printBeforeEnding(advice)
         var ending = Ending.stopped
         do { ending = try editUntilSettled(draft, from: base) } catch { Console.error("triad edit: \(error)") }
-        if case .done = ending {
-            remove(draft)
-        } else if draft.isEdited {
-            Console.error(advice)
-        } else {
-            remove(draft)
-        }
-        return if case .done(let exitCode) = ending { exitCode } else { 1 }
-    }
-
-    private func remove(_ draft: Draft) {
-        let others = draft.remove()
+        let others = draft.otherFiles
         if !others.isEmpty { Console.error("triad edit: the editor has also saved \(others.listed), which is kept") }
+        if case .done(let exitCode) = ending {
+            draft.remove()
+            return exitCode
+        }
+        if draft.holdsWork { Console.error(advice) } else { draft.remove() }
+        return 1
     }
 
     private func editUntilSettled(_ draft: Draft, from first: EditBase) throws -> Ending {
+        try draft.prepare(on: first, notes: Draft.reminders() + first.notes, error: nil)
         var base = first
         while true {
-            for note in base.notes { Console.error("triad edit: \(note)") }
-            try draft.rebase(on: base.text)
             let ending = try edit(draft, from: base)
-            guard case .refused = ending, Console.canAsk, Console.ask("Edit again? [y/N] ") else { return ending }
+            guard case .refused(let reason) = ending, Console.canAsk, Console.ask("Edit again? [y/N] ") else {
+                return ending
+            }
             guard let current = try currentBase() else { return .stopped }
             base = current
+            try draft.prepare(on: base, notes: base.notes, error: reason)
         }
     }
 
     private func edit(_ draft: Draft, from base: EditBase) throws -> Ending {
-        let opened = try? ChangeCommands.read(draft.path)
+        let opened = try draft.read().text
         do {
             defer { draft.makePrivate() }
             try editor.open(draft.path)
         }
+        let saved = try draft.read()
         var order = self.order
         order.ifRevision = base.revision
-        let text: String
-        do {
-            text = try ChangeCommands.read(draft.path)
-            // A node can't see the draft's directory, and would blame its sandbox for errors in a file there.
-            try order.attach(text, named: Draft.name, at: Disk.absolute(Draft.name))
-        } catch {
-            Console.error("triad edit: \(error)")
-            return .refused
+        order.locate = saved.locate
+        do { try attach(saved.text, to: &order) } catch {
+            Console.error("triad edit: \(saved.locate("\(error)"))")
+            return .refused("\(error)")
         }
         if !order.sentPaths.isEmpty {
             Console.error("triad edit: files to send from this directory: \(order.sentPaths.listed(atMost: 20))")
         }
-        if text != base.text {
-            _ = try TextComparison.print(base.text, named: "current", with: text, named: "edited")
-            guard wantsDraft(isUntouched: text == opened, order) else { return .stopped }
+        if saved.text != base.content {
+            let texts = [base.content, saved.text].map { String(decoding: $0, as: UTF8.self) }
+            _ = try TextComparison.print(texts[0], named: "current", with: texts[1], named: "edited")
+            guard wantsDraft(isUntouched: saved.text == opened, order) else { return .stopped }
         } else if !wantsUnchangedText(order) {
             Console.out(
                 "nothing changed: you made no edits. An editor with its own window must wait, as `code --wait` does")
@@ -116,6 +113,15 @@ struct EditCommand {
         // A revision may have arrived during the plan or its prompt.
         if case .refused = ending, try !isCurrent(base) { return .stopped }
         return ending
+    }
+
+    private func attach(_ content: [UInt8], to order: inout ClientOrder) throws {
+        let text: String
+        do { text = try SavedText.decode(content) } catch {
+            throw ChangeError(description: "\(Draft.name):\(error.line): \(error.text)")
+        }
+        // A node can't see the draft's directory, and would blame its sandbox for errors in a file there.
+        try order.attach(text, named: Draft.name, at: Disk.absolute(Draft.name))
     }
 
     /// Prints who has changed what, if the configuration is no longer the same.
@@ -130,14 +136,14 @@ struct EditCommand {
     private func apply(_ order: inout ClientOrder) -> Ending {
         switch order.review() {
         case .accepted: break
-        case .refused: return .refused
+        case .refused(let reason): return .refused(reason)
         case .stopped: return .stopped
         }
         guard let response = order.send(.apply) else { return .stopped }
-        let exitCode = response.print()
+        let exitCode = order.print(response)
         let isStored = response.isOK || response.json["result"].text == ChangeOutcome.Result.agreed.rawValue
         if isStored { return .done(exitCode: exitCode) }
-        return response.isRefusal ? .refused : .stopped
+        return response.isRefusal ? .refused(response.text) : .stopped
     }
 
     /// Some options have an effect without an edit. Leaving the editor must still be a way to back out.
@@ -158,10 +164,10 @@ struct EditCommand {
     }
 
     /// This command as the operator typed it, with the draft.
-    private func commandLine(for draft: Draft) -> String {
+    private func commandLine(_ draft: String) -> String {
         // In a shell that sudo has started, the variable names that shell.
         let sudo = (Environment.variable("SUDO_COMMAND") ?? "").contains(" edit") ? ["sudo"] : []
-        let words = sudo + CommandLine.arguments + (arguments["DRAFT"] == nil ? [draft.path] : [])
+        let words = sudo + CommandLine.arguments + (arguments["DRAFT"] == nil ? [draft] : [])
         return words.map(\.shellWord).joined(separator: " ")
     }
 }

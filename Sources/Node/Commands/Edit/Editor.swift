@@ -22,7 +22,8 @@ struct Editor {
     /// Waits until the editor exits. Meanwhile system(3) leaves Ctrl-C to the editor.
     /// - Throws: if the editor fails, which is also how `:cq` in vi aborts an edit.
     func open(_ path: String) throws(ChangeError) {
-        if system("\(command) \(path.shellWord)") == 0 { return }
+        // The shell in between must survive Ctrl-C too. Unlike an ignored signal, a trap doesn't pass to the editor.
+        if system("trap : INT QUIT; \(command) \(path.shellWord)") == 0 { return }
         throw ChangeError(
             description: "nothing changed: the editor `\(command)` failed or was aborted; VISUAL or EDITOR selects it")
     }

@@ -10,10 +10,10 @@ import NodeSupport
 import Proxy
 
 struct ClientOrder {
-    enum Review {
+    enum Review: Equatable {
         case accepted
         /// The node has rejected the change.
-        case refused
+        case refused(String)
         /// The operator didn't consent, or the cluster is unavailable.
         case stopped
     }
@@ -31,6 +31,8 @@ struct ClientOrder {
     /// The revision that a rollback returns to.
     var revision: Int?
     var ifRevision: Int?
+    /// Translates the line numbers in a refusal into those of the operator's file.
+    var locate: (String) -> String = { $0 }
     private let command: String
     private let arguments: Arguments
     private var file: File?
@@ -111,6 +113,13 @@ struct ClientOrder {
         }
     }
 
+    /// - Returns: the command's exit code.
+    @discardableResult func print(_ response: AdminResponse) -> Int32 {
+        guard response.isRefusal else { return response.print() }
+        Console.error("triad \(command): \(locate(response.text))")
+        return 1
+    }
+
     // MARK: - Review
 
     /// Shows the plan, and prompts if it needs the operator's consent. Prints the reason for any other result than
@@ -119,12 +128,15 @@ struct ClientOrder {
         if arguments.has("at-once") { return .accepted }
         guard let response = send(.plan) else { return .stopped }
         guard response.isOK else {
-            response.print()
+            print(response)
+            var reason = response.text
             if !arguments.has("with-files"), mentionsLocalFile(response) {
                 let folder = isEdit ? "the working directory" : "the configuration's directory"
-                Console.error("--with-files sends the files in \(folder) to all nodes")
+                let advice = "--with-files sends the files in \(folder) to all nodes"
+                Console.error(advice)
+                reason += "\n\(advice)"
             }
-            return response.isRefusal ? .refused : .stopped
+            return response.isRefusal ? .refused(reason) : .stopped
         }
         let plan = response.json["plan"]
         if plan.isMissing { return .accepted }

@@ -3,6 +3,7 @@
 import NodeAdminAPI
 import NodeConfiguration
 import NodeSupport
+import Proxy
 
 extension NodeSnapshot {
     private static let namedServersMax = 6
@@ -24,7 +25,19 @@ extension NodeSnapshot {
         let note =
             "commands override servers of the cluster's file: \(overrides.listed(atMost: Self.namedServersMax)). "
             + "`triad show --effective` prints a file with the servers in use"
-        return Self.response(try SavedText.decode(configuration.source.text), notes: overrides.isEmpty ? [] : [note])
+        let notes = overrides.isEmpty ? [] : [note] + serversInUse(despite: overrides)
+        return Self.response(try SavedText.decode(configuration.source.text), notes: notes)
+    }
+
+    /// One line for each backend that has overrides.
+    /// - Parameter overrides: each begins with its server's name, `BACKEND/ID`.
+    private func serversInUse(despite overrides: [String]) -> [String] {
+        let overridden = Set(overrides.map { String($0.prefix { $0 != "/" }) })
+        let lists = zip(configuration.backends, ServerList(configuration: configuration, table: agreed).backends)
+        return lists.filter { overridden.contains($0.0.name) }.map { backend, servers in
+            let shown = servers.map { "\($0.address)\($0.weight == 1 ? "" : " (weight \($0.weight))")" }
+            return "backend \(backend.name) uses \(shown.isEmpty ? "no server" : shown.listed(atMost: 20))"
+        }
     }
 
     private func showEffective() throws -> StatusResponse {
