@@ -294,7 +294,7 @@ extension Configuration {
     /// The text as values, in which each named file has entries that differ from `other`'s if its content does.
     /// - Parameter side: the entry of a file that only this configuration has.
     fileprivate func keyValues(beside other: Configuration, _ replacedFiles: [String], _ side: Int) -> KeyValue {
-        let replaced = replacedFiles.map { Disk.absolute("\(Disk.parent(of: file))/\($0)") }
+        let replaced = replacedFiles.compactMap { Disk.relative("\(Disk.parent(of: file))/\($0)", to: "/") }
         var known: [String: KeyValue.File] = [:]
         var files: [Int: [(column: Int, file: KeyValue.File)]] = [:]
         for named in source.namedFiles {
@@ -322,7 +322,7 @@ extension Configuration {
     private func entries(of named: NamedFile, beside other: Configuration, _ replaced: [String], _ side: Int) -> Set<
         Int
     > {
-        let path = replaced.isEmpty ? "" : Disk.absolute(named.path)
+        let path = replaced.isEmpty ? "" : Disk.relative(named.path, to: "/") ?? ""
         var differs = replaced.contains { $0 == path || $0.hasPrefix(path + "/") }
         let lists = [self, other].compactMap { $0.source.addressFiles.first { $0.list.name == named.name }?.list.set }
         if differs, lists.count == 2 { differs = !lists[0].hasSameNetworks(as: lists[1]) }

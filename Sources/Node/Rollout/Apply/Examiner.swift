@@ -118,8 +118,9 @@ package struct Examiner: Sendable {
         let (used, dataPlane, machine) = (node.configuration, node.inspectors.dataPlane, node.inspectors.machine)
         let effective = used.after(fresh, connectionsMax: dataPlane.connectionSlots)
         findings.awaitsRestart = effective.whatNeedsRestart(comparedTo: fresh)
-        let written = Set(files.paths.map { Disk.absolute("\(node.file.folder)/\($0)") })
-        let edits = used.source.edits(in: fresh.source).filter { !written.contains(Disk.absolute($0.file.path)) }
+        let edits = used.source.edits(in: fresh.source).filter { edit in
+            Disk.relative(edit.file.path, to: node.file.folder).flatMap { files.byPath[$0] } == nil
+        }
         findings.warnings += edits.map { Examination.warning(ofEdit: $0.file.name, locksOut: $0.locksOut) }
         let objection =
             used.incompatibility(with: fresh) ?? machine.error(in: fresh, node)
