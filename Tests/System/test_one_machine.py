@@ -75,10 +75,10 @@ def join_and_hand_over(cluster):
 
 def turn_on_tls(node):
     (create,) = blocks("security.md", "1.")
-    save, keys, apply, check = blocks("security.md", "2.")
-    node.sh(create + save).expect()
+    command, keys, check = blocks("security.md", "2.")
+    node.sh(create + "triad show > new.json5").expect()
     edit(node, keys)
-    node.sh(apply).expect("is in use on")
+    node.sh(f"VISUAL='cp new.json5' {command}").expect("is in use on")
     wait("HTTPS", lambda: node.sh(check).code == 0)
 
 

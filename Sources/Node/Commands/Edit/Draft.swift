@@ -3,6 +3,8 @@
 //   /var/tmp/triad-edit-ID/triad.json5          the operator's text
 //   /var/tmp/triad-edit-ID/triad.json5.base     the cluster's text that it is based on
 //   /var/tmp/triad-edit-ID/triad.json5.about    who began it, and how to continue; locked while a command uses the draft
+//
+// With `--file`, they have the name of that file.
 
 import Glibc
 import NodeAdminAPI
@@ -14,8 +16,11 @@ struct Draft {
     private static let folderPrefix = "triad-edit-"
     private static let baseSuffix = ".base"
     private static let aboutSuffix = ".about"
+    private static let conflictMarks = ["<<<<<<< your draft", ">>>>>>> the cluster"]
 
     let path: String
+    /// The file of `--file`, relative to the configuration's directory; nil for the configuration.
+    private(set) var file: String?
     private var basePath: String { path + Self.baseSuffix }
     private var aboutPath: String { path + Self.aboutSuffix }
     private var folder: String { Disk.parent(of: path) }
@@ -38,9 +43,11 @@ struct Draft {
                 description: "can't create a draft in \(parent): \(reason); set TMPDIR to another directory")
         }
         let folder = String(decoding: template.dropLast().map { UInt8(bitPattern: $0) }, as: UTF8.self)
-        path = "\(folder)/\(Self.name)"
+        path = "\(folder)/\(base.file?.path.split(separator: "/").last ?? Self.name[...])"
+        file = base.file?.path
         var writer = JSONWriter()
         writer.object { writer in
+            writer.field("file", file)
             writer.field("user", Environment.user)
             writer.field("command", command(path))
         }
@@ -64,6 +71,7 @@ struct Draft {
                     "\(path) isn't a draft that `triad edit` has kept. Run `triad edit` without a file, or `triad apply FILE`"
             )
         }
+        file = about["file"].text
     }
 
     /// Marks the draft as in use until this process ends, however it ends.
@@ -128,8 +136,18 @@ struct Draft {
             notes.append("merged the cluster's changes into your draft\(overlaps)")
         }
         // After a merge, the error's line numbers are wrong.
-        try store(DraftNotes.adding(notes, error: isCurrent ? error : nil, to: text), base: base.content)
+        if file == nil { text = DraftNotes.adding(notes, error: isCurrent ? error : nil, to: text) }
+        try store(text, base: base.content)
         for note in notes { Console.error("triad edit: \(note)") }
+    }
+
+    /// The marks of a merge are syntax errors in a configuration, but a list of users or a page would load with them.
+    static func requireMerged(_ text: [UInt8], base: [UInt8]) throws(ChangeError) {
+        guard let mark = conflictMarks.first(where: { text.contains($0.utf8) && !base.contains($0.utf8) }) else {
+            return
+        }
+        throw ChangeError(
+            description: "the draft still has the mark `\(mark)`; keep the right lines, and delete the marks")
     }
 
     /// Removes the draft, and the editor's backups of it or of its base. `otherFiles` stay.
@@ -145,7 +163,9 @@ struct Draft {
     }
 
     private func text(at path: String) throws(DiskError) -> DraftNotes {
-        DraftNotes(removingFrom: try Self.read(path), base: (try? Self.read(basePath)) ?? [])
+        let bytes = try Self.read(path)
+        if file != nil { return DraftNotes(unchanged: bytes) }
+        return DraftNotes(removingFrom: bytes, base: (try? Self.read(basePath)) ?? [])
     }
 
     private func merge(_ text: [UInt8], with current: [UInt8]) throws -> (text: [UInt8], overlaps: Bool) {

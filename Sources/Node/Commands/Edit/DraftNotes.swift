@@ -30,6 +30,9 @@ struct DraftNotes {
         text = lines.enumerated().filter { !noteLines.contains($0.offset + 1) }.flatMap(\.element)
     }
 
+    /// For a file other than the configuration, which has no notes and keeps its encoding.
+    init(unchanged draft: [UInt8]) { text = draft }
+
     /// The text below new notes.
     /// - Parameter error: why the text was refused, with line numbers that don't count notes.
     static func adding(_ notes: [String], error: String?, to text: [UInt8]) -> [UInt8] {

@@ -1,4 +1,4 @@
-// EditBase: the cluster's current text, on which `triad edit` bases a draft, and the revision that goes with it.
+// EditBase: the cluster's current text or file, on which `triad edit` bases a draft, and the revision that goes with it.
 
 import Glibc
 import NodeAdminAPI
@@ -13,19 +13,21 @@ struct EditBase {
     private static let quorumGraceMs = 3_000
 
     let text: String
+    /// The file of `--file`, with its path below the configuration's directory.
+    let file: (path: String, bytes: [UInt8])?
     /// What the operator should know before editing.
     let notes: [String]
     private let report: StatusReport
 
     /// What the editor opens.
-    var content: [UInt8] { Array(text.utf8) }
+    var content: [UInt8] { file?.bytes ?? Array(text.utf8) }
 
     /// The last revision; 0 if there is none.
     var revision: Int { report.revisions.last?.number ?? 0 }
 
     /// nil: the node has refused to show the text, and the reason was printed.
     /// - Throws: the reason why the cluster would accept no change now.
-    init?(_ cluster: ClusterClient, isEffective: Bool) throws {
+    init?(_ cluster: ClusterClient, isEffective: Bool, file name: String?) throws {
         // WHY the status first: if a revision arrives before the text is read, the outdated number stops the change.
         let report = try Self.status(of: cluster)
         let last = report.revisions.last?.number ?? 0
@@ -41,8 +43,9 @@ struct EditBase {
         guard let shown = ChangeCommands.fetch(isAstray ? last : nil, isEffective: isEffective, "edit", cluster)
         else { return nil }
         try Self.requireChangeable(report)
+        file = try name.map { try Self.file($0, of: cluster) }
 
-        var notes = shown.json["notes"].elements.compactMap(\.text)
+        var notes = name == nil ? shown.json["notes"].elements.compactMap(\.text) : []
         if !differing.isEmpty {
             let source = last > 0 ? "revision \(last)" : "the file of \(report.node)"
             notes.append(
@@ -64,7 +67,18 @@ struct EditBase {
             let changed = revision.changed.isEmpty ? "" : ": \(revision.changed)"
             return "revision \(revision.number)\(author) on \(revision.node)\(note)\(changed)"
         }
-        return lines.isEmpty && text != earlier.text ? ["a reload or a command, without a new revision"] : lines
+        let differs = text != earlier.text || content != earlier.content
+        return lines.isEmpty && differs ? ["a reload, a command or a manual edit, without a new revision"] : lines
+    }
+
+    private static func file(_ name: String, of cluster: ClusterClient) throws -> (path: String, bytes: [UInt8]) {
+        let file = try ClusterFile(name, "edit", cluster)
+        guard let path = file.path else {
+            throw ChangeError(
+                description: "\(name) is outside the configuration's directory, where no revision can write. "
+                    + "Edit it on each node, or move it into that directory")
+        }
+        return (path, file.bytes)
     }
 
     private static func status(of cluster: ClusterClient) throws(HTTPError) -> StatusReport {

@@ -1,5 +1,5 @@
-// EditCommand: `triad edit`: opens the cluster's configuration in an editor, and applies the result as `triad apply` does.
-// A draft with unapplied edits is never removed.
+// EditCommand: `triad edit`: opens the cluster's configuration, or a file that it names, in an editor, and applies the
+// result as `triad apply` does. A draft with unapplied edits is never removed.
 
 import NodeAdminAPI
 import NodeConfiguration
@@ -12,6 +12,9 @@ struct EditCommand {
         positionals: [.init(name: "DRAFT", required: false, values: .file)],
         options: AdminCommands.options + ApplyCommands.revisionOptions + [
             ApplyCommands.overwrite,
+            .value(
+                "file", "NAME",
+                "edit a list of users or addresses, CAs, an error page or a body that the configuration names"),
             .flag("effective", "start from the file with the servers and weights that are in use"),
             .flag(
                 "with-files",
@@ -25,6 +28,9 @@ struct EditCommand {
             "merged into it. The exit code is 0 if the edit was applied, or if you changed nothing.",
         ],
         run: { (arguments) throws(UsageError) in
+            if arguments["file"] != nil, let other = ["effective", "with-files"].first(where: { arguments.has($0) }) {
+                throw UsageError("--file changes only that file; omit --\(other)")
+            }
             let order = try ClientOrder(arguments, "edit")
             do {
                 return try EditCommand(arguments: arguments, order: order, editor: Editor()).run()
@@ -52,6 +58,10 @@ struct EditCommand {
         try order.requireSafeTransport()
         let kept = try arguments["DRAFT"].map { try Draft(kept: $0) }
         guard let base = try currentBase() else { return 1 }
+        if let kept, kept.file != base.file?.path {
+            let remedy = kept.file.map { "\($0); pass --file \($0.shellWord)" } ?? "the configuration; omit --file"
+            throw ChangeError(description: "\(kept.path) is a draft of \(remedy)")
+        }
         let draft = try kept ?? Draft(base, command: commandLine)
         draft.claim()
         let advice = "triad edit: your draft is kept in \(draft.path)\nto continue, run: \(commandLine(draft.path))"
@@ -92,7 +102,7 @@ struct EditCommand {
         var order = self.order
         order.ifRevision = base.revision
         order.locate = saved.locate
-        do { try attach(saved.text, to: &order) } catch {
+        do { try attach(saved.text, to: &order, base) } catch {
             Console.error("triad edit: \(saved.locate("\(error)"))")
             return .refused("\(error)")
         }
@@ -115,7 +125,13 @@ struct EditCommand {
         return ending
     }
 
-    private func attach(_ content: [UInt8], to order: inout ClientOrder) throws {
+    private func attach(_ content: [UInt8], to order: inout ClientOrder, _ base: EditBase) throws {
+        if let file = base.file {
+            try Draft.requireMerged(content, base: file.bytes)
+            // An existing file keeps its mode.
+            let edited = CarriedFile(path: file.path, mode: 0o600, bytes: content)
+            return order.attach(base.text, named: Draft.name, edited: edited, from: file.bytes)
+        }
         let text: String
         do { text = try SavedText.decode(content) } catch {
             throw ChangeError(description: "\(Draft.name):\(error.line): \(error.text)")
@@ -160,7 +176,7 @@ struct EditCommand {
     }
 
     private func currentBase() throws -> EditBase? {
-        try EditBase(order.cluster, isEffective: arguments.has("effective"))
+        try EditBase(order.cluster, isEffective: arguments.has("effective"), file: arguments["file"])
     }
 
     /// This command as the operator typed it, with the draft.

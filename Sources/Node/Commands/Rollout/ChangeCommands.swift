@@ -1,5 +1,6 @@
 // ChangeCommands: the commands for the cluster-wide configuration. They can be sent to any node.
 
+import Glibc
 import NodeAdminAPI
 import NodeConfiguration
 import NodeRollout
@@ -29,7 +30,8 @@ package enum ChangeCommands {
         name: "show", summary: "print the configuration that a node uses, or an earlier revision",
         positionals: [.init(name: "N", required: false)],
         options: AdminCommands.options + [
-            .flag("effective", "print the file with the servers and weights that are in use")
+            .flag("effective", "print the file with the servers and weights that are in use"),
+            .value("file", "NAME", "print a file that the configuration names, such as a list of users"),
         ],
         details: [
             "Standard error names the servers that `triad deploy`, `add`, `remove` or `weight` override. --effective writes those changes",
@@ -40,6 +42,12 @@ package enum ChangeCommands {
             let isEffective = arguments.has("effective")
             if isEffective, revision != nil { throw UsageError("--effective describes the servers in use now; omit N") }
             let cluster = try ClusterClient(arguments)
+            if let name = arguments["file"] {
+                if isEffective || revision != nil {
+                    throw UsageError("--file prints the file in use; omit N and --effective")
+                }
+                return printFile(name, cluster)
+            }
             guard let shown = fetch(revision, isEffective: isEffective, "show", cluster) else { return 1 }
             Console.raw(Terminal.size == nil ? shown.text : Printable.lines(shown.text))
             printNotes(of: shown, "show")
@@ -105,6 +113,27 @@ package enum ChangeCommands {
             Console.error("triad \(name): \(error)")
         }
         return nil
+    }
+
+    /// - Returns: the command's exit code.
+    private static func printFile(_ name: String, _ cluster: ClusterClient) -> Int32 {
+        do {
+            let bytes = try ClusterFile(name, "show", cluster).bytes
+            if Terminal.size != nil {
+                return Console.raw(Printable.lines(String(decoding: bytes, as: UTF8.self))) ? 0 : 1
+            }
+            // A body may be an image.
+            var rest = bytes
+            while !rest.isEmpty {
+                let count = write(STDOUT_FILENO, rest, rest.count)
+                guard count > 0 else { throw DiskError(call: "write", path: "standard output", code: errno) }
+                rest.removeFirst(count)
+            }
+            return 0
+        } catch {
+            Console.error("triad show: \(error)")
+            return 1
+        }
     }
 
     private static func printNotes(of response: AdminResponse, _ name: String) {

@@ -25,6 +25,8 @@ struct ClientOrder {
         /// The files that it names are looked up beside this path.
         let path: String
         let others: [CarriedFile]
+        /// For `--file`: the hash of the content that the operator began with.
+        var editedFrom: String?
     }
 
     let cluster: ClusterClient
@@ -64,9 +66,9 @@ struct ClientOrder {
         }
     }
 
-    /// Throws if others could read the files of `--with-files` on the network.
+    /// Throws if others could read the files of `--with-files` or `--file` on the network.
     func requireSafeTransport() throws(ChangeError) {
-        guard arguments.has("with-files"), !cluster.isPrivate else { return }
+        guard arguments.has("with-files") || isEdit && arguments["file"] != nil, !cluster.isPrivate else { return }
         let remedy = "run this on a node, or set `status: { tls: true }`"
         throw ChangeError(description: "files with keys would cross the network in clear text; \(remedy)")
     }
@@ -77,8 +79,13 @@ struct ClientOrder {
         file = File(text: text, name: name, path: path, others: others)
     }
 
-    /// The relative paths of the files that are sent with the configuration.
-    var sentPaths: [String] { file?.others.map(\.path) ?? [] }
+    /// Sets the unchanged configuration, and the new content of a file that it names.
+    mutating func attach(_ text: String, named name: String, edited: CarriedFile, from former: [UInt8]) {
+        file = File(text: text, name: name, path: name, others: [edited], editedFrom: History.hash(former))
+    }
+
+    /// The relative paths of the files of `--with-files`.
+    var sentPaths: [String] { file?.editedFrom == nil ? file?.others.map(\.path) ?? [] : [] }
 
     /// - Returns: nil if there is no response, and the reason was printed.
     func send(_ verb: ChangeRequest.Verb) -> AdminResponse? {
@@ -88,6 +95,8 @@ struct ClientOrder {
                 writer.field("text", file.text)
                 writer.field("name", file.name)
                 writer.array("files") { writer in for other in file.others { other.write(to: &writer) } }
+                // Nodes of the previous release refuse the field, even if it is null.
+                if let version = file.editedFrom { writer.field("editedFrom", version) }
             }
             writer.field("revision", revision)
             writer.field("ifRevision", ifRevision)
@@ -164,7 +173,7 @@ struct ClientOrder {
 
     /// Whether the refusal names, with the system's error for a missing file, one that `--with-files` would send.
     private func mentionsLocalFile(_ response: AdminResponse) -> Bool {
-        guard let file, response.text.contains(System.explain(ENOENT)),
+        guard let file, file.editedFrom == nil, response.text.contains(System.explain(ENOENT)),
             let others = try? CarriedFiles.collect(namedBy: file.text, file: file.path)
         else { return false }
         // The configuration may name only the file's directory.

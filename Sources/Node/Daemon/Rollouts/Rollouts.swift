@@ -148,7 +148,7 @@ final class Rollouts: Component {
             let revision = try node.draft(order, proposal, findings, log)
             let plan =
                 revision == nil || order.isAtOnce
-                ? nil : try node.plan(proposal, findings, samples, table, owner: owner)
+                ? nil : try node.plan(order, proposal, findings, samples, table, owner: owner)
             return .event(.drafted(.success(ChangeDraft(revision: revision, plan: plan))))
         }
     }

@@ -134,6 +134,7 @@ package struct CarriedFiles: Sendable, Equatable {
 /// Recognizes the admin token and the gossip key under any name: by path, through symlinks, and as copies.
 struct SecretFiles {
     private static let bytesMax = 64 << 10
+    private static let distinctBytesMin = 8
 
     private let targets: Set<String>
     private let values: Set<Substring>
@@ -151,6 +152,13 @@ struct SecretFiles {
     func includes(_ file: CarriedFile, in folder: String) -> Bool {
         includes("\(folder)/\(file.path)")
             || file.bytes.count <= Self.bytesMax && Self.lines(file.bytes).contains(where: values.contains)
+    }
+
+    /// Unlike `includes`, also finds a secret within a line, unless it is short enough to be a word of any text.
+    func appear(in bytes: [UInt8]) -> Bool {
+        let lines = String(decoding: bytes, as: UTF8.self).split(whereSeparator: \.isNewline).map(\.trimmed)
+        return lines.contains(where: values.contains)
+            || values.contains { $0.utf8.count >= Self.distinctBytesMin && bytes.contains($0.utf8) }
     }
 
     private static func lines(_ bytes: [UInt8]) -> [Substring] {

@@ -22,6 +22,9 @@ extension NodeSnapshot {
         if order.files != nil, let restriction = order.client.restriction {
             throw ChangeError(description: "sending files is a privileged change: \(restriction)")
         }
+        for edited in order.files?.files ?? [] where order.editedFrom != nil {
+            try requireNoSecret(in: edited.bytes, of: edited.path)
+        }
         // After a manual edit, the last revision is the configuration before the current one.
         let drifted = driftedFrom > 0 ? driftedFrom : nil
         let target = order.isRollback ? try Self.rollbackTarget(order.revision ?? drifted, in: log) : nil
@@ -54,6 +57,7 @@ extension NodeSnapshot {
     ) throws -> RevisionDraft? {
         let text = try content(proposal.text, .text, from: proposal.coordinator)
         let former = try formerText(text, findings, log, overwrites: order.overwrites)
+        if let version = order.editedFrom, !order.overwrites { try requireNoOtherVersion(than: version, findings) }
         let changed = Set(findings.values.flatMap(\.changedFiles)).sorted().map(\.printable)
         let target = proposal.rollbackTarget.flatMap { log[$0] }
         var notes = Self.notes(findings, isRollback: target != nil)

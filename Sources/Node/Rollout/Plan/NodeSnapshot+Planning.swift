@@ -9,8 +9,8 @@ extension NodeSnapshot {
     /// Runs the traffic samples of all nodes that examined the proposal through both configurations.
     /// - Parameter owner: the node that has the VIP.
     package func plan(
-        _ proposal: Proposal, _ findings: [String: Examination], _ responses: [String: PeerResult],
-        _ table: BackendTable, owner: String?
+        _ order: ChangeOrder, _ proposal: Proposal, _ findings: [String: Examination],
+        _ responses: [String: PeerResult], _ table: BackendTable, owner: String?
     ) throws -> Plan {
         var samples: [TrafficSample] = []
         var missing: [String] = []
@@ -37,7 +37,7 @@ extension NodeSnapshot {
             fileChanges: unknown.map {
                 let text = "file \($0.printable) differs on other nodes, and can't be compared"
                 return Plan.Change(text, can: Impact.altersGuard)
-            } + Self.edits(findings))
+            } + Self.edits(findings) + changes(bySentFiles: order, findings, in: new))
         plan.notes += missing
         // On a node that uses another configuration, the change does more than this plan shows.
         if !missing.isEmpty || findings.values.contains(where: { $0.running != running }) {

@@ -19,6 +19,8 @@ package struct ChangeOrder: Sendable {
     package var revision: Int?
     package var text: [UInt8] = []
     var files: CarriedFiles?
+    /// For `triad edit --file`: the hash of the content that the operator began with.
+    var editedFrom: String?
     /// The name of the configuration in messages.
     package var name = "the file"
     var note = ""
@@ -91,6 +93,10 @@ extension ChangeOrder {
             throw .init(text: "at most \(CarriedFiles.countMax) files can be sent")
         }
         files = sent.isEmpty ? nil : CarriedFiles(sent)
+        editedFrom = try fields.text("editedFrom")
+        guard editedFrom.map({ History.isHash($0) && sent.count == 1 }) ?? true else {
+            throw .init(text: "\"editedFrom\" is the SHA-256 of the former content of the one file in \"files\"")
+        }
         let fileBytes = files?.bytes.count ?? 0
         guard fileBytes <= History.bytesMax else {
             throw .init(

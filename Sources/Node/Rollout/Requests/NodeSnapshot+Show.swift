@@ -1,4 +1,5 @@
-// NodeSnapshot+Show: the response to `triad show` and `triad diff`: a configuration's text, and notes for the operator.
+// NodeSnapshot+Show: the response to `triad show` and `triad diff`: a configuration's text with notes for the operator,
+// or a file that it names.
 
 import NodeAdminAPI
 import NodeConfiguration
@@ -8,16 +9,37 @@ import Proxy
 extension NodeSnapshot {
     private static let namedServersMax = 6
 
-    func show(_ fields: inout AdminFields) throws -> StatusResponse {
+    func show(_ fields: inout AdminFields, to client: AdminClient) throws -> StatusResponse {
         let number = try fields.integer("revision", in: ChangeOrder.revisions)
         let isEffective = try fields.flag("effective")
+        let name = try fields.text("file")
         try fields.finish()
+        if let name {
+            guard number == nil, !isEffective else {
+                throw ChangeError(status: 400, description: "\"file\" excludes \"revision\" and \"effective\"")
+            }
+            return try show(named: name, to: client)
+        }
         guard let number else { return try isEffective ? showEffective() : showFile() }
         if isEffective {
             throw ChangeError(status: 400, description: "\"effective\" describes the present; omit \"revision\"")
         }
         let revision = try (log ?? RevisionLog()).revision(number)
         return Self.response(try SavedText.decode(content(revision.text, .text, from: revision.node)), notes: [])
+    }
+
+    private func show(named name: String, to client: AdminClient) throws -> StatusResponse {
+        if let restriction = client.restriction {
+            throw ChangeError(description: "reading files is privileged: \(restriction)")
+        }
+        let found = try editableFile(name)
+        var writer = JSONWriter()
+        writer.object { writer in
+            writer.field("ok", true)
+            writer.field("path", found.path)
+            writer.field("base64", Base64.encode(found.bytes))
+        }
+        return StatusResponse(200, type: "application/json", body: writer.bytes + [10])
     }
 
     private func showFile() throws -> StatusResponse {

@@ -54,7 +54,7 @@ extension NodeSnapshot {
             case .invite:
                 try fields.finish()
                 return .respond(JoinServer(self).invite(from: client))
-            case .show, .question, .join: return .respond(try show(&fields))
+            case .show, .question, .join: return .respond(try show(&fields, to: client))
             }
             let followsClient = try fields.flag("cancelOnDisconnect")
             try fields.finish()

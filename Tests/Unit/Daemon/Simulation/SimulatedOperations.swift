@@ -7,6 +7,7 @@ import Foundation
 @testable import NodeAdminAPI
 @testable import NodeDaemon
 @testable import NodeFence
+@testable import NodeRollout
 @testable import NodeStatus
 @testable import NodeSupport
 @testable import Proxy
@@ -56,6 +57,14 @@ struct SimulatedOperation: Sendable {
         Self(name: "send file") {
             $0.model.officeVersion += 1
             try $0.apply(sendsFile: true)
+        },
+        Self(name: "edit --file") {
+            let shown = try $0.command(.change(.show, ["file": "office"]))
+            guard let base = shown.firstMatch(of: /"base64": ?"(.*?)"/).flatMap({ Data(base64Encoded: String($0.1)) }),
+                $0.isDisturbed || base == Data($0.model.office.utf8)
+            else { throw $0.cluster.failure("commands succeed: `show --file` gave \(shown)") }
+            $0.model.officeVersion += 1
+            try $0.apply(sendsFile: true, editedFrom: History.hash(Array(base)))
         },
         Self(name: "edit file") {
             $0.model.officeVersion += 1
@@ -128,12 +137,15 @@ struct SimulatedOperation: Sendable {
 }
 
 extension DaemonSimulation {
-    fileprivate func apply(sendsFile: Bool = false) throws {
+    fileprivate func apply(sendsFile: Bool = false, editedFrom: String? = nil) throws {
         toggle(world.pick(SiteModel.Switch.settings))
         try command(.change(.plan, ["text": model.text, "overwrite": true]))
         let files = sendsFile ? [["path": "office", "base64": Data(model.office.utf8).base64EncodedString()]] : []
-        let response = try command(
-            .change(.apply, ["text": model.text, "files": files, "overwrite": true, "yes": true, "noCanary": true]))
+        var fields: [String: Any] = [
+            "text": model.text, "files": files, "overwrite": true, "yes": true, "noCanary": true,
+        ]
+        fields["editedFrom"] = editedFrom
+        let response = try command(.change(.apply, fields))
         recordRevision()
         if sendsFile {
             model.revisedFiles.append(["office": model.office])
