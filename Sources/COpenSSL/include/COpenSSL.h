@@ -65,8 +65,8 @@ typedef struct stack_st_GENERAL_NAME GENERAL_NAMES;
     F(ssl, int, SSL_CTX_set_cipher_list, (SSL_CTX *context, const char *ciphers), (context, ciphers)) \
     F(ssl, OPENSSL_STACK *, SSL_CTX_get_ciphers, (const SSL_CTX *context), (context)) \
     F(ssl, int, SSL_CTX_set_ciphersuites, (SSL_CTX *context, const char *suites), (context, suites)) \
-    F(ssl, int, SSL_CTX_set_alpn_protos, (SSL_CTX *context, const unsigned char *names, unsigned int length), \
-      (context, names, length)) \
+    F(ssl, int, SSL_set_alpn_protos, (SSL *ssl, const unsigned char *names, unsigned int length), \
+      (ssl, names, length)) \
     F(ssl, void, SSL_CTX_set_alpn_select_cb, \
       (SSL_CTX *context, \
        int (*select)(SSL *ssl, const unsigned char **chosen, unsigned char *chosen_length, const unsigned char *offered, \
@@ -95,6 +95,7 @@ typedef struct stack_st_GENERAL_NAME GENERAL_NAMES;
       (context, mode, judge)) \
     F(ssl, int, SSL_CTX_set_default_verify_paths, (SSL_CTX *context), (context)) \
     F(ssl, X509_STORE *, SSL_CTX_get_cert_store, (const SSL_CTX *context), (context)) \
+    F(ssl, void, SSL_CTX_set1_cert_store, (SSL_CTX *context, X509_STORE *store), (context, store)) \
     F(ssl, X509_VERIFY_PARAM *, SSL_get0_param, (SSL *ssl), (ssl)) \
     F(ssl, int, SSL_CTX_add_client_CA, (SSL_CTX *context, X509 *authority), (context, authority)) \
     F(ssl, int, SSL_CTX_use_cert_and_key, \
@@ -208,6 +209,7 @@ typedef struct stack_st_GENERAL_NAME GENERAL_NAMES;
     F(crypto, int, OPENSSL_sk_num, (const OPENSSL_STACK *stack), (stack)) \
     F(crypto, void *, OPENSSL_sk_value, (const OPENSSL_STACK *stack, int index), (stack, index)) \
     F(crypto, void, OPENSSL_sk_free, (OPENSSL_STACK *stack), (stack)) \
+    F(crypto, const char *, X509_get_default_cert_file, (void), ()) \
     F(crypto, int, X509_STORE_add_cert, (X509_STORE *store, X509 *authority), (store, authority)) \
     F(crypto, void, X509_VERIFY_PARAM_set_hostflags, (X509_VERIFY_PARAM *rules, unsigned int flags), (rules, flags)) \
     F(crypto, int, X509_VERIFY_PARAM_set1_host, (X509_VERIFY_PARAM *rules, const char *name, size_t length), \

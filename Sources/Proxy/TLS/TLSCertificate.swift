@@ -119,6 +119,8 @@ public struct TLSCertificate: Sendable, Equatable {
     public var lastDay: String { Self.day(validUntil) }
 
     /// Compares certificates and chains, and ignores their source.
+    var chainFingerprints: [String] { [fingerprint] + issuerFingerprints }
+
     public static func == (left: TLSCertificate, right: TLSCertificate) -> Bool {
         left.fingerprint == right.fingerprint && left.issuerFingerprints == right.issuerFingerprints
     }

@@ -1,4 +1,4 @@
-// TLSClient: TLS to backend servers: trusted CAs, the client certificate and session resumption.
+// TLSClient: TLS to backend servers: the expected names, and session resumption.
 //
 // Each thread has one instance per backend. It keeps each server's last session, so that the next connection costs
 // neither side a signature.
@@ -8,7 +8,8 @@ import COpenSSL
 
 // WHY: @unchecked: one thread may create the object and another may use it, but never two at a time.
 public final class TLSClient: @unchecked Sendable {
-    private let template: OpaquePointer
+    let context: TLSClientContext
+    private let protocols: [UInt8]
     /// `TLSClientSettings.name`
     private let name: String?
     private let isVerifying: Bool
@@ -17,19 +18,17 @@ public final class TLSClient: @unchecked Sendable {
     private var names: [Int: String] = [:]
 
     public init(_ settings: TLSClientSettings) throws(TLSError) {
-        try TLSLibrary.require()
+        context = try TLSClientContext.shared(for: settings)
+        protocols = TLSPolicy.list(settings.protocols)
         name = settings.name
         isVerifying = settings.trust != .anyone
-        template = try TLSPolicy.template(TLS_client_method(), versionMin: settings.versionMin)
         if name?.isEmpty == true { throw TLSPolicy.failed("TLS to a server, because the server name is empty") }
-        try trust(settings.trust)
-        if let certificate = settings.certificate {
-            guard TLSIdentity(certificate)?.add(toTemplate: template) == true else {
-                throw TLSPolicy.failed("the certificate in \(certificate.file)")
-            }
-        }
-        let protocols = TLSPolicy.list(settings.protocols)
-        if !protocols.isEmpty { SSL_CTX_set_alpn_protos(template, protocols, UInt32(protocols.count)) }
+    }
+
+    deinit { for session in sessions.values { SSL_SESSION_free(session) } }
+
+    /// Hands each new session to the client that opened its connection.
+    static func cacheSessions(of template: OpaquePointer) {
         SSL_CTX_set_session_cache_mode(template, SSL_SESS_CACHE_CLIENT | SSL_SESS_CACHE_NO_INTERNAL)
         SSL_CTX_sess_set_new_cb(template) { ssl, session in
             guard let state = TLSTransport.state(ofConnection: ssl), let client = state.pointee.client, let session,
@@ -40,23 +39,6 @@ public final class TLSClient: @unchecked Sendable {
             client.takeUnretainedValue().keep(session, server: state.pointee.choice)
             return 1
         }
-    }
-
-    deinit {
-        for session in sessions.values { SSL_SESSION_free(session) }
-        SSL_CTX_free(template)
-    }
-
-    private func trust(_ trust: TLSClientSettings.Trust) throws(TLSError) {
-        switch trust {
-        case .anyone: return
-        case .system:
-            guard SSL_CTX_set_default_verify_paths(template) == 1 else {
-                throw TLSPolicy.failed("the system's CA certificates")
-            }
-        case .bundle(let caBundle): TLSPolicy.trust(caBundle, template)
-        }
-        SSL_CTX_set_verify(template, Int32(SSL_VERIFY_PEER), nil)
     }
 
     /// Sets a connection's SNI and the name that the server's certificate must have.
@@ -81,10 +63,12 @@ public final class TLSClient: @unchecked Sendable {
     public func open(
         _ descriptor: Int32, server: Int = 0, address: SocketAddress? = nil, names: ServerNames = ServerNames()
     ) -> TLSSession? {
-        guard let session = TLSSession(template, descriptor, client: self, choice: server) else { return nil }
+        guard let session = TLSSession(context.template, descriptor, client: self, choice: server) else { return nil }
         SSL_set_connect_state(session.ssl)
         let name = names.certificate ?? self.name ?? names.host
-        guard expect(name ?? address?.host ?? "0.0.0.0", session.ssl) else {
+        // Unlike most of OpenSSL's functions, it returns 0 on success.
+        let isOffered = protocols.isEmpty || SSL_set_alpn_protos(session.ssl, protocols, UInt32(protocols.count)) == 0
+        guard isOffered, expect(name ?? address?.host ?? "0.0.0.0", session.ssl) else {
             session.free()
             return nil
         }

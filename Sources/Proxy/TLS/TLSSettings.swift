@@ -88,7 +88,22 @@ public struct TLSClientSettings: Sendable, Equatable {
     /// The ALPN protocols to offer, in order of preference. If empty, ALPN isn't used.
     public var protocols: [String] = []
 
+    /// Keeps the context that `prepare` has built, so that no worker has to. It is no setting, and isn't compared.
+    private var prepared = Prepared()
+
+    private struct Prepared: Sendable, Equatable {
+        var context: TLSClientContext?
+
+        static func == (_: Prepared, _: Prepared) -> Bool { true }
+    }
+
     public init(name: String? = nil) { self.name = name }
+
+    /// Loads the CAs and the certificate, unless other settings have.
+    public mutating func prepare() throws(TLSError) { prepared.context = try TLSClient(self).context }
+
+    /// Whether a client of equal settings has the same CAs. The system's may have changed.
+    func isServed(by client: TLSClient) -> Bool { prepared.context.map { $0 === client.context } ?? true }
 }
 
 /// The secret of one relay port.

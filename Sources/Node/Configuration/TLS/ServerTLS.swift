@@ -134,10 +134,11 @@ extension ConfigurationReader {
         return checked(settings, at: setting)
     }
 
-    /// Verifies that the data plane can create a TLS client from the settings.
+    /// Builds the TLS context of the settings, which the data plane then uses.
     mutating func checked(_ settings: TLSClientSettings, at setting: Setting) -> TLSClientSettings? {
         do throws(TLSError) {
-            _ = try TLSClient(settings)
+            var settings = settings
+            try settings.prepare()
             return settings
         } catch {
             report.add(setting, error.description, unreadableFile: error.unreadableFile)
