@@ -61,6 +61,7 @@ extension RuleTable {
         }
         list.rules = TablePart(firstRule..<rules.count)
         list.isForFewPaths = isForFewPaths(list)
+        addIndex(to: &list, pool)
         return list
     }
 

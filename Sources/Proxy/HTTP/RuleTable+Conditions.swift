@@ -175,10 +175,19 @@ extension RuleTable {
             if isChosen(condition, host: request.head.part(fields[index].value), pool) { return true }
         }
         let host = request.head.part(request.host)
-        let isOdd = pool.bytes(host) {
+        return (isOdd(host: host, pool) || condition.part == .authority) && isChosen(condition, host: host, pool)
+    }
+
+    /// Whether `mayHold` examines another host than the request's own.
+    func hasOtherHosts(_ request: RuleRequest, _ fields: FieldTable, _ pool: borrowing BufferPool) -> Bool {
+        isOdd(host: request.head.part(request.host), pool)
+            || request.believesHost && (0..<fields.count).contains { fields[$0].name == .xForwardedHost }
+    }
+
+    private func isOdd(host: BufferRange, _ pool: borrowing BufferPool) -> Bool {
+        pool.bytes(host) {
             $0[$0.count - 1] == UInt8(ascii: ".") || Bytes.find(UInt8(ascii: "%"), $0, 0..<$0.count) != nil
         }
-        return (isOdd || condition.part == .authority) && isChosen(condition, host: host, pool)
     }
 
     private func isChosen(_ condition: Condition, host: BufferRange, _ pool: borrowing BufferPool) -> Bool {

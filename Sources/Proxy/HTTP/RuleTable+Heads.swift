@@ -8,7 +8,8 @@ extension RuleTable {
         _ list: RuleList, ofResponse: Bool, _ request: RuleRequest, _ fields: FieldTable,
         certificate: ClientCertificate? = nil, _ pool: borrowing BufferPool, into writer: inout HeadWriter
     ) -> Int? {
-        for index in list.rules.range {
+        var candidates = candidates(in: list, request, fields, pool)
+        while let index = next(&candidates) {
             let part = ofResponse ? rules[index].responseChanges : rules[index].requestChanges
             if part.isEmpty { continue }
             var reached = Reach.all

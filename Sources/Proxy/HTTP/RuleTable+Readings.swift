@@ -42,6 +42,7 @@ extension RuleTable {
         var found = Attention.none
         for index in list.rules.range where rules[index].attention > found {
             if mayApply(rules[index], toHostOf: request, fields, pool) { found = rules[index].attention }
+            if found == list.attention { break }
         }
         return found
     }
@@ -155,7 +156,9 @@ extension RuleTable {
         _ pool: borrowing BufferPool
     ) -> Bool {
         guard list.changesRequests else { return false }
-        for index in list.rules.range where rules[index].attention != .none && !rules[index].requestChanges.isEmpty {
+        var candidates = candidates(in: list, other, fields, pool)
+        while let index = next(&candidates) {
+            guard rules[index].attention != .none, !rules[index].requestChanges.isEmpty else { continue }
             let rule = rules[index]
             let needed = reach(of: rule, other, fields, pool)
             let isMissed = needed != .nothing && needed.rawValue > reach(of: rule, request, fields, pool).rawValue
@@ -168,8 +171,13 @@ extension RuleTable {
     func matching(_ list: RuleList, _ request: RuleRequest, _ fields: FieldTable, _ pool: borrowing BufferPool) -> [Int]
     {
         expressions.renewBudget()
-        return list.rules.range.enumerated().filter { reach(of: rules[$1], request, fields, pool) != .nothing }
-            .map(\.offset)
+        var (candidates, found) = (candidates(in: list, request, fields, pool), [Int]())
+        while let index = next(&candidates) {
+            if reach(of: rules[index], request, fields, pool) != .nothing {
+                found.append(index &- list.rules.range.lowerBound)
+            }
+        }
+        return found
     }
 
     /// Normalizes the path into `scratch`, as servers with these habits interpret it.

@@ -11,6 +11,8 @@ struct RuleList: BitwiseCopyable {
     var version: Int32 = 0
     /// The index of the last rule that is a guard; -1: none is.
     var lastGuard: Int32 = -1
+    /// The number of its `RuleIndex`; -1: it has none.
+    var index: Int32 = -1
     var attention = RuleTable.Attention.none
     var changesRequests = false
     /// A rule changes a request header from which servers take the host.
@@ -190,6 +192,7 @@ struct RuleTable {
     /// The words of each guard's `RequestRule.heldRoutes`.
     var heldRoutes: ContiguousArray<UInt64> = []
     var lists = AddressSets()
+    var index = RuleIndex()
 
     /// An upper bound on the buffers that all texts need; the limits for all backends together are far lower. A buffer
     /// wastes less than the text that didn't fit into it, and exact paths may be stored twice. A rule's body
@@ -222,7 +225,9 @@ struct RuleTable {
         var verdict = Verdict()
         // The rule that has taken the request in every reading; -1: none has.
         var taker: Int32 = -1
-        for index in list.rules.range where rules[index].steers {
+        var candidates = candidates(in: list, request, fields, pool)
+        while let index = next(&candidates) {
+            guard rules[index].steers else { continue }
             let isExempt = taker >= 0 && !isHeld(by: rules[index].heldRoutes, in: list, verdict, taker: taker)
             let rule = rules[index]
             let isWanted = !isExempt || rule.path != nil && verdict.path == nil

@@ -28,7 +28,8 @@ extension Worker {
         -> RuleStop?
     {
         var noted = HeadWriter(buffers, buffers.acquire())
-        for index in list.rules.range {
+        var candidates = tables.rules.candidates(in: list, asked, fields, buffers)
+        while let index = tables.rules.next(&candidates) {
             let rule = tables.rules.rules[index]
             guard rule.repairsLocation || !rule.replacements.isEmpty else { continue }
             let matches = tables.rules.fits(rule, by: rule.readers, asked, fields, buffers)
