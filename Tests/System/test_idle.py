@@ -88,3 +88,17 @@ def test_the_gate_falls_back_to_transactions_and_says_so(cluster):
         node.run("nft", f"table netdev test {{ {chain}; }}").expect()
     wait("the warning", lambda: cluster.owner().reports("the gate is renewed with nftables transactions"))
     assert cluster.serves()
+
+
+def test_a_node_without_peers_and_vip_wakes_only_for_its_summaries(cluster):
+    def wakeups():
+        status = Path(f"/proc/{node.process.popen.pid}/status").read_text()
+        return int(re.search(r"^voluntary_ctxt_switches:\s+(\d+)", status, re.M)[1])
+
+    cluster.start_api()
+    cluster.use_default_timings()
+    (node,) = cluster.start(cluster.add_nodes(1), vip=None)
+    before, start = wakeups(), time.monotonic()
+    time.sleep(3)
+    # Heartbeats would cause 33 a second.
+    assert (wakeups() - before) / (time.monotonic() - start) < 25

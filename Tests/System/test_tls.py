@@ -5,8 +5,9 @@ from pathlib import Path
 
 import pytest
 
-from harness import ROOT, program, wait
+from harness import ROOT, SERVERS, program, wait
 from harness.network import run
+from test_first_mistakes import PORTS, start_nginx
 
 # Five hundred unfinished handshakes take about 2 MB.
 GROWTH_MAX_KB = 64 * 1024
@@ -115,3 +116,40 @@ def test_a_bad_file_holds_up_no_other_renewal(cluster):
     wait("the renewed certificate", lambda: shop in served(node, "shop.example"))
     assert blog in served(node, "blog.example")
     wait("a problem with both files", lambda: any("blog.pem" in line and "new.pem" in line for line in node.status()["problems"]))
+
+
+@pytest.mark.needs("openssl", "nginx", "curl")
+def test_backends_share_no_trust_and_a_reload_reads_changed_cas(cluster):
+    def served():
+        def status(name):
+            url = f"http://{node.address}/"
+            return cluster.client.run("curl", "-so/dev/null", "-w%{http_code}", f"-HHost: {name}", url).out
+
+        return {name for name in trust if status(name) == "200"}
+
+    def trusts(file, certificate):
+        node.write(file, Path(certificate["file"]).read_text())
+
+    right, wrong = (cluster.certify(name, f"IP:{SERVERS}") for name in ("right", "wrong"))
+    start_nginx(cluster, right)
+    client = {"certificate": wrong["file"], "keyFile": wrong["keyFile"]}
+    trust = {"system": True, "own": {"caFile": "ca.pem"}, "system2": client, "own2": client | {"caFile": "ca.pem"}}
+    server = f"{SERVERS}:{PORTS['secure']}"
+    backends = [{"name": name, "tls": tls, "check": False, "servers": [server]} for name, tls in trust.items()]
+    routes = [{"host": name, "backend": name} for name in trust]
+    cluster.config |= {"vip": None, "backends": backends, "frontends": [{"name": "http", "port": 80, "routes": routes}]}
+    (node,) = cluster.add_nodes(1)
+    trusts("ca.pem", right), trusts("system.pem", wrong)
+    node.configure()
+    node.start(SSL_CERT_FILE=str(node.folder / "system.pem"))
+    wait("the backends with the right CA", lambda: served() == {"own", "own2"})
+    trusts("ca.pem", wrong), trusts("system.pem", right)
+    node.reload().expect()
+    wait("the changed CAs", lambda: served() == {"system", "system2"})
+
+
+@pytest.mark.needs("openssl")
+def test_a_certificate_with_too_many_names_is_refused(cluster):
+    names = ",".join(f"DNS:{number}.a" for number in range(10_001))
+    file = cluster.save(certificates=[cluster.certify("many", names)])
+    run(cluster.binary, "check", file).expect("many.crt: the certificate has 10001 names; at most 10000", code=1)

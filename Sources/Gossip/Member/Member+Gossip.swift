@@ -104,7 +104,8 @@ extension Member {
 
     /// Lets summaries that are nearly due follow a heartbeat or its reply, so that they wake neither side again.
     mutating func alignSummaries(now: Instant) {
-        if now.duration(to: nextSummary).nanoseconds < timing.heartbeat.nanoseconds / 2 { nextSummary = now }
+        let reach = rest > .zero ? timing.heartbeat + rest : timing.heartbeat / 2
+        if now.duration(to: nextSummary) < reach { nextSummary = now }
     }
 
     mutating func sendSummaries(now: Instant) {

@@ -15,7 +15,7 @@ extension Member {
     /// The end of the lease while this member leads; nil until a majority has acknowledged a heartbeat round.
     public var leaseEnd: Instant? {
         guard role == .leader else { return nil }
-        let length = breaks(.leaseBeyondElection) ? timing.electionTimeoutMin * 2 : timing.lease
+        let length = breaks(.leaseBeyondElection) ? timing.electionTimeoutMin * 2 : timing.lease + rest
         return lease.majorityAnswered(configuration.roster)?.advanced(by: length)
     }
 
@@ -65,6 +65,7 @@ extension Member {
 
     /// Removing the last VIP also ends any hold and any draining.
     mutating func vipsChanged(hasAny: Bool, now: Instant) {
+        if hasAny, rest > .zero { nextHeartbeat = now }
         configuration.hasVIP = hasAny
         if hasAny { return }
         forcedHoldAt = nil

@@ -18,12 +18,18 @@ extension Member {
         adoptRoster()
     }
 
+    /// How much longer the rounds and the lease of a member without peers and VIPs are. It wakes only for its summaries.
+    var rest: Duration {
+        guard !configuration.hasVIP, configuration.peers.isEmpty else { return .zero }
+        return max(.zero, min(timing.summary, timing.lease) - timing.heartbeat)
+    }
+
     /// Sends one heartbeat round, with entries and the commit index, to all peers.
     mutating func sendAppends(now: Instant) {
         // After an unacknowledged round, send faster so that the lease doesn't expire.
         let answered = lease.majorityAnswered(configuration.roster)
-        let isThin = answered.map { $0.duration(to: now).times(2) > timing.heartbeat.times(3) } ?? false
-        nextHeartbeat = now.advanced(by: isThin ? timing.heartbeat / 3 : timing.heartbeat)
+        let isThin = answered.map { ($0.duration(to: now) - rest).times(2) > timing.heartbeat.times(3) } ?? false
+        nextHeartbeat = now.advanced(by: isThin ? timing.heartbeat / 3 : timing.heartbeat + rest)
         let round = lease.begin(now: now)
         recordAnswer(to: me, isGated: hasGate, leaseTerms: timing.leaseTerms, now: now)
         for peer in configuration.peers { sendAppend(to: peer, round: round, now: now) }

@@ -20,7 +20,7 @@ enum StatusRoute: Sendable, Equatable {
 /// One rendering of a report.
 package struct StatusView: Sendable, Equatable {
     enum Kind: Sendable {
-        case json, health, ready, metrics, page, csv, events, live, bans, timeline
+        case json, briefJSON, health, ready, metrics, page, csv, events, live, bans, timeline
     }
 
     var kind: Kind
@@ -49,7 +49,7 @@ package struct StatusView: Sendable, Equatable {
     var isStream: Bool { kind == .events || kind == .live }
 
     /// The kinds that can contain client data. All readers of any other kind share one response.
-    private static let tellingOfClients: [Kind] = [.json, .page, .events, .live, .bans, .timeline]
+    private static let tellingOfClients: [Kind] = [.json, .briefJSON, .page, .events, .live, .bans, .timeline]
 
     fileprivate func shown(to caller: StatusAccess.Caller, query: String) -> StatusView {
         let list = query.split(separator: "&").first { $0.hasPrefix("open=") && (kind == .page || kind == .live) }
@@ -59,7 +59,8 @@ package struct StatusView: Sendable, Equatable {
             return field.flatMap { Int64($0.dropFirst(prefix.count)) }
         }
         return StatusView(
-            kind: kind, seesClients: caller.isKnown && Self.tellingOfClients.contains(kind),
+            kind: kind == .json && query == "brief" ? .briefJSON : kind,
+            seesClients: caller.isKnown && Self.tellingOfClients.contains(kind),
             opened: names.filter(Limits.isName).suffix(PageBackends.openedMax).map(String.init),
             sinceMs: time("since=") ?? 0, untilMs: time("until=") ?? .max)
     }
@@ -145,9 +146,11 @@ extension StatusRoute {
 
 extension StatusView {
     func response(_ whole: StatusReport) -> StatusResponse {
+        var whole = whole
+        if kind == .briefJSON { (whole.backends, whole.traffic.frontends, whole.containers) = ([], [], nil) }
         let report = Self.tellingOfClients.contains(kind) ? whole.shown(withClients: seesClients) : whole
         switch kind {
-        case .json: return StatusResponse(200, type: "application/json", body: report.json() + [10])
+        case .json, .briefJSON: return StatusResponse(200, type: "application/json", body: report.json() + [10])
         case .bans: return StatusResponse(200, type: "application/json", body: report.denials.bans.json + [10])
         case .timeline:
             let body = report.timeline.json(sinceMs: sinceMs, untilMs: untilMs, problems: report.timelineProblems)

@@ -37,6 +37,8 @@ public enum ContentEncoding: String, Sendable, CaseIterable, BitwiseCopyable {
         }
     }
 
+    static var quickestFirst: [ContentEncoding] { hasISAL ? [.zstd, .gzip, .brotli] : [.zstd, .brotli, .gzip] }
+
     private static let zstdFailure = load(CLINUX_ZSTD)
     private static let brotliFailure = load(CLINUX_BROTLI)
     private static let zlibFailure = load(CLINUX_ZLIB)
@@ -50,8 +52,10 @@ public enum ContentEncoding: String, Sendable, CaseIterable, BitwiseCopyable {
 
 /// Which responses a frontend compresses, and how.
 public struct CompressionSettings: Sendable, Equatable {
+    /// Empty: all.
+    public var namedEncodings: [ContentEncoding] = []
     /// In order of preference. An encoding whose library is missing is skipped.
-    public var encodings = ContentEncoding.allCases
+    public var encodings: [ContentEncoding] { namedEncodings.isEmpty ? ContentEncoding.quickestFirst : namedEncodings }
     /// Media types in lower case, without parameters. One `*` in a type matches any text.
     public var types = [
         "text/*", "application/json", "application/*+json", "application/x-ndjson", "application/javascript",

@@ -10,6 +10,9 @@ public struct TLSCertificate: Sendable, Equatable {
         case other
     }
 
+    /// Clients refuse a certificate of about this size.
+    static let namesMax = 10_000
+
     /// The file name, or another description of the source.
     public let file: String
     /// Host names in lower case, `*.example.com` included, and addresses.
@@ -77,6 +80,11 @@ public struct TLSCertificate: Sendable, Equatable {
         self.key = key
         keyKind = key.kind
         names = own.names
+        guard names.count <= Self.namesMax else {
+            throw TLSError(
+                "\(file): the certificate has \(names.count) names; at most \(Self.namesMax): use wildcards, or several certificates"
+            )
+        }
         validFrom = own.validFrom
         validUntil = own.validUntil
         refusal = TLSPolicy.refusal(of: self)

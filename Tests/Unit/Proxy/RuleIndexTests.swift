@@ -15,8 +15,8 @@ import Testing
         _ rules: [RequestRule], _ heads: [String],
         body: (RuleTable, RuleList, RuleRequest, FieldTable, borrowing BufferPool) -> Void
     ) throws {
-        let pool = BufferPool(bufferBytes: 16_384, countMax: 256)
-        var (table, texts, fields) = (RuleTable(), TextStore(), FieldTable())
+        let pool = BufferPool(smallBytes: 4_096, smallMax: 256)
+        var (table, texts, fields) = (RuleTable(), TextStore(), FieldTable(max: 8))
         let list = table.append(rules, &texts, pool)
         let buffer = pool.acquire()
         for text in heads {
@@ -61,7 +61,7 @@ import Testing
     }
 
     @Test(arguments: UInt64(0)..<40) func theIndexAgreesWithAScan(seed: UInt64) throws {
-        var random = SplitMix(seed)
+        var random = SplitMix(seed: seed)
         let rules = (0..<Int.random(in: RuleIndex.rulesMin...60, using: &random)).map { _ in rule(&random) }
         let heads = (0..<150).map { _ in
             let rest = (0..<Int.random(in: 0...3, using: &random)).map { _ in

@@ -46,7 +46,7 @@ package enum CertificatesCommand {
     private static func list(_ arguments: Arguments) throws(UsageError) -> Int32 {
         let cluster = try ClusterClient(arguments)
         do throws(HTTPError) {
-            let status = StatusCommand.json(try StatusCommand.fetch(cluster).1)
+            let status = StatusCommand.json(try StatusCommand.fetch(cluster, isBrief: true).1)
             if arguments.has("json") {
                 StatusCommand.print(["certificates", "certificateOrders"], of: status)
                 return 0

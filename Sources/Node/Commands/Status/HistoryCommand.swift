@@ -13,7 +13,7 @@ package enum HistoryCommand {
         run: { (arguments) throws(UsageError) in
             let cluster = try ClusterClient(arguments)
             do throws(HTTPError) {
-                let (report, bytes) = try StatusCommand.fetch(cluster, token: .always)
+                let (report, bytes) = try StatusCommand.fetch(cluster, isBrief: true, token: .always)
                 if arguments.has("json") {
                     StatusCommand.print(["revision", "revisions", "change"], of: StatusCommand.json(bytes))
                     return 0

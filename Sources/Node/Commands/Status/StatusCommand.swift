@@ -42,10 +42,12 @@ package enum StatusCommand {
     }
 
     /// The report of a node, and the JSON it came from.
+    /// - Parameter isBrief: the report may lack the frontends, backends and containers.
     package static func fetch(
-        _ cluster: ClusterClient, timeoutMs: Int = 5000, token: ClusterClient.TokenUse = .ifLocalOrNamed
+        _ cluster: ClusterClient, isBrief: Bool = false, timeoutMs: Int = 5000,
+        token: ClusterClient.TokenUse = .ifLocalOrNamed
     ) throws(HTTPError) -> (StatusReport, [UInt8]) {
-        let answer = try cluster.get("/status", timeoutMs: timeoutMs, token: token)
+        let answer = try cluster.get(isBrief ? "/status?brief" : "/status", timeoutMs: timeoutMs, token: token)
         return (try report(in: answer, from: cluster), answer.body)
     }
 

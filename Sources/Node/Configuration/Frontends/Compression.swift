@@ -9,9 +9,10 @@ extension CompressionSettings {
         CompressionSettings()
     ) {
         Key(
-            "encodings", \.encodings, .encodings,
-            "The encodings to offer. The client's weights choose among them, and this order breaks ties.",
-            onChange: .canary)
+            "encodings", \.namedEncodings, .encodings,
+            "The encodings to offer. The client's weights choose among them, and this order breaks ties. By default zstd, gzip and br; without ISA-L, br goes before gzip.",
+            onChange: .canary
+        ).defaultInMeaning.firstDefault { $0.namedEncodings == ContentEncoding.allCases }
         Key(
             "types", \.types, .mediaTypes,
             "The media types to compress. One `*` in a type matches any text. The list replaces the default.",

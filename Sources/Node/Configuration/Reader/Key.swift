@@ -192,6 +192,7 @@ struct KeyTable<Owner: Sendable>: Sendable {
     /// In the order of the manual, which is also the order of parsing.
     let keys: [Key<Owner>]
     let names: [String]
+    let examples: [String?]
     let digestOrder: [DigestEntry<Owner>]
 
     @inline(never) @_semantics("optimize.sil.specialize.generic.never")
@@ -201,6 +202,7 @@ struct KeyTable<Owner: Sendable>: Sendable {
         self.initial = initial
         self.keys = keys()
         names = self.keys.map(\.name)
+        examples = self.keys.map(\.example)
         digestOrder = DigestEntry.order(of: self.keys, path: path)
     }
 
@@ -239,7 +241,7 @@ extension ConfigurationReader {
         // By index, because a key is expensive to copy and most are absent.
         for (index, name) in table.names.enumerated() {
             guard var setting = fields.optional(name) else {
-                if let example = table.keys[index].example { fields.reportMissing(name, example, &report) }
+                if let example = table.examples[index] { fields.reportMissing(name, example, &report) }
                 continue
             }
             let key = table.keys[index]

@@ -1,7 +1,7 @@
 // SplitMix: a seeded generator, so that a random test can be replayed.
 
 /// A seeded generator (SplitMix64), so that a failing run repeats.
-struct SplitMix {
+struct SplitMix: RandomNumberGenerator {
     private var state: UInt64
 
     init(seed: UInt64) { state = seed }
