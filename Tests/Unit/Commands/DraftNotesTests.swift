@@ -12,16 +12,16 @@ import Testing
         String(decoding: DraftNotes.adding([Self.hostile], error: error, to: Array(text.utf8)), as: UTF8.self)
     }
 
-    private func stripped(_ draft: [UInt8], base: String = "{}") -> String {
-        String(decoding: DraftNotes(removingFrom: draft, base: Array(base.utf8)).text, as: UTF8.self)
+    private func stripped(_ draft: [UInt8]) -> String {
+        String(decoding: DraftNotes(removingFrom: draft).text, as: UTF8.self)
     }
 
-    @Test(arguments: ["{}", "// mine\n{}\n", "{\r\n}\r\n", "// triad> a\n// triad> mine\n{}", "\n\n{}"])
+    @Test(arguments: ["{}", "// mine\n{}\n", "{\r\n}\r\n", "\n\n{}"])
     func notesAreCommentsAndLeaveNoTrace(text: String) {
         let noted = Array(draft(text, error: Self.hostile).utf8)
         let parsed = JSON5.parse(noted)
         #expect(parsed.problems.isEmpty && JSONValue(parsed.value).members.isEmpty && !noted.contains(0x1b))
-        #expect(stripped(noted, base: text) == text)
+        #expect(stripped(noted) == text)
         #expect(DraftNotes.adding([], error: nil, to: Array(text.utf8)) == Array(text.utf8))
     }
 
@@ -51,6 +51,6 @@ import Testing
         let reopened = try draft(text, error: error(in: text))
         #expect(try reopened.contains(error(in: reopened)))
         let moved = "// triad> a\n" + text.replacing("{\n", with: "{\n// triad> b\n")
-        #expect(try DraftNotes(removingFrom: Array(moved.utf8), base: []).locate(error(in: text)) == error(in: moved))
+        #expect(try DraftNotes(removingFrom: Array(moved.utf8)).locate(error(in: text)) == error(in: moved))
     }
 }

@@ -45,7 +45,6 @@ import Testing
         ("/*top*/", "/* only the backend */"), ("/*route*/", #"{ host: "wiki.example", backend: "wiki" },"#),
         ("/*route*/", #"{ host: ["a.example", "*.b.example"], path: "/x", backend: "api" },"#),
         ("/*rule*/", #"{ host: "wiki.example", path: "/edit", answer: 403 },"#),
-        ("/*api*/", #"rules: [{ host: "wiki.example", setRequestHeaders: { "X-Site": "wiki" } }],"#),
         ("/*frontend*/", #"{ name: "more", port: 8443, tls: true, backend: "wiki" }"#),
         ("/*certificate*/", #"{ names: ["wiki.example.com"], acme: true }"#),
     ])
@@ -67,6 +66,7 @@ import Testing
             "/*rule*/",
             #"{ host: "wiki.example", forwardAuth: { backend: "wiki", path: "/", copyHeaders: ["X-Team"] } },"#
         ),
+        ("/*api*/", #"rules: [{ host: "wiki.example", setRequestHeaders: { "X-Site": "wiki" } }],"#),
         ("/*first*/", #"{ name: "more", port: 8443, tls: true, backend: "wiki" },"#),
         ("/*certificate*/", #"{ file: "blog.pem", keyFile: "blog.key" }"#),
         ("/*certificate*/", #"{ names: ["seen.example"], acme: true }"#),

@@ -136,7 +136,8 @@ struct Draft {
             notes.append("merged the cluster's changes into your draft\(overlaps)")
         }
         // After a merge, the error's line numbers are wrong.
-        if file == nil { text = DraftNotes.adding(notes, error: isCurrent ? error : nil, to: text) }
+        // Without a terminal, the editor is a program that may not know comments.
+        if file == nil, Console.canAsk { text = DraftNotes.adding(notes, error: isCurrent ? error : nil, to: text) }
         try store(text, base: base.content)
         for note in notes { Console.error("triad edit: \(note)") }
     }
@@ -164,8 +165,7 @@ struct Draft {
 
     private func text(at path: String) throws(DiskError) -> DraftNotes {
         let bytes = try Self.read(path)
-        if file != nil { return DraftNotes(unchanged: bytes) }
-        return DraftNotes(removingFrom: bytes, base: (try? Self.read(basePath)) ?? [])
+        return file == nil ? DraftNotes(removingFrom: bytes) : DraftNotes(unchanged: bytes)
     }
 
     private func merge(_ text: [UInt8], with current: [UInt8]) throws -> (text: [UInt8], overlaps: Bool) {

@@ -17,16 +17,10 @@ struct DraftNotes {
     /// The numbers of the draft's lines that are notes, ascending.
     private var noteLines: [Int] = []
 
-    /// - Parameter base: the cluster's text. Its own comments stay, even if they look like notes.
-    init(removingFrom draft: [UInt8], base: [UInt8]) {
-        var own = Dictionary(Self.lines(base).compactMap(Self.note).map { ($0, 1) }, uniquingKeysWith: +)
+    init(removingFrom draft: [UInt8]) {
         // The editor may have saved it in another encoding.
         let lines = Self.lines((try? SavedText.decode(draft)).map { Array($0.utf8) } ?? draft)
-        for (index, line) in lines.enumerated().reversed() {
-            guard let note = Self.note(in: line) else { continue }
-            own[note, default: 0] -= 1
-            if own[note, default: 0] < 0 { noteLines.insert(index + 1, at: 0) }
-        }
+        noteLines = lines.indices.filter { lines[$0].drop { $0 <= 32 }.starts(with: Self.mark.utf8) }.map { $0 + 1 }
         text = lines.enumerated().filter { !noteLines.contains($0.offset + 1) }.flatMap(\.element)
     }
 
@@ -60,12 +54,6 @@ struct DraftNotes {
             }
             return (parts.prefix(1).map(String.init) + shifted).joined(separator: prefix)
         }
-    }
-
-    private static func note(in line: ArraySlice<UInt8>) -> String? {
-        let content = line.drop { $0 <= 32 }
-        guard content.starts(with: mark.utf8) else { return nil }
-        return String(decoding: content.prefix { $0 != cr && $0 != lf }, as: UTF8.self)
     }
 
     /// Each with its end, which is LF, CR LF or CR.

@@ -58,8 +58,8 @@ private struct Additions {
         requireSame(before, after, except: ["frontends", "backends", "certificates"])
         compareCertificates(before, after)
         backends = pair(before["backends"], after["backends"], by: Self.haveSameName) { additions, was, will in
-            additions.requireSame(was, will, except: ["rules"])
-            additions.compare("rules", of: was, will, namedBy: "host")
+            // A backend's rules may see a host that a frontend's rule has set.
+            additions.require(was.isSame(as: will))
         }
         .map { $0["name"].text ?? "" }
         // A valid configuration gives a new frontend no address and port of another one.
