@@ -9,6 +9,7 @@ For small responses, `relay` shows the limit: a program that forwards bytes and 
 `realistic` adds Traefik and Caddy, and measures latency at a fixed rate. `instructions` counts a worker's
 instructions per request with Valgrind, which shows changes that the timer's noise hides. `guarded` draws a file with guards,
 rewrites and shared servers for each round, and times `triad check` and a start at 200 and 2,000 sites.
+`features` times each feature beside the better peer, and each command at three sizes; it prints Markdown tables.
 """
 
 import argparse
@@ -22,6 +23,7 @@ import tempfile
 import backend_rules
 import changes
 import containers
+import features
 import guarded_sites
 import idle
 import instructions
@@ -39,7 +41,7 @@ from machine import Failure
 
 CASES = [load.name for load in loads.LOADS]
 ONCE = ["syscalls", "idle", "idlenodes", "servers", "sites", "guarded", "backendrules", "realistic", "containers",
-        "pairs", "workers", "kernel", "instructions"]
+        "pairs", "workers", "kernel", "instructions", "features"]
 # The loads for which the relay is the limit: small messages in cleartext, on connections that stay open.
 RELAYED = ["single", "small", "small256", "1k", "tcp"]
 ROUNDS_MAX = 40
@@ -52,15 +54,19 @@ def arguments():
     parser.add_argument("--own-records", action="store_true", help=argparse.SUPPRESS)  # released; has no effect
     parser.add_argument("--rounds", type=int,
                         help=f"alternations per load (default 5; for `small` up to {ROUNDS_MAX}, until the noise is below 5%%)")
-    parser.add_argument("--seconds", type=int, default=2, help="length of one measurement (default 2)")
+    parser.add_argument("--seconds", type=int, default=2,
+                        help="length of one measurement (default 2); most features take a quarter of it")
     parser.add_argument(
         "--only", metavar="NAMES", help=f"of: {', '.join(CASES + ONCE)} (default: all; comma-separated)")
+    parser.add_argument(
+        "--features", metavar="NAMES", help=f"only these features, of: {', '.join(features.NAMES)} (comma-separated)")
     parser.add_argument("--quick", action="store_true", help="three rounds of one second of `small`")
     parser.add_argument("--binary", metavar="FILE", help="the triad to measure; default: built from this repository")
     parser.add_argument(
         "--against", metavar="FILE", help="another triad, measured in every round, too (as `triad-other`)")
     parser.add_argument(
-        "--seed", type=int, default=random.randrange(1_000_000), help="draw the files of `guarded` as an earlier run did")
+        "--seed", type=int, default=random.randrange(1_000_000),
+        help="draw the inputs of `guarded` and `features` as an earlier run did")
     parser.add_argument("--triad-config", metavar="TEXT", default="", help="more lines for triad's configuration")
     parser.add_argument("--json", metavar="FILE", help="write all figures there")
     parser.add_argument("--profiles", metavar="FOLDER", help="keep the callgrind profiles of `instructions` there")
@@ -69,6 +75,12 @@ def arguments():
     given = parser.parse_args()
     if given.quick:
         given.rounds, given.seconds, given.only = 3, 1, given.only or "small"
+    if given.features:
+        given.only = f"{given.only},features" if given.only else "features"
+    given.features = given.features.split(",") if given.features else features.NAMES
+    for name in given.features:
+        if name not in features.NAMES:
+            parser.error(f"no feature is called {name}; there are {', '.join(features.NAMES)}")
     given.may_extend = given.rounds is None
     given.rounds = 5 if given.may_extend else given.rounds
     given.only = given.only.split(",") if given.only else CASES + ONCE
@@ -213,6 +225,8 @@ class Bench:
             extra["kernel"] = kernel.measure(self.given)
         if "instructions" in self.given.only:
             extra["instructions"] = instructions.measure(self)
+        if "features" in self.given.only:
+            extra["features"] = features.measure(self)
         return extra
 
 
@@ -251,6 +265,8 @@ def say_once(extra):
         kernel.say(extra["kernel"])
     if "instructions" in extra:
         instructions.say(extra["instructions"])
+    if "features" in extra:
+        features.say(extra["features"])
 
 
 def main():
@@ -285,6 +301,8 @@ def main():
         report.to_json(given.json, about, found, extra)
     if given.svg and found:
         report.svg(given.svg, about, found)
+    if failures := extra.get("features", {}).get("failures"):
+        raise Failure("\n".join(f"feature {name} failed: {why}" for name, why in failures.items()))
 
 
 try:

@@ -103,7 +103,7 @@ def _is_fit(net: network.Network, node: str, flows: int) -> bool:
     return bool(own and status["vips"][0]["owner"] and not own["unfit"] and own["kernelFlows"]["count"] >= flows)
 
 
-def _busy_seconds() -> float:
+def busy_seconds() -> float:
     """From the idle time, which the kernel measures exactly; it only samples the other kinds."""
     with open("/proc/stat") as stat:
         ticks = [int(word) for word in stat.readline().split()[1:]]
@@ -117,12 +117,12 @@ def _cpu(given: argparse.Namespace, net: network.Network) -> dict[str, list[floa
     for turn in range(given.rounds):
         machine.progress(f"kernel forwarding: round {turn + 1} of {given.rounds}")
         for label in order[turn % len(order) :] + order[: turn % len(order)]:
-            before = _busy_seconds()
+            before = busy_seconds()
             output = _run(net, "client", "wrk", "-t1", "-c50", f"-d{given.seconds}s", f"http://{TARGETS[label]}/")
             requests = re.search(r"(\d+) requests in", output)
             if not requests or requests[1] == "0" or "errors" in output:
                 raise machine.Failure(f"requests to {label} failed:\n{output}")
-            rounds[label].append((_busy_seconds() - before) * 1e6 / int(requests[1]))
+            rounds[label].append((busy_seconds() - before) * 1e6 / int(requests[1]))
     machine.progress("")
     return rounds
 

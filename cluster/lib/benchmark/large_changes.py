@@ -28,15 +28,15 @@ Figures = dict[str, Any]
 
 
 class Proxy:
-    """A proxy with a host name for each backend, on one core. Each reload adds one route."""
+    """A proxy with a host name for each backend, on one core. Each reload adds a route to the first backend."""
 
     name: str
     reload_signal = signal.SIGHUP
 
-    def __init__(self, bench: Bench) -> None:
-        self.bench, self.port, self.routes = bench, free_port(), BACKENDS
-        self.file = f"{bench.work}/large-{self.name}.conf"
-        self.servers = [f"{host}:{port}" for host, port in bench.addresses(BACKENDS)]
+    def __init__(self, bench: Bench, backends: int = BACKENDS) -> None:
+        self.bench, self.port, self.routes = bench, free_port(), backends
+        self.file = f"{bench.work}/large-{self.name}-{self.port}.conf"
+        self.servers = [f"{host}:{port}" for host, port in bench.addresses(backends)]
 
     def text(self) -> str:
         raise NotImplementedError
@@ -46,13 +46,17 @@ class Proxy:
         raise NotImplementedError
 
     def hosts(self) -> list[tuple[str, str]]:
-        return [(f"site{index:04}.example.com", f"b{index % BACKENDS}") for index in range(self.routes)]
+        return [(f"site{index:04}.example.com", f"b{index if index < len(self.servers) else 0}") for index in range(self.routes)]
 
-    def start(self) -> None:
+    def launch(self) -> None:
         proxies.write(self.file, self.text())
         cores, environment = [self.bench.proxy_core], {"TRIAD_TOKEN": TOKEN}
-        self.process = Process(f"large-{self.name}", self.commands()[1], cores, self.bench.work, self.port, environment)
+        self.process = Process(f"large-{self.name}", self.commands()[1], cores, self.bench.work, None, environment)
         self.bench.running.append(self.process)
+
+    def start(self) -> None:
+        self.launch()
+        self.process.wait_for_port(self.port)
 
     def check_ms(self) -> float:
         before = resource.getrusage(resource.RUSAGE_CHILDREN)
@@ -128,8 +132,9 @@ class Nginx(Proxy):
 class Triad(Proxy):
     name = "triad"
 
-    def __init__(self, bench: Bench) -> None:
-        super().__init__(bench)
+    def __init__(self, bench: Bench, backends: int = BACKENDS) -> None:
+        super().__init__(bench, backends)
+        self.binary: str = bench.given.binary
         self.ports = {"gossip": free_port(), "status": free_port(), "https": free_port()}
         self.dead: list[str] = []
         self.certificate = proxies.make_certificate(bench.work)
@@ -155,7 +160,7 @@ class Triad(Proxy):
         return json.dumps(sections)
 
     def commands(self) -> tuple[list[str], list[str]]:
-        return [self.bench.given.binary, "check", self.file], [self.bench.given.binary, "run", "--config", self.file]
+        return [self.binary, "check", self.file], [self.binary, "run", "--config", self.file]
 
     def renew_certificate(self) -> None:
         os.remove(self.certificate)
@@ -165,7 +170,7 @@ class Triad(Proxy):
 
     def deploy(self) -> None:
         address = f"127.0.200.1:{self.bench.addresses(1)[0][1]}"
-        command = [self.bench.given.binary, "deploy", "b0", address, "--watch", "0s"]
+        command = [self.binary, "deploy", "b0", address, "--watch", "0s"]
         environment = os.environ | {"TRIAD_TOKEN": TOKEN, "TRIAD_URL": f"http://127.0.0.1:{self.ports['status']}"}
         subprocess.run(command, env=environment, capture_output=True, check=True)
 
@@ -198,7 +203,7 @@ def _run_its_course(change: Callable[[], None]) -> None:
 
 
 @contextmanager
-def _on_load_cores(bench: Bench) -> Iterator[None]:
+def on_load_cores(bench: Bench) -> Iterator[None]:
     before = os.sched_getaffinity(0)
     os.sched_setaffinity(0, bench.load_cores)
     try:
@@ -211,7 +216,7 @@ def measure(bench: Bench) -> Figures:
     triad = Triad(bench)
     all_three = [triad, HAProxy(bench), Nginx(bench)]
     rounds: Figures = {proxy.name: {"slowestMs": [], "checkMs": []} for proxy in all_three}
-    with _on_load_cores(bench):
+    with on_load_cores(bench):
         for proxy in all_three:
             proxy.start()
         # The first health checks, of which Triad starts 500 a second.

@@ -1,6 +1,7 @@
 """What is asked of a proxy, and the measurements made meanwhile."""
 
 import http.client
+import math
 import os
 import re
 import resource
@@ -15,9 +16,9 @@ from machine import Failure
 REPORT_LUA = """
 done = function(summary, latency, requests)
     local e = summary.errors
-    io.write(string.format("figures %d %d %d %d %d %d\\n", summary.requests, summary.duration,
+    io.write(string.format("figures %d %d %d %d %d %d %.0f\\n", summary.requests, summary.duration,
         latency:percentile(50), latency:percentile(99), latency:percentile(99.9),
-        e.connect + e.read + e.write + e.status + e.timeout))
+        e.connect + e.read + e.write + e.status + e.timeout, summary.bytes))
 end
 """
 
@@ -57,16 +58,19 @@ class Load:
             file.write(self.lua + REPORT_LUA)
         closing = ["-H", "Connection: close"] if self.closing else []
         accepting = ["-H", f"Accept-Encoding: {self.encoding}"] if self.encoding else []
+        # wrk counts whole seconds, but also reports when it is interrupted.
+        interrupt = ["timeout", "--foreground", "--preserve-status", "-sINT", str(seconds)] if seconds % 1 else []
         done = generate(
-            on_cores, "wrk", "-t1", f"-c{self.connections}", f"-d{seconds}s", "-s", script, *closing, *accepting,
+            on_cores, *interrupt, "wrk", "-t1", f"-c{self.connections}", f"-d{math.ceil(seconds)}s", "-s", script,
+            *closing, *accepting,
             f"http{'s' if self.secure else ''}://127.0.0.1:{port}{self.path}")
-        found = re.search(r"^figures (\d+) (\d+) (\d+) (\d+) (\d+) (\d+)$", done.stdout, re.MULTILINE)
+        found = re.search(r"^figures (\d+) (\d+) (\d+) (\d+) (\d+) (\d+) (\d+)$", done.stdout, re.MULTILINE)
         if done.returncode != 0 or not found or found[1] == "0":
             raise Failure(f"no request was answered in load {self.name}:\n{done.stdout}{done.stderr}")
-        requests, duration, p50, p99, p999, errors = map(int, found.groups())
+        requests, duration, p50, p99, p999, errors, received = map(int, found.groups())
         return {
             "requests": requests, "rate": requests * 1e6 / duration, "p50": p50, "p99": p99, "p999": p999,
-            "errors": errors}
+            "errors": errors, "bytes": received}
 
 
 class Compressed(Load):

@@ -130,6 +130,7 @@ global
     maxconn {CONNECTIONS_MAX}
     no strict-limits
     {"tune.bufsize 65536" if tuned else ""}
+    {settings.rules.haproxy_global}
 defaults
     mode {settings.mode}
     {"http-reuse always" if settings.mode == "http" else ""}
@@ -147,6 +148,7 @@ frontend front
     default_backend api
 backend api
     balance {settings.balance}
+    {settings.rules.haproxy_backend}
 {servers}
 """)
     return Process(name, ["haproxy", "-db", "-f", configuration], on_cores, work, port)
@@ -170,7 +172,7 @@ def start_nginx(name, work, on_cores, settings):
                 gzip {"on" if settings.compresses else "off"}; gzip_comp_level 1;
                 location / {{
                     {settings.rules.nginx_location}
-                    proxy_pass http://api; proxy_http_version 1.1; proxy_set_header Connection "";
+                    proxy_pass {settings.rules.nginx_scheme}://api; proxy_http_version 1.1; proxy_set_header Connection "";
                     proxy_set_header X-Forwarded-For $proxy_add_x_forwarded_for;
                 }}
             }}
@@ -180,7 +182,7 @@ def start_nginx(name, work, on_cores, settings):
         load_module /usr/lib/nginx/modules/ngx_stream_module.so;
         stream {{
             upstream api {{ {servers} }}
-            server {{ listen 127.0.0.1:{port} backlog=4096 reuseport; proxy_pass api; }}
+            server {{ listen 127.0.0.1:{port} backlog=4096 reuseport; proxy_pass api; {settings.rules.nginx_server} }}
         }}"""
     module, _, rest = stream.partition(";")
     load_module = f"{module.strip()};" if stream else ""
@@ -223,6 +225,6 @@ def start_triad(name, work, on_cores, settings, binary, extra=""):
 """)
     process = Process(
         name, [binary, "run", "--config", configuration, "--node", "n1"], on_cores, work, port,
-        environment={"TRIAD_TOKEN": "bench-token-bench-token-bench-token"})
+        environment={"TRIAD_TOKEN": "bench-token-bench-token-bench-token"} | settings.rules.triad_environment)
     process.status_port = status
     return process

@@ -10,11 +10,16 @@ class Rules:
     triad: list[dict[str, object]] = field(default_factory=list)
     # Keys of Triad's backend, each followed by a comma.
     triad_backend: str = ""
+    triad_environment: dict[str, str] = field(default_factory=dict)
     # Lines of the frontend; empty if haproxy lacks the feature.
     haproxy: str = ""
+    # Lines of the global section, which further sections may follow.
+    haproxy_global: str = ""
+    haproxy_backend: str = ""
     nginx_http: str = ""
     nginx_server: str = ""
     nginx_location: str = ""
+    nginx_scheme: str = "http"
     # Makes the files that the rules name, by their path in the configuration's directory.
     files: Callable[[], dict[str, str]] = dict
 
