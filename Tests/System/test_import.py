@@ -2,6 +2,7 @@
 
 import asyncio
 import re
+import resource
 import string
 from contextlib import chdir
 from pathlib import Path
@@ -96,6 +97,34 @@ def test_a_result_that_cannot_be_written_is_a_failure(cluster, tmp_path):
     imported = run("sh", "-c", '"$0" import "$1" >/dev/full', str(cluster.binary), str(tmp_path / "haproxy.cfg"))
     assert imported.code == 1
     assert "can't write the result" in imported.err
+
+
+# The rules and the sections that a file has for each of many numbers.
+LARGE_FILES = {
+    "allow": (" http-request allow if {{ path /page{0} }}\n", ""),
+    "allow and redirect": (
+        " http-request allow if {{ path /a{0} }}\n http-request redirect location / if {{ path /b{0} }}\n",
+        "",
+    ),
+    "missing files": (
+        " use_backend b{0} if {{ hdr(host) -i h{0}.test }}\n",
+        "backend b{0}\n server s 192.0.2.1:443 ssl ca-file /missing.pem\n",
+    ),
+}
+
+
+@pytest.mark.parametrize("shape", LARGE_FILES)
+def test_the_time_of_an_import_grows_with_its_lines(cluster, tmp_path, shape):
+    def cpu_seconds(count):
+        rules, backends = ("".join(map(line.format, range(count))) for line in LARGE_FILES[shape])
+        last = " http-request deny if { method PUT }\n server a 192.0.2.1:80\n"
+        (tmp_path / "haproxy.cfg").write_text(f"defaults\n mode http\nlisten web\n bind :80\n{rules}{last}{backends}")
+        before = sum(resource.getrusage(resource.RUSAGE_CHILDREN)[:2])
+        assert run(cluster.binary, "import", tmp_path / "haproxy.cfg").code == 0
+        return sum(resource.getrusage(resource.RUSAGE_CHILDREN)[:2]) - before
+
+    # Linear growth is a factor of 10, and quadratic growth one of 100.
+    assert cpu_seconds(1500) < 20 * cpu_seconds(150)
 
 
 def test_the_error_for_a_large_file_names_the_limit(cluster, tmp_path):

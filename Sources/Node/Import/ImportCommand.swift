@@ -87,12 +87,11 @@ package enum ImportCommand {
             files.contains { path.hasSuffix(".\($0)") } || others.contains { path.contains($0) }
         }
         // Missing certificates cause follow-up errors in the same `tls` object.
-        let beside = missing.compactMap { path in
-            path.firstRange(of: ".tls").map { String(path.prefix(upTo: $0.upperBound)) }
+        func place(_ path: String) -> Substring {
+            path.prefix(upTo: path.firstRange(of: ".tls")?.upperBound ?? path.endIndex)
         }
-        return problems.all.filter { problem in
-            !missing.contains(problem.path) && !beside.contains { problem.path.hasPrefix($0) }
-        }
+        let excused = Set(missing.map(place))
+        return problems.all.filter { !excused.contains(place($0.path)) }
     }
 
     /// Replaces the rules that `problems` refer to with deny rules.

@@ -98,8 +98,10 @@ extension [ImportDraft.Rule] {
     mutating func refuse(rule position: Int?, _ why: String) -> ImportDraft.Rule? {
         var rules = self
         let active = rules.indices.filter { !rules[$0].isWaiting }
-        let longest = active.max { ImportText.text(rules[$0]).utf8.count < ImportText.text(rules[$1]).utf8.count }
-        guard let index = position.map({ active.dropFirst($0).first }) ?? longest else { return nil }
+        func longest() -> Int? {
+            active.max { ImportText.text(rules[$0]).utf8.count < ImportText.text(rules[$1]).utf8.count }
+        }
+        guard let index = position.map({ active.dropFirst($0).first }) ?? longest() else { return nil }
         let old = rules[index]
         if position == nil || old.members == [HAProxyAction.refused] {
             if old.match.isCommon { return nil }

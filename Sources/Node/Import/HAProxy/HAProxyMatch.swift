@@ -157,6 +157,9 @@ extension Configuration.Conditions {
             || differ(wholes, otherStarts) { $0.hasPrefix($1) }
     }
 
+    /// Two conditions that both have some exclude each other, unless one of these begins with one of the other's.
+    var pathStarts: [String] { Self.starts(paths + exactPaths) }
+
     private static func covers(_ wide: String, _ host: String) -> Bool {
         TextPattern(host: wide).covers(TextPattern(host: host))
     }

@@ -26,6 +26,8 @@ struct HAProxyRules {
     private(set) var perSource: [String: String] = [:]
     /// The parts of the request that the result doesn't change exactly as haproxy does.
     private var inexactChanges: Set<HAProxyScope.Part> = []
+    /// The response headers that `rules` set or add, in lower case.
+    private var writtenHeaders: Set<String> = []
     private var enteredNames: Set<String> = []
     /// The current lines belong to one of several backends.
     private var isInBranch = false
@@ -45,7 +47,7 @@ struct HAProxyRules {
     mutating func convert(_ lines: [HAProxyProxy.Rule], within share: HAProxyMatch = .all) {
         // haproxy evaluates all rules of one kind before the next kind.
         for kind in HAProxyProxy.Rule.Kind.allCases {
-            var spared: [Configuration.Conditions] = []
+            var spared = HAProxyExceptions()
             let own = lines.filter { $0.kind == kind }
             let last = own.lastIndex { !$0.accepts } ?? -1
             let first = own.firstIndex(where: \.accepts) ?? own.count
@@ -69,18 +71,21 @@ struct HAProxyRules {
         if context.isTCP { convert(lines, within: share) }
         if enteredNames.insert(backend.name).inserted {
             let (own, asked) = (rules, questions)
+            let written = writtenHeaders
+            writtenHeaders = []
             (rules, questions, context.visible) = ([], [], context.changed.subtracting(inexact))
             context.isOfBackend = true
             if !context.isTCP { convert(lines) }
             uses.append(HAProxyBackendUse(backend: backend, behaviour: .init(rules: rules), questions: questions))
             (rules, questions) = (own, asked)
+            writtenHeaders = written
         }
         (context, inexactChanges) = (frontend, inexact)
         pin(backend.pins, within: share)
     }
 
     private mutating func convert(
-        _ rule: HAProxyProxy.Rule, within share: HAProxyMatch, sparing spared: inout [Configuration.Conditions],
+        _ rule: HAProxyProxy.Rule, within share: HAProxyMatch, sparing spared: inout HAProxyExceptions,
         hasExceptions: Bool
     ) {
         var words = rule.words
@@ -89,7 +94,7 @@ struct HAProxyRules {
         }
         let asked = words.removeCondition()
         (context.isResponse, context.section) = (rule.kind.isOfResponses, rule.section)
-        remember(words, HAProxyCondition(asked, rule.acls, context), sparing: spared)
+        remember(words, HAProxyCondition(asked, rule.acls, context), sparing: spared.all)
         var action = HAProxyAction(&words, context)
         if context.isTCP, rule.kind.needsHTTP, !action.denies {
             let why = "the frontend also has backends in mode tcp, so it doesn't parse HTTP"
@@ -128,8 +133,11 @@ struct HAProxyRules {
             return notes.annotate(words, condition.outcomeIfNever)
         }
         let differences = condition.differences + (action.loss.map { [$0] } ?? [])
-        if action.spares { return spared += spare(words, condition, differences) }
-        let reached = share.and(action.counted, .above)?.and(HAProxyMatch(unless: spared), .above) ?? .all
+        if action.spares { return spared.append(spare(words, condition, differences)) }
+        let counted = share.and(action.counted, .above)
+        // Only with all requests is the intersection always exact, and only an exact one drops unrelated exceptions.
+        let exceptions = hasExceptions && counted == .all ? spared.candidates(for: condition) : spared.all
+        let reached = counted?.and(HAProxyMatch(unless: exceptions), .above) ?? .all
         if !reached.isNone { refuseAmbiguous(condition, rule.line) }
         let isExact = emit(action, words, rule.line, condition, differences, within: reached)
         change(action.changes, isExact: isExact && !hasExceptions && condition.match(.above) == condition.match(.below))
@@ -213,8 +221,7 @@ struct HAProxyRules {
         if isStored, context.isResponse, !action.isAfterResponse {
             slips.append("responses that Triad generates itself, such as a 403 or a 503, can also get this header")
         }
-        let earlier = rules.lazy.flatMap(\.fields).filter { $0.key.hasSuffix("ResponseHeaders") && $0.value != nil }
-        if let edited = action.editedHeader, earlier.contains(where: { $0.name.lowercased() == edited }) {
+        if let edited = action.editedHeader, writtenHeaders.contains(edited) {
             slips.append("only the server's own values are edited, not those that earlier lines set or add")
         }
         if !isWidened, condition.isWiderInRefusals, action.protects {
@@ -249,14 +256,16 @@ struct HAProxyRules {
         var words = line
         if words.keyword.hasPrefix("tcp-") { _ = words.read() }
         let (verb, sample) = (HAProxyFetch(words.read() ?? ""), words.read() ?? "")
-        let match =
+        // This compares the condition with every exception, so other actions must not pay for it.
+        func match() -> HAProxyMatch? {
             condition.differences.isEmpty ? condition.match(.near)?.and(HAProxyMatch(unless: spared), .near) : nil
+        }
         if verb.name.contains("set-var"), let name = verb.arguments.first {
             context.variables[name] =
-                verb.name == "set-var" && verb.arguments.count == 1 && match?.isAll == true ? sample : nil
+                verb.name == "set-var" && verb.arguments.count == 1 && match()?.isAll == true ? sample : nil
         } else if verb.name.hasPrefix("track-") {
             let (counter, table) = (String(verb.name.dropFirst(6)), words.accept("table") ? words.read() : nil)
-            var tracker = HAProxyTracker(key: HAProxyFetch(sample), table: table ?? context.section, match: match)
+            var tracker = HAProxyTracker(key: HAProxyFetch(sample), table: table ?? context.section, match: match())
             // The first line that matches a request sets its counter, so several lines can count different keys.
             if context.trackers[counter]?.match?.isAll == true { return }
             if context.trackers[counter] != nil { tracker.match = nil }
@@ -284,13 +293,13 @@ struct HAProxyRules {
         let found = rule.copies(for: match).compactMap(rewrite.rules)
         guard found.count == match.alternatives.count else { return nil }
         if match.asksForSource { sourceLine = sourceLine ?? rule.source }
-        rules += found.flatMap(\.rules)
+        for rule in found.flatMap(\.rules) { add(rule) }
         return found.flatMap(\.slips).unique
     }
 
     mutating func add(_ rule: ImportDraft.Rule, for match: HAProxyMatch) {
         if match.asksForSource { sourceLine = sourceLine ?? rule.source }
-        rules += rule.copies(for: match)
+        for copy in rule.copies(for: match) { add(copy) }
     }
 
     /// Denies the requests for which a test holds as haproxy reads them, but not as the rule does. A denial matches if any
@@ -330,8 +339,13 @@ struct HAProxyRules {
         rules.insert(rule, at: 0)
     }
 
-    /// Adds a rule that doesn't come from an haproxy rule line.
-    mutating func add(_ rule: ImportDraft.Rule) { rules.append(rule) }
+    /// Adds a rule as it is.
+    mutating func add(_ rule: ImportDraft.Rule) {
+        rules.append(rule)
+        for field in rule.fields where field.key.hasSuffix("ResponseHeaders") && field.value != nil {
+            writtenHeaders.insert(field.name.lowercased())
+        }
+    }
 
     private static let approximate = "the result is only an approximation"
 
