@@ -62,6 +62,24 @@ struct ImportSyntaxTests {
     @Test(arguments: ["/run/a.sock", "unix@a", "abns@a", "fd@3", ":80-90", ":0", ":70000", "a:+1"])
     func noAddresses(_ text: String) { #expect(HAProxyAddress(text) == nil) }
 
+    /// Line 23 would bring the total to 8 MiB - 4, and line 22 brings it to 4 MiB - 4.
+    @Test func aVariableThatDoublesIsRefused() throws {
+        func file(doublings: Int) -> String {
+            "global\n setenv A xx\n" + String(repeating: " setenv A \"$A$A\"\n", count: doublings)
+        }
+        _ = try HAProxyLines(file(doublings: 20), file: "f")
+        let error = #expect(throws: ImportError.self) { try HAProxyLines(file(doublings: 22), file: "f") }
+        #expect(error?.description.hasPrefix("f:23: with $A, the file's variables expand to more than 4 MiB") == true)
+    }
+
+    @Test func theUsesOfAVariableCountTogether() {
+        let uses = String(repeating: " description \"$A\"\n", count: 5)
+        let error = #expect(throws: ImportError.self) {
+            try HAProxyLines("global\n\(uses)", file: "f") { _ in String(repeating: "x", count: 1 << 20) }
+        }
+        #expect(error?.line == 6)
+    }
+
     @Test func linesThatCountHere() throws {
         let text = """
             global

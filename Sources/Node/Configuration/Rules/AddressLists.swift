@@ -91,7 +91,7 @@ extension Form where Value == [AddressList] {
 }
 
 extension ConfigurationReader {
-    private static let addressFilesMax = 64
+    static let addressFilesMax = 64
 
     fileprivate mutating func addressList(_ setting: Setting) -> AddressList? {
         guard let name = setting.string("the path of a file with networks", &report) else { return nil }

@@ -1,6 +1,8 @@
 // HAProxyLines: splits haproxy's configuration into sections, lines and words (sections 2.2 to 2.4 of its manual).
 // Handles quoting, environment variables and conditional blocks.
 
+import Proxy
+
 /// A section header, such as `frontend web`, and the section's lines.
 struct HAProxySection: Sendable, Equatable {
     var head: ImportLine
@@ -16,6 +18,8 @@ struct HAProxyLines {
         static let bytes = 1 << 20
         static let size = "\(bytes >> 20) MiB"
         static let wordsPerLine = 256
+        /// For the values of all uses of variables together.
+        static let expandedBytes = 4 << 20
     }
 
     /// The value of an environment variable; nil where it isn't set.
@@ -33,6 +37,7 @@ struct HAProxyLines {
     private let environment: Environment
     /// Overrides from `setenv`, `presetenv` and `unsetenv`; a nil value means unset.
     private var variables: [String: String?] = [:]
+    private var expandedBytes = 0
     private var branches = HAProxyBranches()
     /// The comments since the last directive.
     private var comments: [(text: String, isIndented: Bool)] = []
@@ -46,27 +51,35 @@ struct HAProxyLines {
         var number = 0
         for line in text.split(omittingEmptySubsequences: false, whereSeparator: \.isNewline) {
             number += 1
-            var splitter = HAProxySplitter(line) { [variables] in variables[$0] ?? environment($0) }
-            let words = try splitter.words(file: file, number: number)
-            if let comment = splitter.comment, branches.isRead, comment.contains(where: { $0.isLetter || $0.isNumber }),
-                !Self.secretive.contains(where: comment.lowercased().contains)
-            {
-                comments.append((comment, words.isEmpty && line.first != "#"))
-            }
+            let words = try split(line, file: file, number: number)
             if words.isEmpty { continue }
-            if branches.isRead {
-                for name in splitter.missing {
-                    let remedy =
-                        "this variable isn't set and expands to nothing; run the import with haproxy's environment (/etc/default/haproxy)"
-                    notes.add(number, "$\(name)", .notConverted(remedy))
-                }
-            }
             try read(ImportLine(number: number, words: words), file: file)
         }
         endSection()
         if sections.isEmpty {
             throw ImportError(file: file, line: 1, text: "no section found; is this an haproxy configuration?")
         }
+    }
+
+    /// Returns the line's words, and records its comment and its missing variables.
+    private mutating func split(_ line: Substring, file: String, number: Int) throws(ImportError) -> [String] {
+        var splitter = HAProxySplitter(line, expandedBytes: expandedBytes) { [variables, environment] in
+            variables[$0] ?? environment($0)
+        }
+        let words = try splitter.words(file: file, number: number)
+        expandedBytes = splitter.expandedBytes
+        guard branches.isRead else { return words }
+        if let comment = splitter.comment, comment.contains(where: { $0.isLetter || $0.isNumber }),
+            !Self.secretive.contains(where: comment.lowercased().contains)
+        {
+            comments.append((comment, words.isEmpty && line.first != "#"))
+        }
+        for name in splitter.missing where !words.isEmpty {
+            let remedy =
+                "this variable isn't set and expands to nothing; run the import with haproxy's environment (/etc/default/haproxy)"
+            notes.add(number, "$\(name)", .notConverted(remedy))
+        }
+        return words
     }
 
     private func isSet(_ name: String) -> Bool { (variables[name] ?? environment(name)) != nil }
@@ -124,6 +137,8 @@ struct HAProxySplitter {
     private(set) var missing: [String] = []
     /// The text after `#`.
     private(set) var comment: String?
+    /// The size of the values that have replaced variables, also in the earlier lines.
+    private(set) var expandedBytes: Int
     private let value: (String) -> String?
     private var rest: Substring
     private var words: [String] = []
@@ -133,8 +148,9 @@ struct HAProxySplitter {
     /// Directives whose addresses expand variables even without quotes.
     private static let addressed: Set<String> = ["bind", "server", "log", "peer", "nameserver", "source"]
 
-    init(_ line: Substring, value: @escaping (String) -> String? = { _ in nil }) {
+    init(_ line: Substring, expandedBytes: Int = 0, value: @escaping (String) -> String? = { _ in nil }) {
         rest = line
+        self.expandedBytes = expandedBytes
         self.value = value
     }
 
@@ -151,7 +167,8 @@ struct HAProxySplitter {
             case "#" where quote == nil: (comment, rest) = (String(rest.drop { $0 == "#" }.trimmed), "")
             // Text copied from web pages may contain non-breaking spaces.
             case " " where quote == nil, "\t" where quote == nil, "\u{a0}" where quote == nil: endWord()
-            case "$" where quote != nil || Self.addressed.contains(words.first ?? ""): variable()
+            case "$" where quote != nil || Self.addressed.contains(words.first ?? ""):
+                try variable(file: file, number: number)
             default: append(String(character))
             }
         }
@@ -195,7 +212,7 @@ struct HAProxySplitter {
     }
 
     /// Expands `NAME`, `{NAME}`, `{NAME-default}` or `{NAME[*]}` after a `$`.
-    private mutating func variable() {
+    private mutating func variable(file: String, number: Int) throws(ImportError) {
         let start = rest
         let hasBraces = rest.first == "{"
         if hasBraces { rest.removeFirst() }
@@ -214,6 +231,14 @@ struct HAProxySplitter {
             rest = rest.drop { $0 != "}" }.dropFirst()
         }
         let found = value(String(name)) ?? instead
+        expandedBytes = expandedBytes +| (found?.utf8.count ?? 0)
+        guard expandedBytes <= HAProxyLines.Limit.expandedBytes else {
+            let limit = "\(HAProxyLines.Limit.expandedBytes >> 20) MiB"
+            throw ImportError(
+                file: file, line: number,
+                text: "with $\(name), the file's variables expand to more than \(limit), the limit of an import; "
+                    + "shorten their values, and look for setenv lines that repeat a variable")
+        }
         // haproxy defines these itself, for `log-format`.
         if found == nil, !(name.hasPrefix("HAPROXY_") && name.hasSuffix("_LOG_FMT")) { missing.append(String(name)) }
         guard isList else { return append(found ?? "") }
