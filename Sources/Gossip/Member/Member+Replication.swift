@@ -207,6 +207,7 @@ extension Member {
         var hasNewSet = false
         let (revisions, withheld) = (table.documents.revisions, (table.deploys.digest, table.evacuations.digest))
         let capacity = table.capacity
+        var hasLifted = false
         let wasFull = table.records.count >= table.capacity.records
         while appliedIndex < commitIndex, let entry = log[appliedIndex + 1] {
             let before = table.digest
@@ -225,6 +226,7 @@ extension Member {
                 if let backend = entry.command.backend { backends.append(backend) }
                 if isUnreported { describe(entry.command) }
             }
+            if case .select(_, nil) = entry.command { hasLifted = true }
             appliedBans(entry, outcome, now: now)
             applied(entry, outcome, now: now)
         }
@@ -232,9 +234,8 @@ extension Member {
         // Verdicts may have been waiting for room.
         if hasNewSet, wasFull || table.capacity != capacity { dueVerdicts.insertAll() }
         if table.documents.revisions != revisions { announce(.documentsChanged) }
-        // After a downgrade, the member serves from its snapshot until a leader commits, and must not use replaced or
-        // evacuated servers.
-        if appliedIndex > log.baseIndex + UInt64(Limits.logEntriesMax)
+        // A member that starts takes the selections from its snapshot alone (`Replay`).
+        if hasLifted || appliedIndex > log.baseIndex + UInt64(Limits.logEntriesMax)
             || (table.deploys.digest, table.evacuations.digest) != withheld
         {
             takeSnapshot(trailing: min(Self.trailingEntries, appliedIndex - log.baseIndex))

@@ -3,6 +3,7 @@
 import Testing
 
 @testable import Gossip
+@testable import Simulation
 
 @Suite("Selected servers") struct SelectionTests {
     private let servers = ["a", "b", "c"].map { SingleBackend.Server(name: $0, address: "\($0):5432") }
@@ -53,5 +54,17 @@ import Testing
         #expect(selected.wireVersion == SnapshotVersion.bans)
         #expect(BackendTable.decode(selected.encode()) == selected)
         #expect(table(up: ["b"], [onB, .select(backend: "db", nil)]).encode() == table(up: ["b"]).encode())
+    }
+
+    /// Otherwise a member that starts without a quorum would use the selection again.
+    @Test func aLiftedSelectionLeavesTheSnapshot() throws {
+        let world = ClusterWorld.settled()
+        // No backend needs it, so the leader lifts it.
+        world.nodes[try world.someLeader()].member?.appendAsLeader(onB, request: nil)
+        world.run(.seconds(3))
+        for node in world.nodes {
+            let snapshot = try #require(node.disk.durable.snapshot)
+            #expect(BackendTable.decode(snapshot.bytes)?.selections.isEmpty == true)
+        }
     }
 }

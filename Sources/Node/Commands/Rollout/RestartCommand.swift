@@ -2,6 +2,7 @@
 // because the node that it talks to restarts, too.
 
 import Glibc
+import Gossip
 import NodeAdminAPI
 import NodeStatus
 package import NodeSupport
@@ -80,7 +81,10 @@ package enum RestartCommand {
     private static func acceptsReleases(in report: StatusReport) -> Bool {
         let old = report.nodes.compactMap { node -> String? in
             guard let version = node.id == report.node ? report.version : node.version else { return nil }
-            return Version.isUnsupported(Version.number(of: version)) ? "\(node.id) runs \(version.printable)" : nil
+            // A build without its history has no release number. Its peers know its exact wire version only after a second.
+            let hasOldWire = node.id == report.node && node.wireVersion ?? .max < WireVersion.oldest
+            let isOld = hasOldWire || Version.isUnsupported(Version.number(of: version))
+            return isOld ? "\(node.id) runs \(version.printable)" : nil
         }
         if old.isEmpty { return true }
         Console.error("triad restart: nothing was restarted, because \(old.listed): \(Version.upgradeRemedy)")

@@ -12,6 +12,9 @@ package struct UpgradeReview {
     package typealias ContainerSurvey =
         @Sendable (Arguments) throws -> (before: [ContainerStatus], after: [ContainerStatus])
 
+    /// The last version with the former defaults.
+    private static let lastLaxVersion = Version.number(of: "0.2.1964")
+
     let cluster: ClusterClient
     let report: StatusReport
     let arguments: Arguments
@@ -21,7 +24,7 @@ package struct UpgradeReview {
     static func isUpgrade(from version: String?, to own: String = Version.text) -> Bool {
         // A build without its history has the number 0, whatever its age.
         guard let version, version != own else { return false }
-        return Version.number(of: version) <= Version.number(of: Version.previous)
+        return Version.number(of: version) <= lastLaxVersion
     }
 
     /// Shows what changes, and asks for consent if anything does. Prints the reason if the result is false.

@@ -48,7 +48,6 @@ final class Rollouts: Component {
         case .documentWritten(let change, .procedure(let id), .failure(let problem)):
             advance(.procedure(id, .writeFailed(version: change.replaced, reason: problem.description)), view)
         case .decided(.reset(let id, let remaining), let outcome):
-            // Older nodes can't end an override, which the examination has reported.
             guard case .unacknowledged(let reason) = outcome else { return reset(remaining, for: id) }
             advance(.procedure(id, .wasReset(problem: reason)), view)
         case .secondElapsed, .core(.documentsChanged), .configurationChanged: isStale = true
