@@ -144,8 +144,10 @@ def test_backends_share_no_trust_and_a_reload_reads_changed_cas(cluster):
     node.start(SSL_CERT_FILE=str(node.folder / "system.pem"))
     wait("the backends with the right CA", lambda: served() == {"own", "own2"})
     trusts("ca.pem", wrong), trusts("system.pem", right)
+    # The system's CAs are read for a backend whose `tls` is new.
+    backends[0]["tls"] = {"name": SERVERS}
     node.reload().expect()
-    wait("the changed CAs", lambda: served() == {"system", "system2"})
+    wait("the changed CAs", lambda: served() == {"system"})
 
 
 @pytest.mark.needs("openssl")

@@ -126,9 +126,9 @@ public struct TLSCertificate: Sendable, Equatable {
     /// The expiry date in UTC, such as `2027-03-01`.
     public var lastDay: String { Self.day(validUntil) }
 
-    /// Compares certificates and chains, and ignores their source.
     var chainFingerprints: [String] { [fingerprint] + issuerFingerprints }
 
+    /// Compares certificates and chains, and ignores their source.
     public static func == (left: TLSCertificate, right: TLSCertificate) -> Bool {
         left.fingerprint == right.fingerprint && left.issuerFingerprints == right.issuerFingerprints
     }

@@ -8,7 +8,7 @@ import COpenSSL
 
 // WHY: @unchecked: one thread may create the object and another may use it, but never two at a time.
 public final class TLSClient: @unchecked Sendable {
-    let context: TLSClientContext
+    let context: TLSClientTemplate
     private let protocols: [UInt8]
     /// `TLSClientSettings.name`
     private let name: String?
@@ -18,7 +18,7 @@ public final class TLSClient: @unchecked Sendable {
     private var names: [Int: String] = [:]
 
     public init(_ settings: TLSClientSettings) throws(TLSError) {
-        context = try TLSClientContext.shared(for: settings)
+        context = try TLSClientTemplate.shared(for: settings)
         protocols = TLSPolicy.list(settings.protocols)
         name = settings.name
         isVerifying = settings.trust != .anyone

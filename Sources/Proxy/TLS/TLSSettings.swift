@@ -92,7 +92,7 @@ public struct TLSClientSettings: Sendable, Equatable {
     private var prepared = Prepared()
 
     private struct Prepared: Sendable, Equatable {
-        var context: TLSClientContext?
+        var context: TLSClientTemplate?
 
         static func == (_: Prepared, _: Prepared) -> Bool { true }
     }
@@ -101,9 +101,6 @@ public struct TLSClientSettings: Sendable, Equatable {
 
     /// Loads the CAs and the certificate, unless other settings have.
     public mutating func prepare() throws(TLSError) { prepared.context = try TLSClient(self).context }
-
-    /// Whether a client of equal settings has the same CAs. The system's may have changed.
-    func isServed(by client: TLSClient) -> Bool { prepared.context.map { $0 === client.context } ?? true }
 }
 
 /// The secret of one relay port.

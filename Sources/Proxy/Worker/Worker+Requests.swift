@@ -185,7 +185,7 @@ extension Worker {
     /// Gives the empty `input` a small or large buffer, depending on the size of the remaining body.
     private mutating func prepareInput(_ slot: ExchangeSlot) {
         let connection = exchanges[slot].connection
-        let wantsLarge = isLong(exchanges[slot].requestFramer)
+        let wantsLarge = isLong(exchanges[slot].requestFramer, after: connections[connection].input)
         if connections[connection].input.hasBuffer, wantsLarge != buffers.isLarge(connections[connection].input.buffer)
         {
             buffers.release(&connections[connection].input)

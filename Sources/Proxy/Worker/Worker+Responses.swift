@@ -178,7 +178,9 @@ extension Worker {
     /// Ensures that `response` has a buffer. An empty range is reset; a partial head stays where it is.
     @inline(__always) private mutating func prepareBuffer(_ slot: ExchangeSlot) {
         if exchanges[slot].response.isEmpty {
-            let wantsLarge = exchanges[slot].hasResponseHead && isLong(exchanges[slot].responseFramer)
+            let wantsLarge =
+                exchanges[slot].hasResponseHead
+                && isLong(exchanges[slot].responseFramer, after: exchanges[slot].response)
             if exchanges[slot].response.hasBuffer, wantsLarge != buffers.isLarge(exchanges[slot].response.buffer) {
                 buffers.release(&exchanges[slot].response)
             }
@@ -213,8 +215,10 @@ extension Worker {
     }
 
     /// Whether a body needs a large buffer: the next receive would fill a small one, or the length is unknown.
-    func isLong(_ framer: BodyFramer) -> Bool {
+    /// - Parameter last: the range of the last receive. If that was long, further chunks are likely to wait.
+    func isLong(_ framer: BodyFramer, after last: BufferRange) -> Bool {
         switch framer.kind {
+        case .chunked where last.hasBuffer && Int(last.end) >= buffers.smallBytes: true
         case .length, .chunked: framer.remaining > UInt64(buffers.smallBytes)
         case .untilClose: true
         case .empty, .broken: false

@@ -13,8 +13,7 @@ extension Worker {
     /// Applies a backend's TLS settings. Open connections keep their old settings.
     mutating func secure(backend: Int, _ settings: TLSClientSettings?) {
         while securedBackends.count <= backend { securedBackends.append(nil) }
-        let current = securedBackends[backend]
-        if current?.settings == settings, current.flatMap({ settings?.isServed(by: $0.client) }) ?? true { return }
+        if securedBackends[backend]?.settings == settings { return }
         retireLinks(of: backend)
         // The settings were validated when the configuration was loaded, so this can only fail for lack of memory. Then
         // no server is reachable.

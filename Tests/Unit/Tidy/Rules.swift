@@ -123,7 +123,7 @@ enum Rules {
         "Sources/Proxy/TLS/PEMFile.swift",  // OpenSSL reads an array's bytes
         "Sources/Proxy/TLS/RevocationList.swift",  // OpenSSL's objects
         "Sources/Proxy/TLS/TLSClient.swift",  // OpenSSL's objects and callbacks
-        "Sources/Proxy/TLS/TLSClientContext.swift",  // OpenSSL's objects
+        "Sources/Proxy/TLS/TLSClientTemplate.swift",  // OpenSSL's objects
         "Sources/Proxy/TLS/TLSPolicy.swift",  // OpenSSL's objects
         "Sources/Proxy/TLS/TLSServer.swift",  // OpenSSL's objects and callbacks
         "Sources/Proxy/TLS/TLSSession.swift",  // a session's state, which OpenSSL's callbacks change, too

@@ -26,10 +26,8 @@ import Testing
     private func restore(laterChanges: Int) throws {
         let backups = try ["n1", "n2"].map { ($0, try SimulatedBackup(of: cluster[$0])) }
         try setWeights(of: "a", times: 5)
-        // Lifting the last ban compacts the log, so n3 knows at its start that these entries were committed.
-        for action in [BanChange.Action.ban(durationMs: 0, note: ""), .unban] {
-            try cluster.request(.bans(BanRequest(action, [BanRequest.network("192.0.2.3")])))
-        }
+        // An evacuation writes a snapshot, so n3 knows at its start that these entries were committed.
+        try cluster.evacuate("10.0.0.22")
         try cluster.run(for: .seconds(1))
         for node in cluster.nodes { node.kill(withFence: true) }
         for (id, backup) in backups { try backup.restore(cluster[id], withFiles: true) }

@@ -1,4 +1,4 @@
-// TLSClientContext: the trusted CAs and the client certificate of connections to servers, as OpenSSL holds them. Loading
+// TLSClientTemplate: the trusted CAs and the client certificate of connections to servers, as OpenSSL holds them. Loading
 // the system's CAs takes 30 ms and a megabyte, so all backends and threads with equal settings share one context.
 // Unsafe code is allowed in this file (see TidyTests).
 
@@ -7,7 +7,7 @@ import Glibc
 import Synchronization
 
 // WHY: @unchecked: the context isn't changed once it is built, and OpenSSL locks its store of CAs.
-final class TLSClientContext: @unchecked Sendable {
+final class TLSClientTemplate: @unchecked Sendable {
     private struct Key: Hashable {
         enum Trust: Hashable {
             /// The inode, size and time of the system's file of CAs.
@@ -22,7 +22,7 @@ final class TLSClientContext: @unchecked Sendable {
     }
 
     private struct Known {
-        weak var context: TLSClientContext?
+        weak var context: TLSClientTemplate?
     }
 
     private static let known = Mutex<[Key: Known]>([:])
@@ -30,10 +30,10 @@ final class TLSClientContext: @unchecked Sendable {
     let template: OpaquePointer
     private let key: Key
     /// The context without a client certificate, whose store of CAs this one uses.
-    private let base: TLSClientContext?
+    private let base: TLSClientTemplate?
 
     /// Builds the context unless one with these settings is in use.
-    static func shared(for settings: TLSClientSettings) throws(TLSError) -> TLSClientContext {
+    static func shared(for settings: TLSClientSettings) throws(TLSError) -> TLSClientTemplate {
         try TLSLibrary.require()
         let trust: Key.Trust =
             switch settings.trust {
@@ -45,7 +45,7 @@ final class TLSClientContext: @unchecked Sendable {
             trust: trust, chain: settings.certificate?.chainFingerprints ?? [], versionMin: settings.versionMin)
         if let context = known.withLock({ $0[key]?.context }) { return context }
         // Outside the lock, which workers take too.
-        let context = try TLSClientContext(key, settings)
+        let context = try TLSClientTemplate(key, settings)
         known.withLock { $0[key] = Known(context: context) }
         return context
     }
