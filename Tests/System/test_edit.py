@@ -144,6 +144,8 @@ def test_another_machine_can_edit_but_sends_no_files_in_clear_text(cluster, desk
 
 
 def test_an_error_is_shown_with_its_line_and_can_be_corrected(cluster, desk):
+    # Otherwise a note about differing nodes moves the line.
+    wait_until_n1_sees_one_configuration(cluster)
     line = cluster.text().splitlines().index('  "server": "30s"') + 1
     script = 'sed -i -e "s/soon/40s/;t" -e "s/30s/soon/" "$1"'
     screen = desk.edit(script).answer("Edit again?", "y\n").expect(f"triad.json5:{line}:", "is in use on")
