@@ -166,6 +166,15 @@ def test_the_editor_shows_the_error_and_the_servers_in_use_and_stores_neither(cl
     n1.triad("remove", "api/b").expect()
 
 
+def test_notes_that_were_applied_with_a_draft_are_no_edit(cluster, desk):
+    n1 = cluster.nodes[0]
+    draft = desk.folder / "noted.json5"
+    draft.write_text("// triad> a note\n" + n1.triad("show").out)
+    n1.triad("apply", draft).expect("is in use on")
+    desk.edit("true").expect("you made no edits")
+    assert desk.is_tidy
+
+
 def test_ctrl_c_is_left_to_an_editor_that_survives_it(cluster, desk):
     script = f"trap 'echo survived' INT; echo opened; until read -r line; do :; done; {LONGER}"
     desk.edit(script).answer("opened", "\x03").answer("survived", "\n").expect("is in use on")

@@ -106,7 +106,7 @@ struct Draft {
     /// Whether something would be lost with the draft. An unreadable draft may hold work.
     var holdsWork: Bool {
         guard let text = try? read().text else { return Disk.mode(of: path) != nil }
-        return text != (try? Self.read(basePath)) || !otherFiles.isEmpty
+        return text != (try? baseText()) || !otherFiles.isEmpty
     }
 
     /// The files that may hold edits under another name, as when the editor has lost its terminal.
@@ -119,6 +119,9 @@ struct Draft {
     }
 
     func read() throws(DiskError) -> DraftNotes { try text(at: path) }
+
+    /// The base without notes, which `triad apply` of a draft stores with the text.
+    func baseText() throws(DiskError) -> [UInt8] { try text(at: basePath).text }
 
     /// Some editors replace the file with one that has the default mode.
     func makePrivate() { chmod(path, 0o600) }
@@ -169,8 +172,8 @@ struct Draft {
     }
 
     private func merge(_ text: [UInt8], with current: [UInt8]) throws -> (text: [UInt8], overlaps: Bool) {
+        if try text == baseText() { return (current, false) }
         let former = try Self.read(basePath)
-        if text == former { return (current, false) }
         guard [text, former, current].allSatisfy({ !$0.contains(0) && String(validating: $0, as: UTF8.self) != nil })
         else {
             throw ChangeError(

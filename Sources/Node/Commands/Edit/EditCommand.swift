@@ -109,7 +109,7 @@ struct EditCommand {
         if !order.sentPaths.isEmpty {
             Console.error("triad edit: files to send from this directory: \(order.sentPaths.listed(atMost: 20))")
         }
-        if saved.text != base.content {
+        if try saved.text != draft.baseText() {
             let texts = [base.content, saved.text].map { String(decoding: $0, as: UTF8.self) }
             _ = try TextComparison.print(texts[0], named: "current", with: texts[1], named: "edited")
             guard wantsDraft(isUntouched: saved.text == opened, order) else { return .stopped }
