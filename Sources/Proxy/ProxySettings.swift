@@ -464,7 +464,9 @@ public struct ProxyLimits: Sendable, Equatable {
     /// A worker reuses a link that has been idle for less than this without looking at the other workers' links.
     static let recentLinkMs: UInt64 = 100
     /// Large buffers per worker, for bodies that exceed `bufferBytes`. Small buffers are used when none is free.
-    static let largeBuffersMax = 32
+    static let largeBuffersMax = 36
+    /// The part of them that bodies can't take, because a head that rules have enlarged fits in no small buffer.
+    static let largeBuffersForHeads = 4
     static let largeBufferBytes = 256 << 10
     /// See `slowBodyMs`.
     static let bodyStepBytes: UInt64 = 64 << 10

@@ -3,6 +3,7 @@
 import json
 import socket
 from concurrent.futures import ThreadPoolExecutor
+from contextlib import ExitStack
 from dataclasses import dataclass
 
 import pytest
@@ -347,3 +348,25 @@ def test_a_faulty_login_service_lets_nothing_through(stage):
     stage.node.triad("maint", "sso/a").expect()
     wait("503 without a server", lambda: stage.get("/", ANN).status == 503)
     stage.shows("/metrics", 'triad_frontend_forward_auth_total{frontend="http",result="denied"} 2', "requests_in_flight 0")
+
+
+def test_a_fixed_response_keeps_its_headers_while_stalled_uploads_hold_all_large_buffers(stage):
+    policy, chunk = "p" * 3_000, b"10000\r\n" + b"x" * 0x10000 + b"\r\n"
+    rule = {"pathIs": "/page", "answer": 200, "body": "b" * 15_000, "setResponseHeaders": {"Content-Security-Policy": policy}}
+    with ExitStack() as sockets:
+        with stage.node.entered():
+            deaf = sockets.enter_context(socket.create_server(("127.0.0.1", 0), backlog=200))
+        backend = {"name": "api", "servers": [{"id": "deaf", "address": f"127.0.0.1:{deaf.getsockname()[1]}"}]}
+        stage.cluster.start(vip=None, workers=1, backends=[backend], frontends=stage.frontends([rule]))
+        uploads = [sockets.enter_context(stage.connect()) for _ in range(40)]
+
+        def upload_until_stalled(connection):
+            connection.settimeout(1)
+            connection.sendall(b"POST / HTTP/1.1\r\nHost: a\r\nTransfer-Encoding: chunked\r\n\r\n")
+            with pytest.raises(TimeoutError):
+                while True:
+                    connection.sendall(chunk)
+
+        with ThreadPoolExecutor(len(uploads)) as pool:
+            list(pool.map(upload_until_stalled, uploads))
+        assert stage.get("/page").headers.get("content-security-policy") == policy

@@ -151,9 +151,10 @@ struct BufferPool: ~Copyable {
         memmove(free, free + count, state.pointee.free * MemoryLayout<Int32>.stride)
     }
 
-    /// A large buffer; nil when all are taken.
-    func acquireLarge() -> Int32? {
-        guard state.pointee.freeLarge != 0 else { return nil }
+    /// A large buffer; nil if too few are free.
+    /// - Parameter leaving: how many must stay free.
+    func acquireLarge(leaving: Int = ProxyLimits.largeBuffersForHeads) -> Int32? {
+        guard state.pointee.freeLarge.nonzeroBitCount > leaving else { return nil }
         let slot = state.pointee.freeLarge.trailingZeroBitCount
         state.pointee.freeLarge &= ~(1 << UInt64(slot))
         if memory[slot] == nil {

@@ -199,7 +199,7 @@ extension Worker {
         let end = Int(response.end) + distance
         var buffer = response.buffer
         if end > buffers.size(buffer) {
-            guard end <= ProxyLimits.largeBufferBytes, let large = buffers.acquireLarge() else { return 0 }
+            guard end <= ProxyLimits.largeBufferBytes, let large = buffers.acquireLarge(leaving: 0) else { return 0 }
             buffer = large
         }
         buffers.copy(response.buffer, Int(response.start), to: buffer, end - response.count, count: response.count)

@@ -103,7 +103,8 @@ extension Worker {
         defer { buffers.release(changed.buffer) }
         if changed.overflowed { return }
         if changed.at + bodyBytes > buffers.size(head.buffer) {
-            guard changed.at + bodyBytes <= ProxyLimits.largeBufferBytes, let large = buffers.acquireLarge() else {
+            guard changed.at + bodyBytes <= ProxyLimits.largeBufferBytes, let large = buffers.acquireLarge(leaving: 0)
+            else {
                 return
             }
             buffers.release(head.buffer)
