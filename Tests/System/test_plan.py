@@ -82,14 +82,15 @@ def test_the_plan_of_a_reloaded_standby_starts_from_what_clients_get(cluster, si
 def test_the_plan_warns_of_a_new_vip_outside_all_networks(cluster, site):
     [node] = cluster.start(cluster.add_nodes(1))
     usual = cluster.config["vip"]
-    near, far, farther = (usual | {"address": f"{host}/24"} for host in ("10.80.0.110", "192.168.0.10", "192.168.0.11"))
+    hosts = ("10.80.0.110", "192.168.0.10", "192.168.0.11", "192.168.1.10")
+    near, far, neighbour, farther = (usual | {"address": f"{host}/24"} for host in hosts)
     routed = usual | {"address": "192.168.0.10/32", "routed": True}
     assert "no network" not in plan(cluster, node, vip=[usual, near, routed])
     warning = "Warning: vip: no network of n1 contains"
     assert node.apply("--no-canary", vip=[usual, far]).expect(f"{warning} 192.168.0.10", "is in use").count("no network") == 1
-    # Only the new VIP has a warning, although it is in the subnet of the other one.
-    text = plan(cluster, node, vip=[usual, far, farther])
-    assert f"{warning} 192.168.0.11" in text and text.count("no network") == 1
+    # The subnet of a VIP in use is known to work.
+    text = plan(cluster, node, vip=[usual, far, neighbour, farther])
+    assert f"{warning} 192.168.1.10" in text and text.count("no network") == 1
 
 
 def test_a_plan_waits_for_a_leader_to_renew_its_lease(cluster):

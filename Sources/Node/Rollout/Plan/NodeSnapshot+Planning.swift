@@ -64,8 +64,14 @@ extension NodeSnapshot {
         let known = Set(old.vips.map(\.host))
         let added = new.vips.filter { !known.contains($0.host) && !$0.isRouted && $0.platform == nil }
         guard !added.isEmpty, configuration.witness == nil,
-            let networks = inspectors.machine.networks(withoutAddresses: known)
+            let own = inspectors.machine.networks(withoutAddresses: known)
         else { return [] }
+        // Clients reach the subnet of a VIP in use, even if no node has an address there.
+        let networks =
+            own
+            + old.vips.filter { !$0.isRouted }.compactMap { vip in
+                SocketAddress(address: vip.host, port: 0).map { Network($0, prefix: vip.prefix) }
+            }
         return added.compactMap { vip in
             guard let address = SocketAddress(address: vip.host, port: 0),
                 !networks.contains(where: { $0.contains(address) })
