@@ -144,7 +144,7 @@ public enum ErrorCause: Int, CaseIterable, Sendable, BitwiseCopyable {
         case .clientTimeout: "raise timeouts.client, or lower minimumRate"
         case .clientClosed: "if this is frequent, look for slow responses"
         case .clientHandshake: "check the name in triad certificates, and the client's TLS version and trusted CAs"
-        case .noRoute: "add a route, or give the frontend a default backend"
+        case .noRoute: "if that site is yours, add a route for it"
         case .denied: "change the rule if the request should be allowed"
         case .unauthorized: "check the users of the rule"
         case .passwordsBusy: "look for a client that guesses passwords"

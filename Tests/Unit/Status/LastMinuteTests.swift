@@ -51,4 +51,14 @@ import Testing
         #expect(texts.map { $0.contains("no route matches") } == [isNamed, isNamed])
         #expect(texts.map { $0.contains("password") } == [!isNamed, !isNamed])
     }
+
+    @Test func scannersDoNotHideAWrongRule() {
+        let fact = FrontendFact(frontend: "http", cause: .rules, failed: 50, requests: 50, unrouted: 30)
+        #expect(
+            fact.problems.map(\.text) == [
+                "frontend http refuses nearly all requests: no route matches 30 of the last 50 requests, and it "
+                    + "answered 20 of the last 50 requests with an error, because of a rule, a password, a perSource limit "
+                    + "or a missing route; `triad explain URL` shows the cause"
+            ])
+    }
 }

@@ -42,6 +42,18 @@ struct FrontendFact: Fact {
         }
     }
 
+    /// Scanners lack a route, and may outnumber the users whom a wrong rule refuses. So both counts are given.
+    private var refusals: String {
+        let others = failed - unrouted
+        let counts = [
+            unrouted > 0 ? "no route matches \(StatusText.part(unrouted, of: requests)) requests" : nil,
+            others > 0
+                ? "it answered \(StatusText.part(others, of: requests)) requests with an error, because of a rule, a "
+                    + "password, a perSource limit or a missing route" : nil,
+        ]
+        return counts.compactMap(\.self).joined(separator: ", and ")
+    }
+
     var problems: [Problem] {
         let part = "\(StatusText.part(failed, of: requests)) requests"
         let text =
@@ -49,12 +61,8 @@ struct FrontendFact: Fact {
             case .full:
                 "new clients of frontend \(frontend) must wait: it is at its maxConnections; raise the limit, or look for "
                     + "clients that hold many connections"
-            case .rules where unrouted > failed / 2:
-                "frontend \(frontend) refuses nearly all requests: no route matches \(StatusText.part(unrouted, of: requests)) "
-                    + "requests; add a route for them, or a default backend"
             case .rules:
-                "frontend \(frontend) refuses nearly all requests: it answered \(part) with an error, because of a rule, a "
-                    + "password, a perSource limit or a missing route; `triad explain URL` shows the cause"
+                "frontend \(frontend) refuses nearly all requests: \(refusals); `triad explain URL` shows the cause"
             case .loginsDenied:
                 "nearly nobody can log in at frontend \(frontend): the login service denied \(part); check `forwardAuth.path` "
                     + "and the service's log"
