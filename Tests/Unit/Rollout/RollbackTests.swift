@@ -38,6 +38,27 @@ import Testing
         #expect(outcome?.text == "cancelled the change by anna on n1; nothing changed: no revision")
     }
 
+    @Test func aSlowExaminationIsNotBlamedOnTheNetwork() {
+        var view = ChangeView(node: "n1", hasQuorum: true)
+        var procedure = ApplyProcedure(id: 2, ChangeOrder(isRollback: true, revision: nil))
+        var texts: [String] = []
+        for second: UInt64 in 0...30 where texts.isEmpty {
+            let now = Instant(nanoseconds: second * 1_000_000_000)
+            procedure.step(.tick, view, now: now)
+            while let effect = procedure.nextEffect() {
+                switch effect {
+                case .propose:
+                    let proposal = Proposal(text: "old", coordinator: "n1", name: "", known: [])
+                    procedure.step(.proposed(.success(proposal)), view, now: now)
+                case .write(let log, let version): (view.log, view.version) = (log, version + 1)
+                case .finish(let outcome): texts.append(outcome.text)
+                default: break
+                }
+            }
+        }
+        #expect(texts.first?.contains("n1: it hasn't finished examining the change, which slow checks") == true)
+    }
+
     @Test func theAdviceToUndoARollbackNamesTheRevision() {
         var log = RevisionLog()
         for number in 1...4 { log.add(Revision(number: number, text: "", origin: number == 4 ? 2 : 0)) }

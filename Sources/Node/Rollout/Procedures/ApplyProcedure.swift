@@ -414,7 +414,10 @@ struct ApplyProcedure: ChangeProcedure {
             let problem = awaited.removeValue(forKey: late)?.problem?.description
             // A rollback mustn't depend on a node that may be part of the trouble. That node follows the log by itself.
             if order.isRollback, late != view.node { continue }
-            let cause = problem ?? "its status port doesn't respond; check the firewall and its log"
+            let cause =
+                problem
+                ?? "it hasn't finished examining the change, which slow checks of new servers can cause. Try again; "
+                + "if it happens again, read its log, and see that the other nodes reach its status port"
             throw Stop("\(late): \(cause). To go on without that node, stop Triad there", status: 503)
         }
         return awaited.isEmpty
