@@ -236,8 +236,14 @@ extension ConfigurationReader {
         let valid =
             name.utf8.count <= 15 && name != "." && name != ".."
             && name.utf8.allSatisfy { $0 > 32 && $0 < 127 && $0 != UInt8(ascii: "/") && $0 != UInt8(ascii: ":") }
-        if valid { return name }
-        report.add(setting, "\"\(name)\" isn't a valid interface name; `ip link` lists a machine's interfaces")
+        if !valid {
+            report.add(setting, "\"\(name)\" isn't a valid interface name; `ip link` lists a machine's interfaces")
+            return nil
+        }
+        // Neither `ip -batch` nor nftables has an escape that both accept.
+        guard let special = name.first(where: { "\"'#\\*".contains($0) }) else { return name }
+        report.add(
+            setting, "Triad can't pass an interface name with \(special) to `ip` and nftables; rename the interface")
         return nil
     }
 
