@@ -24,11 +24,16 @@ import Testing
         let said = lines.flatMap { line -> [String] in
             let text =
                 format == .text
-                ? String(line.dropFirst(start.count).dropLast())
+                ? String(line.dropFirst(start.count).dropLast()).replacing("\\n", with: "\n")
                 : JSONValue(JSON5.parse(Array(line.utf8)).value)["text"].text ?? ""
             return text.split(separator: "\n").map(String.init)
         }
         #expect(said == problems)
+    }
+
+    @Test func aLineBreakInTheTextBeginsNoLine() {
+        let lines = EventLog.lines(event("certs/a\nb.pem has no key"), level: .error, .text)
+        #expect(lines == ["1970-01-01T00:00:00.000Z n1 reload: certs/a\\nb.pem has no key\n"])
     }
 
     @Test func anEventIsSplitOnlyIfItExceedsTheLineLimit() {

@@ -117,9 +117,13 @@ struct EventLog {
         }
         let isText = settings.format == .text
         syslog?.send(
-            isText
-                ? "\(event.node) \(event.kind): \(event.text)"
-                : String(Self.line(event, level: level, settings.format).dropLast()), level.severity, name: event.kind)
+            isText ? Self.message(event) : String(Self.line(event, level: level, settings.format).dropLast()),
+            level.severity, name: event.kind)
+    }
+
+    /// A line break may come from a file's name, and would let the rest pass for a line of its own.
+    private static func message(_ event: StatusEvent) -> String {
+        "\(event.node) \(event.kind): \(event.text.replacing("\n", with: "\\n"))"
     }
 
     /// One line, or as many as it takes for each to be no longer than `lineBytesMax`.
@@ -142,7 +146,7 @@ struct EventLog {
         _ event: StatusEvent, level: LogLevel, _ format: Configuration.LogSection.Format
     ) -> String {
         switch format {
-        case .text: return "\(WallTime.text(ms: event.atMs)) \(event.node) \(event.kind): \(event.text)\n"
+        case .text: return "\(WallTime.text(ms: event.atMs)) \(message(event))\n"
         case .json:
             var writer = JSONWriter(reserving: 256)
             writer.object { writer in
