@@ -39,8 +39,6 @@ package struct AlertMachine: Sendable {
         package var isComplete = true
         /// This node is the only one, and is in a crash loop.
         package var isCrashingAlone = false
-        /// This node's machine is evacuated, and reaches neither a quorum nor a server.
-        package var mayBeUnplugged = false
         /// By node: the other nodes that are reachable.
         package var peers: [String: Standing] = [:]
 
@@ -165,8 +163,6 @@ package struct AlertMachine: Sendable {
         {
             return
         }
-        // A retry would arrive as soon as the cable is back, before this node learns that all is well.
-        if observation.mayBeUnplugged, standing.working == 0 { return }
         send(present)
     }
 

@@ -78,22 +78,6 @@ private struct Bench {
             servers)
     }
 
-    @Test(arguments: [true, false])
-    func anEvacuatedNodeThatMayBeUnpluggedTriesOnce(isUnplugged: Bool) {
-        var bench = Bench()
-        (bench.observation.leader, bench.observation.hasQuorum, bench.observation.mayBeUnplugged) = (nil, false, true)
-        if isUnplugged { bench.broken = [Bench.command] }
-        bench.run(59, dead)
-        // The network is back before the quorum.
-        bench.broken = []
-        bench.run(3, dead)
-        #expect(bench.sentAt + bench.failedAt == [30])
-        (bench.observation.hasQuorum, bench.observation.mayBeUnplugged) = (true, false)
-        bench.follow()
-        bench.run(1_000)
-        #expect(bench.titles == (isUnplugged ? [] : ["node n2 is unreachable", "all is well"]))
-    }
-
     @Test func aLastingProblemAndItsEndAreReportedOnce() {
         var bench = Bench()
         bench.run(101, dead)

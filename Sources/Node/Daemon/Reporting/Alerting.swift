@@ -108,8 +108,6 @@ final class Alerting: Component {
         observation.lastMove = lastMove(view)
         observation.leader = view.leader.map(view.name)
         observation.hasQuorum = view.hasQuorum
-        observation.mayBeUnplugged =
-            !view.hasQuorum && view.core.condition.reach == 0 && view.isInMaintenance(view.host(of: view.me))
         for member in view.otherMembers {
             observation.peers[view.name(member)] = view.freshMetrics(of: member).map {
                 AlertMachine.Standing(
