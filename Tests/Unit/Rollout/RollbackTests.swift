@@ -38,7 +38,7 @@ import Testing
         #expect(outcome?.text == "cancelled the change by anna on n1; nothing changed: no revision")
     }
 
-    @Test func aSlowExaminationIsNotBlamedOnTheNetwork() {
+    @Test func aTimeoutNamesSlowChecksAsACause() {
         var view = ChangeView(node: "n1", hasQuorum: true)
         var procedure = ApplyProcedure(id: 2, ChangeOrder(isRollback: true, revision: nil))
         var texts: [String] = []
@@ -56,7 +56,7 @@ import Testing
                 }
             }
         }
-        #expect(texts.first?.contains("n1: it hasn't finished examining the change, which slow checks") == true)
+        #expect(texts.first?.contains("n1: it didn't respond in time. Checks of new servers may be slow") == true)
     }
 
     @Test func theAdviceToUndoARollbackNamesTheRevision() {

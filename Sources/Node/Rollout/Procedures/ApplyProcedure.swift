@@ -416,8 +416,8 @@ struct ApplyProcedure: ChangeProcedure {
             if order.isRollback, late != view.node { continue }
             let cause =
                 problem
-                ?? "it hasn't finished examining the change, which slow checks of new servers can cause. Try again; "
-                + "if it happens again, read its log, and see that the other nodes reach its status port"
+                ?? "it didn't respond in time. Checks of new servers may be slow, or a firewall may block its status "
+                + "port, which `triad status` would show"
             throw Stop("\(late): \(cause). To go on without that node, stop Triad there", status: 503)
         }
         return awaited.isEmpty
