@@ -91,6 +91,8 @@ def test_the_plan_warns_of_a_new_vip_outside_all_networks(cluster, site):
     # The subnet of a VIP in use is known to work.
     text = plan(cluster, node, vip=[usual, far, neighbour, farther])
     assert f"{warning} 192.168.1.10" in text and text.count("no network") == 1
+    # A VIP may be replaced because it doesn't work.
+    assert f"{warning} 192.168.0.11" in plan(cluster, node, vip=[usual, neighbour])
 
 
 def test_a_plan_waits_for_a_leader_to_renew_its_lease(cluster):

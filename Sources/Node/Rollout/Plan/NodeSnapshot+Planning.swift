@@ -66,10 +66,10 @@ extension NodeSnapshot {
         guard !added.isEmpty, configuration.witness == nil,
             let own = inspectors.machine.networks(withoutAddresses: known)
         else { return [] }
-        // Clients reach the subnet of a VIP in use, even if no node has an address there.
+        // Clients reach the subnet of a VIP that stays in use, even if no node has an address there.
         let networks =
             own
-            + old.vips.filter { !$0.isRouted }.compactMap { vip in
+            + new.vips.filter { known.contains($0.host) && !$0.isRouted }.compactMap { vip in
                 SocketAddress(address: vip.host, port: 0).map { Network($0, prefix: vip.prefix) }
             }
         return added.compactMap { vip in
