@@ -9,6 +9,7 @@ from contextlib import closing, contextmanager, suppress
 from http.client import HTTPConnection
 
 import pytest
+
 from harness import SERVERS, VIP, program, wait
 
 CHECK = {"type": "http", "path": "/health", "interval": "300ms", "timeout": "5s", "rise": 1, "fall": 2}

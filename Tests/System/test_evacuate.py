@@ -8,6 +8,7 @@ from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing
 
 import pytest
+
 from harness import ROOT, SERVERS, VIP, wait
 from harness.docker import StandIn, fetch, labels
 from harness.network import TIMEOUT, run

@@ -10,6 +10,7 @@ from datetime import datetime
 from pathlib import Path
 
 import pytest
+
 from harness import SERVERS, VIP, wait
 from harness.network import TIMEOUT
 from test_requests import CLIENT, listed, send, start_shop

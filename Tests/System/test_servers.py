@@ -5,6 +5,7 @@ import signal
 import time
 
 import pytest
+
 from harness import SERVERS, wait
 from harness.operations import CHECK, agree, agree_on_server, backend, prepare, responders, server, start_server
 

@@ -3,6 +3,7 @@ An older release is refused.
 """
 
 import pytest
+
 from harness import SERVERS, wait
 from harness.network import run
 from harness.operations import agree_on_server
