@@ -26,6 +26,8 @@ struct ClusterPromises {
     var offers: [UInt64]
     /// For each node, the latest end of its lease that its fence was told, by its own clock.
     var heldUntil: [Instant?]
+    /// The `lineGrace` of that lease. The gate outlives its process, and the next one may have other timings.
+    var heldGrace: [Duration]
     /// When the current forwarding loop began.
     var loopSince: UInt64?
     private let members: Int
@@ -38,6 +40,7 @@ struct ClusterPromises {
         released = Array(repeating: 0, count: members)
         offers = Array(repeating: 0, count: members)
         heldUntil = Array(repeating: nil, count: members)
+        heldGrace = Array(repeating: .zero, count: members)
     }
 
     mutating func started(_ node: Int) {
@@ -158,6 +161,7 @@ extension ClusterWorld {
     /// A hold must not outlast the lease that a majority acknowledged.
     func checkHold(_ node: Int, until: Instant) {
         checks.promises.heldUntil[node] = until
+        checks.promises.heldGrace[node] = nodes[node].timing.lineGrace
         if settings.hasLink { link?.wasForced[node] = nodes[node].member?.isForced == true }
         if settings.leadership.votesOnly(MemberID(node)) { checks.fail("n\(node) takes the VIP, and is to vote only") }
         // A sole voter is its own majority, with no messages to check. A forced leader needs no majority.
@@ -197,7 +201,7 @@ extension ClusterWorld {
         let hasGate = nodes[node].fence.hasGate
         let tail: Duration =
             hasGate
-            ? nodes[node].timing.lineGrace + .milliseconds(5)
+            ? checks.promises.heldGrace[node] + .milliseconds(5)
             : settings.fencing == .trust ? .milliseconds(40) : Timing.addressLifetime
         if late > tail, !isEnding(node) { checks.fail("n\(node) answers for the VIP \(late) after its lease") }
     }
