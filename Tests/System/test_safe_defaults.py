@@ -287,11 +287,13 @@ def test_a_half_closed_client_gets_a_response_that_ends_with_its_connection(shop
 
 
 def test_a_request_whose_client_has_left_keeps_its_place_until_the_server_responds(shop):
-    has_left, finish = threading.Event(), threading.Event()
+    finish = threading.Event()
 
     def application(request):
-        if request.path == "/report" and request.sees_eof():
-            has_left.set()
+        if request.path == "/report":
+            # Like nginx in front of PHP, which works on.
+            if request.sees_eof(3):
+                return request.connection.shutdown(socket.SHUT_RDWR)
             finish.wait(TIMEOUT)
         request.respond()
 
@@ -300,7 +302,6 @@ def test_a_request_whose_client_has_left_keeps_its_place_until_the_server_respon
         wait("the report", lambda: shop.node.servers()[0]["sessions"] == 1)
         time.sleep(AFTER_THE_REQUEST)
         first.shutdown(socket.SHUT_WR)
-        assert has_left.wait(TIMEOUT)
         with shop.send() as second:
             assert not select.select([second], [], [], 1)[0]
             finish.set()
@@ -348,6 +349,12 @@ def test_redirects_are_repaired_unless_that_would_loop(shop, frontend):
     ]:
         response = shop.ask(method, path, b"x" * 100_000 if method == "POST" else None, To=sent, Status=status)
         assert (response.getheader("Location"), response.getheader("Refresh")) == (expected or sent, f"0; url={expected or sent}")
+
+
+def test_a_redirect_to_https_on_the_servers_port_stays(shop):
+    shop.start(redirecting)
+    url = f"https://shop.example:{PORTS[0]}/login"
+    assert shop.ask(To=url).getheader("Location") == url
 
 
 def test_the_location_of_a_new_item_or_of_a_repeated_write_stays(shop):

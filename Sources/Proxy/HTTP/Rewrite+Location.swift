@@ -50,9 +50,13 @@ extension Rewrite {
         }
         let sentHost = origin.hosts.text(in: KeptTexts.sentHost, pool)
         if isSite(sentHost, bytes, authority, pool) { return true }
-        // Without a port, the client's host names another of its sites.
-        if isHost(clientHost, bytes, authority, pool) { return named == serverPort }
-        let standard = Bytes.equal(bytes, url.prefix(6), "https:") ? 443 : 80
+        let isHTTPS = Bytes.equal(bytes, url.prefix(6), "https:")
+        // Without a port, the client's host names another of its sites. A frontend may have HTTPS on the server's port,
+        // so only a rule keeps a client away from there.
+        if isHost(clientHost, bytes, authority, pool) {
+            return named == serverPort && (origin.isClientSecure || !isHTTPS || !sentHost.isEmpty)
+        }
+        let standard = isHTTPS ? 443 : 80
         guard named ?? standard == serverPort else { return false }
         return isHost(sentHost, bytes, authority, pool) || isHost(origin.serverName, bytes, authority, pool)
             || AddressText.parse(bytes, authority)?.hasSameHost(as: origin.server) == true

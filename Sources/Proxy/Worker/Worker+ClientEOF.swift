@@ -4,11 +4,12 @@
 //   the request                                          the EOF
 //   is queued, or unanswered with `abortOnClose`         aborts it
 //   came together with the EOF, as from `nc -N`          isn't passed on
-//   is a GET or HEAD, or its response has begun          is passed on as a half-close; an HTTP/2 server gets a reset
+//   has a response that has begun                        is passed on as a half-close; an HTTP/2 server gets a reset
+//   is a GET or HEAD to a server without a limit         likewise
 //   is any other                                         isn't passed on, so that no write stops halfway
 //
-// A request whose EOF was passed on keeps its permit until the server responds or closes. If the server gives up, that is
-// no fault, and the request isn't retried.
+// nginx and Node.js close at the EOF while the application works on, so `maxConnections` would no longer bound its work.
+// If the server gives up after an EOF, that is no fault, and the request isn't retried.
 
 /// What has become of the EOF of an exchange's client.
 enum ClientEOF: UInt8 {
@@ -54,8 +55,9 @@ extension Worker {
         let isServerAtWork =
             exchanges[slot].state == .exchanging && exchanges[slot].link.isThere && exchanges[slot].requestDone
             && !exchanges[slot].responseDone
+        guard isServerAtWork, !hasJustArrived(slot) else { return false }
         // A question to a login service is a GET, whatever the client has sent.
         let isRead = exchanges[slot].method.isGetOrHead && !exchanges[slot].login.isPending
-        return isServerAtWork && (isRead || exchanges[slot].responseStarted) && !hasJustArrived(slot)
+        return exchanges[slot].responseStarted || isRead && !servers[Int(links[exchanges[slot].link].server)].isLimited
     }
 }
