@@ -286,11 +286,13 @@ def test_a_half_closed_client_gets_a_response_that_ends_with_its_connection(shop
         assert client.makefile("rb").read() == b"rest"
 
 
-def test_a_request_whose_client_has_left_keeps_its_place_until_the_server_responds(shop):
+@pytest.mark.parametrize("head", [b"", b"HTTP/1.1 200 OK\r\nContent-Length: 9\r\n\r\n"])
+def test_a_request_whose_client_has_left_keeps_its_place_until_the_server_responds(shop, head):
     finish = threading.Event()
 
     def application(request):
         if request.path == "/report":
+            request.wfile.write(head)
             # Like nginx in front of PHP, which works on.
             if request.sees_eof(3):
                 return request.connection.shutdown(socket.SHUT_RDWR)

@@ -4,8 +4,8 @@
 //   the request                                          the EOF
 //   is queued, or unanswered with `abortOnClose`         aborts it
 //   came together with the EOF, as from `nc -N`          isn't passed on
-//   has a response that has begun                        is passed on as a half-close; an HTTP/2 server gets a reset
-//   is a GET or HEAD to a server without a limit         likewise
+//   is at a server with `maxConnections`                 isn't passed on
+//   is a GET or HEAD, or its response has begun          is passed on as a half-close; an HTTP/2 server gets a reset
 //   is any other                                         isn't passed on, so that no write stops halfway
 //
 // nginx and Node.js close at the EOF while the application works on, so `maxConnections` would no longer bound its work.
@@ -55,9 +55,9 @@ extension Worker {
         let isServerAtWork =
             exchanges[slot].state == .exchanging && exchanges[slot].link.isThere && exchanges[slot].requestDone
             && !exchanges[slot].responseDone
-        guard isServerAtWork, !hasJustArrived(slot) else { return false }
+        guard isServerAtWork, !servers[Int(links[exchanges[slot].link].server)].isLimited else { return false }
         // A question to a login service is a GET, whatever the client has sent.
         let isRead = exchanges[slot].method.isGetOrHead && !exchanges[slot].login.isPending
-        return exchanges[slot].responseStarted || isRead && !servers[Int(links[exchanges[slot].link].server)].isLimited
+        return (isRead || exchanges[slot].responseStarted) && !hasJustArrived(slot)
     }
 }
