@@ -38,4 +38,12 @@ DEFAULTS = {
 }
 
 # By the name that `cluster/compare` prints.
-TRADES: dict[str, Trade] = {}
+TRADES: dict[str, Trade] = {
+    "STICKY_USERS_WAIT_FOR_A_BLOCKED_SERVER": Trade(
+        "0.2.1964",
+        "Four slow reports logged out all other users of their server. Those users now wait, as for any full server.",
+        loses={"failed": 0.2, "timely": 0.4},
+        gains=None,
+        where={"has_cookie": (True,), "is_limited": (True,), "fault": ("exports", "streams")},
+    ),
+}
