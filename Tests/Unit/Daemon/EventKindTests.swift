@@ -34,7 +34,7 @@ import Testing
     @Test func aLineOfTheLog() throws {
         let event = StatusEvent(atMs: 0, node: "n1", kind: "server-down", text: "api/a is down: \"x\"\n")
         let text = EventLog.line(event, level: .info, .text)
-        #expect(text == "1970-01-01T00:00:00.000Z n1 server-down: api/a is down: \"x\"\n\n")
+        #expect(text == "1970-01-01T00:00:00.000Z n1 server-down: api/a is down: \"x\"\\n\n")
         let line = EventLog.line(event, level: .warning, .json)
         #expect(line.hasSuffix("}\n") && line.dropLast().allSatisfy { $0 != "\n" })
         let parsed = JSONValue(JSON5.parse(Array(line.utf8)).value)

@@ -126,6 +126,8 @@ import Testing
         func expectOther(_ value: Any, than plain: Any) {
             for (child, plain) in zip(Mirror(reflecting: value).children, Mirror(reflecting: plain).children) {
                 let name = "\(type(of: value)).\(child.label ?? "")"
+                // An OpenSSL context, which the scout derives from the other properties.
+                if name == "TLSClientSettings.prepared" { continue }
                 #expect("\(child.value)" != "\(plain.value)", "\(name): say in this test and in ScoutCoder what it is")
             }
         }
