@@ -124,7 +124,7 @@ def test_php_behind_apache_under_a_sub_path(cluster, documents):
     cookies = {"Set-Cookie": {"; path=/": "; path=/shop/", "^(PHPSESSID=.*)$": "{1}; HttpOnly"}}
     rule = {"path": "/shop", "stripPath": "/shop", "rewriteLocation": True, "replaceResponseHeaders": cookies}
     cluster.start(backends=[{"name": "api", "servers": [f"{SERVERS}:8080"], "rules": [rule]}])
-    assert fetch(cluster, "/cart").getheader("Location") == f"http://{SERVERS}:8080/cart/", "Apache names its own address"
+    assert fetch(cluster, "/cart").getheader("Location") == "/cart/", "Apache names its own address, which is removed by default"
     for _ in before_and_after_a_handover(cluster):
         assert fetch(cluster, "/shop/cart?a=b").getheader("Location") == "/shop/cart/?a=b"
         session, theme = fetch(cluster, "/shop/cart/").headers.get_all("Set-Cookie")
