@@ -238,4 +238,7 @@ def test_init_vip_only_and_a_check_under_systemd(cluster):
     )
     n1.sh("cat >/root/new.json5; triad apply /root/new.json5", text).expect()
     wait_until_passing(cluster, 6)
-    assert re.fullmatch("triad CapEff: 0{16} cat: .* Permission denied", results(n1)["n2", "id"][1]), results(n1)
+    # Only the command knows the token that `triad init` made.
+    nodes = json.loads(n1.triad("status", "--json").expect())["nodes"]
+    (output,) = [check["output"] for one in nodes for check in one["checks"] if (one["id"], check["name"]) == ("n2", "id")]
+    assert re.fullmatch("triad CapEff: 0{16} cat: .* Permission denied", output)

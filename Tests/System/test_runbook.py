@@ -17,7 +17,7 @@ from test_joining import found
 
 pytestmark = [pytest.mark.needs("nft", "openssl"), pytest.mark.usefixtures("ownership")]
 RUNBOOK = (ROOT / "cluster/docs/runbook.md").read_text()
-SYNCED = "storage: this node has synced the cluster state and takes part in elections"
+SYNCED = "has synced the cluster state"
 
 
 def force(n1):
