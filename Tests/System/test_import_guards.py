@@ -27,6 +27,7 @@ RARE_FILES = {
     "route-by-allowed-characters": 54041417,
     "inexact-query-route": 54235843,
     "rewrite-by-query": 40540206679,
+    "rewrite-by-an-encoded-query": 40540210546,
     "denial-by-address-below-a-route": 155,
 }
 PORTS = {name: port for port, name in enumerate(["a", "b", "c", "d", "web", "other"], 20_001)}

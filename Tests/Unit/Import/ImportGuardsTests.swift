@@ -125,6 +125,12 @@ import Testing
         #expect(try "\(outcome(result, "use_backend"))".contains("a=1;debug=…, gets 403"))
     }
 
+    @Test(arguments: [("urlp(team)", "the query is decoded"), ("hdr(x-team)", "`_` equals `-`")])
+    func aRewriteAnnouncesTheSpellingsThatItsConditionAccepts(fetch: String, note: String) throws {
+        let result = try convert(site(#"http-request replace-path ^/open/(.*) /\1 if { \#(fetch) 7 }"#))
+        #expect(try "\(outcome(result, "http-request"))".contains(note))
+    }
+
     @Test func aSemicolonInTheQueryIsDeniedOrReported() throws {
         let rewrite = try convert(site(#"http-request replace-path ^/open/(.*) /\1 if { urlp(team) 7 }"#))
         #expect(try rules(rewrite).first == #"query: { "team": "7" }, unless: { query: { "team": "7" } }, answer: 403"#)

@@ -59,6 +59,7 @@ struct HAProxyScope {
     var open: HAProxyFile = { _ in nil }
 
     var selectsBackend: Bool { purpose == .selectsBackend }
+    var rewritesPath: Bool { purpose == .rewritesPath }
 
     func hasChanged(_ part: Part) -> Bool {
         guard case .field(let name) = part else { return changed.contains(part) }

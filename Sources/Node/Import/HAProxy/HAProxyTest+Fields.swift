@@ -27,7 +27,7 @@ extension HAProxyTest {
 
     /// Notes where rules find other headers under this name than haproxy does.
     mutating func noteName(_ name: String, isException: Bool, _ context: HAProxyScope) {
-        if isException, !context.isGuard, name.contains(where: { $0 == "-" || $0 == "_" }) {
+        if isException || context.rewritesPath, !context.isGuard, name.contains(where: { $0 == "-" || $0 == "_" }) {
             if context.selectsBackend {
                 fragile = below
                 addSlip("a request whose \(name) is ambiguous, as with `_` for `-` in the name, gets 403")
@@ -107,18 +107,18 @@ extension HAProxyTest {
         } else {
             test = approximating(asked([]), "query parameters can only be matched exactly")
         }
-        if context.bounds.contains(.below) || !context.bounds.isEmpty && !context.isGuard {
+        if context.bounds.contains(.below) || context.rewritesPath || !context.bounds.isEmpty && !context.isGuard {
             test.leniency = "the query is decoded, so %61 counts as a"
         }
         // haproxy also splits the query at `;`. Among rules, only guards and exceptions allow for that.
         let isRelied = context.selectsBackend ? !context.bounds.isEmpty : context.bounds == [.above] && !context.isGuard
-        if isRelied || context.purpose == .rewritesPath {
+        if isRelied || context.rewritesPath {
             test.fragile = test.above
             test.slip = "a query that servers read in several ways, such as a=1;\(name)=…, gets 403"
         } else if context.bounds.isEmpty {
             test.slip = "`;` doesn't begin a parameter, so ?a=1;\(name)=… doesn't match"
         }
-        if context.bounds.contains(.above) || context.purpose == .rewritesPath {
+        if context.bounds.contains(.above) || context.rewritesPath {
             test.addSlip("a second `?` doesn't begin a parameter, so ?a=1?\(name)=… doesn't match")
         }
         return test
