@@ -7,9 +7,10 @@ request that haproxy passes on in that spelling.
 
 import asyncio
 import random
+import re
 import string
 from contextlib import chdir, suppress
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 
 import pytest
 
@@ -28,6 +29,7 @@ RARE_FILES = {
     "inexact-query-route": 54235843,
     "rewrite-by-query": 40540206679,
     "rewrite-by-an-encoded-query": 40540210546,
+    "route-without-a-suffix": 40540210783,
     "denial-by-address-below-a-route": 155,
 }
 PORTS = {name: port for port, name in enumerate(["a", "b", "c", "d", "web", "other"], 20_001)}
@@ -94,11 +96,12 @@ def test_a_generated_file(cluster, tmp_path, seed):
     plain = [request(chance, ports) for _ in range(REQUESTS)]
     respelled = [(one, *respell(chance, one)) for one in plain]
     requests = plain + [other for _, _, other in respelled]
+    bare = {one: replace(one, path=re.sub(";[^/]*", "", one.path)) for one in requests if ";" in one.path}
     with chdir(tmp_path), cluster.host("proxy").entered():
         imported = run(cluster.binary, "import", "haproxy.cfg")
         print(cfg, imported.err, imported.out, sep="\n")
         imported.expect()
-        theirs = asyncio.run(outcomes(proxies.haproxy(tmp_path), requests))
+        theirs = asyncio.run(outcomes(proxies.haproxy(tmp_path), [*requests, *bare.values()]))
         ours = asyncio.run(outcomes(proxies.triad(str(cluster.binary), tmp_path, imported.out), requests))
 
     differences = "".join(line for line in imported.err.splitlines() if ": DIFFERS: " in line or ": NOT CONVERTED: " in line)
@@ -106,6 +109,8 @@ def test_a_generated_file(cluster, tmp_path, seed):
     # A rewrite merges the slashes at the start, so such a request gets what its plain spelling gets.
     if "stripPath" in imported.out:
         excused |= {other: theirs[one].passed for one, _, other in respelled if other.path == f"/{one.path}"}
+    if "matches only without its ;parameters" in differences:
+        excused |= {one: excused.get(one, set()) | theirs[other].passed for one, other in bare.items()}
     # As import-details.md says, `.` matches a decoded line break only in Triad.
     if "url_dec -m reg" in cfg:
         excused |= {one: ours[one].passed for one in requests if "%0A" in one.path}

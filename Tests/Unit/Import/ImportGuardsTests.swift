@@ -94,8 +94,9 @@ import Testing
         #expect(result.text?.contains("// for line 5: only requests that servers read in several ways") == true)
     }
 
-    @Test("a route by suffix announces the 400 beside a protected backend") func sessionParameters() throws {
-        let line = "use_backend a if { path_end .do }"
+    @Test("a route by suffix announces the 400 beside a protected backend", arguments: ["if", "unless"])
+    func sessionParameters(keyword: String) throws {
+        let line = "use_backend a \(keyword) { path_end .do }"
         #expect(try fate(try convert(site(line)), "use_backend") == "converted")
         let result = try convert(site(line, a: "http-request set-header X-Real-IP %[src]"))
         #expect(try "\(outcome(result, "use_backend"))".contains(";jsessionid=1, takes this route too, or gets 400 if"))

@@ -158,7 +158,7 @@ extension HAProxyRules {
             if isHostNoted { slips.remove(at: index) } else { slips[index] += ", also in the later routes" }
             isHostNoted = true
         }
-        let all = above.alternatives.map(\.conditions)
+        let all = above.alternatives.flatMap { [$0.conditions] + $0.unless }
         if isStrict, all.contains(where: { !$0.pathEnds.isEmpty || !$0.pathPatterns.isEmpty }) {
             slips.append(
                 "a path that matches only without its ;parameters, such as ;jsessionid=1, takes this route too, "
