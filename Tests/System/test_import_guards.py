@@ -109,8 +109,10 @@ def test_a_generated_file(cluster, tmp_path, seed):
     # A rewrite merges the slashes at the start, so such a request gets what its plain spelling gets.
     if "stripPath" in imported.out:
         excused |= {other: theirs[one].passed for one, _, other in respelled if other.path == f"/{one.path}"}
-    if "matches only without its ;parameters" in differences:
-        excused |= {one: excused.get(one, set()) | theirs[other].passed for one, other in bare.items()}
+    # The note is about routes, so it excuses only requests for which haproxy has no backend, and none that it denies.
+    if "matched without its ;parameters" in differences:
+        unrouted = [one for one in bare if theirs[one].status == "503"]
+        excused |= {one: excused.get(one, set()) | theirs[bare[one]].passed for one in unrouted}
     # As import-details.md says, `.` matches a decoded line break only in Triad.
     if "url_dec -m reg" in cfg:
         excused |= {one: ours[one].passed for one in requests if "%0A" in one.path}

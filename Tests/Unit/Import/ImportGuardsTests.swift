@@ -99,7 +99,7 @@ import Testing
         let line = "use_backend a \(keyword) { path_end .do }"
         #expect(try fate(try convert(site(line)), "use_backend") == "converted")
         let result = try convert(site(line, a: "http-request set-header X-Real-IP %[src]"))
-        #expect(try "\(outcome(result, "use_backend"))".contains(";jsessionid=1, takes this route too, or gets 400 if"))
+        #expect(try "\(outcome(result, "use_backend"))".contains(";jsessionid=1, or gets 400 if"))
     }
 
     @Test("a denial by a parameter announces that only haproxy splits at `?`") func questionMarks() throws {

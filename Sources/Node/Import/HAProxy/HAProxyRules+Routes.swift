@@ -161,7 +161,7 @@ extension HAProxyRules {
         let all = above.alternatives.flatMap { [$0.conditions] + $0.unless }
         if isStrict, all.contains(where: { !$0.pathEnds.isEmpty || !$0.pathPatterns.isEmpty }) {
             slips.append(
-                "a path that matches only without its ;parameters, such as ;jsessionid=1, takes this route too, "
+                "a path is matched without its ;parameters, such as ;jsessionid=1, "
                     + "or gets 400 if that could bypass a backend's rules")
         }
         let key =
