@@ -42,8 +42,8 @@ TRADES: dict[str, Trade] = {
     "STICKY_USERS_WAIT_FOR_A_BLOCKED_SERVER": Trade(
         "0.2.1964",
         "Four slow reports logged out all other users of their server. Those users now wait, as for any full server.",
-        # All requests of the blocked server's users may fail if they are impatient, and a site has at least two servers.
-        loses={"failed": 0.5, "timely": 0.5},
+        # Impatient users of the blocked server lose their requests. With three servers, that is about a third of all.
+        loses={"failed": 0.35, "timely": 0.4},
         gains=None,
         where={"has_cookie": (True,), "is_limited": (True,), "fault": ("exports", "streams")},
     ),
