@@ -52,7 +52,7 @@ enum Commands {
         Group(
             "Reboot and upgrade machines",
             EvacuateCommands.all + [
-                AdminCommands.handover, RestartCommand.command(survey: DockerCommand.loopbackSurvey), DataCheck.command,
+                AdminCommands.handover, RestartCommand.command, DataCheck.command,
             ]),
         Group(
             "Handle an incident", repeating: [EventsCommand.command, RequestsCommand.command],

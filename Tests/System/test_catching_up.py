@@ -50,8 +50,7 @@ def test_machines_that_join_bring_back_nothing(cluster, request, first):
     code, screen = apply_on_a_terminal(n1, outdated, "")
     question = screen[screen.rindex("n2 and n3 would leave") :]
     assert code == 1 and "triad show" in question and "Change the nodes of the cluster? [y/N]" in question, screen
-    # 0.2.1964 doesn't ask a script.
-    for options in ([], ["--json"]) if first == "current" else ():
+    for options in [], ["--json"]:
         n1.triad("apply", outdated, *options).expect("n2 and n3 would leave", "--yes", code=1)
     assert n1.sees(cluster.nodes)
     n1.triad("apply", outdated, "--yes").expect("is in use on")

@@ -278,25 +278,6 @@ def test_a_server_in_the_hosts_network_may_bind_any_of_its_addresses_but_loopbac
         wait(f"the site on {port}", lambda: docker.get(f"site{port}.apps.test") == f"site{port}")
 
 
-@stand_in_only
-def test_an_upgrade_names_the_containers_that_only_loopback_reaches(cluster, docker, previous):
-    (node,) = cluster.add_nodes(1)
-    node.install(previous)
-    cluster.start()
-    engine = docker.on(node)
-    for name, address, port in [("local", "127.0.0.1", 7000), ("everywhere", "0.0.0.0", 7001)]:
-        server = engine.host.spawn(name, *SERVER, name, f"{address}:{port}")
-        engine.api.add(name, labels(name), "", [port], pid=server.popen.pid, network="host")
-        docker.expect(name, "served")
-    node.install(cluster.binary)
-    shown = node.triad("restart", DOCKER_HOST=engine.url).expect("container local", "nothing was restarted", code=1)
-    assert "everywhere" not in shown and "can't be examined" not in shown
-    node.triad("restart", DOCKER_HOST=f"unix://{cluster.folder}/none").expect("can't be examined", code=1)
-    engine.api.remove("local")
-    docker.expect("local", "gone")
-    node.triad("restart", DOCKER_HOST=engine.url).expect()
-
-
 def test_the_owner_of_a_network_stack_may_have_the_labels_of_its_guests(docker):
     engine = docker.alone()
     engine.start("vpn", labels("shop"))

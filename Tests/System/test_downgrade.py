@@ -33,7 +33,7 @@ def test_a_restart_is_refused_if_the_installed_binary_is_too_old_or_cannot_open_
     cluster.start(vip=None)
     other = cluster.folder / "other"
     for case, reason in {
-        "version) echo triad 0.2.1881; exit": "downgrade to 0.2.1964 first",
+        "version) echo triad 0.2.1964; exit": "downgrade to 0.2.2059 first",
         "check-data) echo written by a newer version; exit 1": "can't open the data: written by a newer version",
     }.items():
         other.write_text(OTHER.format(case=case, binary=cluster.binary))

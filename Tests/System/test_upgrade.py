@@ -90,19 +90,20 @@ def test_an_upgrade_failovers_and_a_downgrade(cluster, ownership, previous):
         expect_shared_state(cluster, leader=n1)
 
 
-def test_an_upgrade_that_makes_a_guard_hold_needs_consent_once(cluster, previous):
+def test_an_upgrade_that_ends_failing_open_needs_consent_once(cluster, previous):
     cluster.start_api()
     (node,) = cluster.add_nodes(1)
     node.install(previous)
-    node.write("staff", "ann:{PLAIN}a\n")
-    rules = [{"host": "shop.example", "backend": "api"}, {"path": "/admin", "users": "staff"}]
-    cluster.start(frontends=[{"name": "http", "port": 80, "backend": "api", "rules": rules}])
+    cluster.start()
+    backend = cluster.config["backends"][0]
+    node.reload(backends=[backend | {"check": {"path": "/missing"}}]).expect()
+    wait("the failed check", lambda: node.servers()[0]["reason"].startswith("HTTP 404") and node.servers()[0]["health"] == "down")
     node.install(cluster.binary)
-    node.triad("restart").expect("frontends[0].rules[1]", 'unless: { host: "shop.example" }', "nothing was restarted", code=1)
-    assert node.status()["version"] == version(previous)
-    node.triad("restart", "--yes").expect("frontends[0].rules[1]")
+    node.triad("restart").expect("backend api", "HTTP 404", "nothing was restarted", code=1)
+    assert node.status()["version"] == version(previous) and cluster.serves()
+    node.triad("restart", "--yes").expect("backend api")
     wait("the version", lambda: node.status()["version"] == version(cluster.binary))
-    assert "rules[1]" not in node.triad("restart").expect()
+    assert "HTTP 404" not in node.triad("restart").expect()
 
 
 @pytest.mark.slow
@@ -121,7 +122,7 @@ def test_an_older_release_is_refused_and_does_no_harm_beside_this_one(cluster, o
     cluster.start()
     first = cluster.owner()
     first.install(cluster.binary)
-    first.triad("restart").expect("nothing was restarted", "upgrade to 0.2.1964 first", "stop all nodes", code=1)
+    first.triad("restart").expect("nothing was restarted", "upgrade to 0.2.2059 first", "stop all nodes", code=1)
     assert [node.status()["version"] for node in cluster.nodes] == [version(previous)] * 3
 
     old = [first, *cluster.standbys()]
@@ -131,7 +132,7 @@ def test_an_older_release_is_refused_and_does_no_harm_beside_this_one(cluster, o
         node.process.stop()
         node.start()
         for other in old:
-            wait("the problem", lambda n=node, other=other: n.reports("a release before 0.2.1964", other.name))
+            wait("the problem", lambda n=node, other=other: n.reports("a release before 0.2.2059", other.name))
         change_and_fail_over(weight=7 + len(old))
     cluster.wait_until_healthy()
     agree_on_server(cluster.nodes, "api_1", weight=7)

@@ -41,7 +41,7 @@ public struct BanChange: Equatable, Sendable {
     public let networks: [String]
     /// A name (`Limits.isName`); empty for an operator.
     public private(set) var owner: String
-    /// The change spares the bans of other owners. Otherwise it removes them, as stored entries and those of 0.2.1964 may.
+    /// The change spares the bans of other owners. Otherwise it removes them, as stored entries may.
     private(set) var sparesOthers: Bool
     /// The leader sets it when it appends the entry.
     var clockMs: UInt64 = 0

@@ -203,12 +203,6 @@ public struct Roster: Equatable, Sendable {
         sort()
     }
 
-    /// All members vote and are numbered in name order, as nodes number them from the configuration alone.
-    public var isPlain: Bool {
-        present.count == slots.count && !isChanging
-            && zip(slots, slots.dropFirst()).allSatisfy { $0.node.name < $1.node.name }
-    }
-
     /// Whether any member has a different slot than in `other`.
     func moves(from other: Roster) -> Bool {
         members.contains { member in other.member(named: name(member)).map { $0 != member } ?? false }

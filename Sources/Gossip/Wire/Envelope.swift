@@ -15,8 +15,7 @@
 //       39      n  payload, may be empty (a hello)
 //     39+n     16  first half of the HMAC-SHA256 of all preceding bytes
 //
-// Sender and receiver are identified by name, because configurations may differ and members change. Until 0.2.1964 has
-// heard a peer, every second datagram has `formerTag` instead, and only its indices identify the nodes. Those are accepted.
+// Sender and receiver are identified by name, because configurations may differ and members change.
 //
 // Replay protection needs no clocks. Each run of a process has a higher boot id. A datagram is accepted only if it
 // names the receiver's current boot id, which rejects anything recorded before the receiver started. Such a datagram
@@ -45,9 +44,9 @@ public enum DropReason: Int, CaseIterable, Sendable {
     case badMagic
     /// Has an unsupported envelope version, or comes from a release that doesn't address by name.
     case otherVersion
-    /// Comes from a cluster with a different name, members, or lease and election timeout.
+    /// Comes from a cluster with a different name, or with different members.
     case otherCluster
-    /// The sender's index is not a member's.
+    /// Never occurs. Nodes exchange the raw values, and the status has a counter for each case.
     case unknownSender
     /// Claims to come from this node: a reflected datagram, or two nodes run with the same id.
     case fromOurselves
@@ -94,7 +93,6 @@ public struct Envelope: Sendable {
     /// Set in every sequence number, except by releases that don't address peers by name.
     static let namedSequenceBit: UInt64 = 1 << 62
 
-    private var formerTag: UInt64?
     /// By member index.
     private var addressing: [Addressing] = []
     /// The tags of datagrams between two other members.
@@ -140,7 +138,6 @@ public struct Envelope: Sendable {
     /// Sets the members.
     public mutating func name(_ naming: Naming) {
         let known = addressing
-        formerTag = naming.formerTag
         seating = naming.seating
         let own = naming.name(me.index)
         addressing = peers.indices.map { index in
@@ -263,11 +260,7 @@ public struct Envelope: Sendable {
             return nil
         }
         if addressing.contains(where: { $0.outboundTag == tag && !$0.name.isEmpty }) { return .fromOurselves }
-        if foreignTags.contains(tag) { return .notForMe }
-        if header.clusterTag != formerTag { return .otherCluster }
-        if name(header.sender).isEmpty { return .unknownSender }
-        if header.sender == me.index { return .fromOurselves }
-        return header.receiver == me.index ? nil : .notForMe
+        return foreignTags.contains(tag) ? .notForMe : .otherCluster
     }
 
     /// The key that made the authentication tag.
@@ -327,7 +320,6 @@ private struct Addressing: Sendable {
 /// The fixed header of every datagram.
 private struct Header {
     var sender = 0
-    var receiver = 0
     var clusterTag: UInt64 = 0
     var boot: UInt64 = 0
     var receiverBoot: UInt64 = 0
@@ -349,7 +341,8 @@ private struct Header {
         if reader.byte() != Envelope.version { return .failure(.otherVersion) }
         var header = Header()
         header.sender = Int(clamping: reader.byte())
-        header.receiver = Int(clamping: reader.byte())
+        // The receiver's index. The tag names the receiver.
+        _ = reader.byte()
         header.clusterTag = reader.fixed64()
         header.boot = reader.fixed64()
         header.receiverBoot = reader.fixed64()
@@ -402,11 +395,10 @@ public struct Naming: Equatable, Sendable {
     public let cluster: String
     /// Names by member index; empty for an unused index.
     public let members: [String]
-    /// The result of `clusterTag`; nil unless the members are numbered as in a new cluster.
-    public let formerTag: UInt64?
 
-    public init(cluster: String, members: [String], formerTag: UInt64? = nil) {
-        (self.cluster, self.members, self.formerTag) = (cluster, members, formerTag)
+    public init(cluster: String, members: [String]) {
+        self.cluster = cluster
+        self.members = members
     }
 
     public func name(_ index: Int) -> String { members.indices.contains(index) ? members[index] : "" }
@@ -430,16 +422,4 @@ public struct Naming: Equatable, Sendable {
         var reader = ByteReader(SHA256.digest(writer.bytes))
         return reader.fixed64()
     }
-}
-
-/// The tag that 0.2.1964 alternates with names. Nothing sends it any more.
-public func clusterTag(name: String, members: [String], lease: Duration, electionTimeoutMin: Duration) -> UInt64 {
-    var writer = ByteWriter()
-    writer.string(name)
-    writer.varint(members.count)
-    for member in members.sorted() { writer.string(member) }
-    writer.varint(UInt64(clamping: lease.nanoseconds))
-    writer.varint(UInt64(clamping: electionTimeoutMin.nanoseconds))
-    var reader = ByteReader(SHA256.digest(writer.bytes))
-    return reader.fixed64()
 }

@@ -118,7 +118,7 @@ struct AlertChannel: Sendable {
     /// Also makes the pauses start again.
     mutating func retryNow() { retryPause = .zero }
 
-    /// A problem that an older version has sent or saved continues under its proper identity.
+    /// A problem that was saved without its kind continues under its proper identity.
     private mutating func adoptIdentities(of problems: [Problem]) {
         let former = told.keys.filter { $0.id.kind == .other }
         if former.isEmpty { return }

@@ -1,8 +1,7 @@
 // SavedAlerts: the file `open-alerts` in the data directory, without which a restart would lose the message that a problem
 // is over. Pure.
 //
-// Versions up to 0.2.1660 know problems by their headlines, and stop reading before the identities at the end.
-// Versions up to 0.2.1881 stop before the time of the last message.
+// The files of versions up to 0.2.1660 end before the identities, and those up to 0.2.1881 before the time of the last message.
 
 import Gossip
 import NodeStatus
@@ -34,7 +33,7 @@ package struct SavedAlerts: Sendable, Equatable {
         var writer = ByteWriter()
         writer.varint(Self.format)
         writer.list(open) { writer, open in
-            writer.string(open.key.id.formerHeadline ?? open.headline)
+            writer.string(open.headline)
             writer.string(open.key.part)
             writer.flag(open.key.isOutage)
         }
@@ -81,8 +80,21 @@ extension SavedAlerts {
 }
 
 extension SavedAlerts.Open {
+    /// Words of the saved headlines that change while their problem lasts.
+    private static let marks: [(words: String, kind: Problem.Kind)] = [
+        (" isn't used here", .revisionUnused), (" no longer use", .revisionDrift),
+        ("the DNS credentials of ", .dnsCredentialsDiffer), ("this new cluster waits for ", .foundersAwaited),
+        ("certificate orders are on hold until ", .ordersOnHold),
+    ]
+
     fileprivate init(formerHeadline headline: String, part: String = "", isOutage: Bool = false) {
-        let id = Problem(.warning, formerText: headline).id
-        self.init(key: RecentProblems.Key(id: id, part: part, isOutage: isOutage), headline: headline)
+        let id = Self.marks.first { headline.contains($0.words) }.map { Problem.ID($0.kind) }
+        let key = RecentProblems.Key(id: id ?? Problem.ID(.other, of: headline), part: part, isOutage: isOutage)
+        self.init(key: key, headline: headline)
     }
+}
+
+extension Problem {
+    /// The identity that this problem has if it was saved without its kind.
+    var formerID: ID { ID(.other, of: id.kind == .backendFails ? "clients of backend \(id.subject) aren't served" : what) }
 }

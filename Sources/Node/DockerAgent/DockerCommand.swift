@@ -44,16 +44,6 @@ package enum DockerCommand {
         }
     }
 
-    package static let loopbackSurvey: UpgradeReview.ContainerSurvey = { arguments in
-        let cluster = try ClusterLink(arguments)
-        try cluster.client.loadToken()
-        let check = try SwitchCheck(try localEngine())
-        return (
-            try check.statuses(on: cluster, avoidingLoopback: false),
-            try check.statuses(on: cluster, avoidingLoopback: true)
-        )
-    }
-
     private static func localEngine() throws(UsageError) -> Engine {
         let location = Environment.variable("DOCKER_HOST").flatMap { $0.isEmpty ? nil : $0 }
         return try Engine(location ?? Engine.standard)

@@ -11,7 +11,7 @@ package enum Version {
     package static let number = number(of: text)
 
     /// The only release that this version upgrades from and downgrades to.
-    package static let previous = "0.2.1964"
+    package static let previous = "0.2.2059"
     package static let upgradeRemedy = "upgrade to \(previous) first, or stop all nodes and then start this version"
 
     /// Whether a version is older than `previous`. A build without its history is 0.2.0, whatever its age.

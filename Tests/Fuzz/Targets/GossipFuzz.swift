@@ -8,7 +8,7 @@
 
 enum GossipFuzz {
     private static let key = [UInt8](repeating: 7, count: 32)
-    private static let naming = Naming(cluster: "c", members: ["a", "b", "c"], formerTag: 0x0102_0304_0506_0708)
+    private static let naming = Naming(cluster: "c", members: ["a", "b", "c"])
     private static let (me, peer) = (MemberID(0), MemberID(1))
     private static let (myBoot, peerBoot): (UInt64, UInt64) = (41, 42)
 

@@ -31,20 +31,7 @@ class Trade(Correction):
 
 GUARD_HOLDS_BELOW_A_ROUTE = Correction("0.2.1964", "A rule with a backend silently disabled the guards below it.")
 # By the key whose default has changed.
-DEFAULTS = {
-    "adaptive": Correction("0.2.1964", "A frozen server hung its share of all requests."),
-    "avoidLoopback": Correction("0.2.1964", "Containers saw clients as 127.0.0.1, which some trust without a password."),
-    "drain": Correction("0.2.1964", "A restart cut every request that took over 5s."),
-}
+DEFAULTS: dict[str, Correction] = {}
 
 # By the name that `cluster/compare` prints.
-TRADES: dict[str, Trade] = {
-    "STICKY_USERS_WAIT_FOR_A_BLOCKED_SERVER": Trade(
-        "0.2.1964",
-        "Four slow reports logged out all other users of their server. Those users now wait, as for any full server.",
-        # Impatient users of the blocked server lose their requests. With three servers, that is about a third of all.
-        loses={"failed": 0.35, "timely": 0.4},
-        gains=None,
-        where={"has_cookie": (True,), "is_limited": (True,), "fault": ("exports", "streams")},
-    ),
-}
+TRADES: dict[str, Trade] = {}

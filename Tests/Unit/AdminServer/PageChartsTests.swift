@@ -31,7 +31,7 @@ import Testing
             (server.views, server.work) = ([], .init())
             return .init(name: "b\(number)", servers: [server])
         }
-        report.problems = [Problem(.notice, formerText: "retries hide errors of server b29/s").about(["b29"])]
+        report.problems = [Problem(.notice, .other, quoting: "retries hide errors of server b29/s").about(["b29"])]
         let html = StatusPage.main(report, opened: ["b3", "gone"])
         #expect((0..<30).filter { html.contains("<section id=\"backend-b\($0)\"") } == [3] + Array(20..<28))
         for tile in [#"b28" class="bad" href"#, #"b29" class="odd" href"#, #"b0" href"#] {

@@ -175,7 +175,7 @@ import Testing
         var report = StatusReport.sample()
         let attack = #"<script>alert("x" + 'y' & z)</script>"#
         report.cluster = attack
-        report.problems = [Problem(.outage, formerText: attack)]
+        report.problems = [Problem(.outage, .other, quoting: attack)]
         report.events[0].text = attack
         report.backends[0].servers[0].reason = attack
         report.backends[0].servers[0].views[0].health = "up\" onclick=\"x"
@@ -186,7 +186,7 @@ import Testing
         #expect(StatusPage.policy.contains("default-src 'none'; script-src 'sha256-"))
         #expect(!StatusPage.policy.contains("unsafe"))
         // A line of an event stream must not end where somebody else wants it to.
-        report.problems = [Problem(.outage, formerText: "a\n\ndata: <main>")]
+        report.problems = [Problem(.outage, .other, quoting: "a\n\ndata: <main>")]
         let frame = StatusView.frame(report)
         #expect(frame.count { $0 == 10 } == 3 && !frame.contains(13))
         #expect(html.contains("&lt;script&gt;alert(&quot;x&quot; + &#39;y&#39; &amp; z)&lt;/script&gt;"))
@@ -254,8 +254,8 @@ import Testing
             .outage, .backendFails, of: "api",
             "clients of backend api get errors: 58 of 60 requests failed; `triad drain api/api_1`")
         report.problems = [
-            outage, Problem(.warning, formerText: "node n3 is silent"),
-            Problem(.notice, formerText: "the file has changed"),
+            outage, Problem(.warning, .other, quoting: "node n3 is silent"),
+            Problem(.notice, .other, quoting: "the file has changed"),
         ]
         let html = StatusPage.main(report)
         #expect(
@@ -283,7 +283,7 @@ import Testing
         var report = StatusReport.sample()
         let text =
             "clients aren't served: nobody has the VIP; \(Array(repeating: "start triad", count: 20).joined(separator: " "))"
-        report.problems = [Problem(.outage, formerText: text)]
+        report.problems = [Problem(.outage, .other, quoting: text)]
         #expect(
             StatusTable(width: 40).lines(report).first == "! \(text)", "the terminal breaks it, and a copy is whole")
         let lines = StatusTable(width: 40, height: 50).lines(report)

@@ -69,7 +69,7 @@ import Testing
         many.problems = (0..<300).flatMap {
             BackendFact(name: "b\($0)", servers: [], outage: "all servers are down").problems
         }
-        many.problems.append(Problem(.warning, formerText: "node n2 is unreachable"))
+        many.problems.append(Problem(.warning, .other, quoting: "node n2 is unreachable"))
         let read = try #require(StatusReport(json: many.json()))
         let lines = StatusTable(width: 200).lines(read).filter { $0.hasPrefix("! ") }
         #expect(lines.count == 12 && lines[10].hasPrefix("! 290 more problems") && lines[11].contains("node n2"))

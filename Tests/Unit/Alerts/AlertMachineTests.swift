@@ -460,7 +460,7 @@ private struct Bench {
         let loop = Problem(.warning, .crashLoop, node: "n1", "node n1 keeps crashing")
         var writer = ByteWriter()
         writer.raw([1, 1])
-        for text in [loop.id.formerHeadline ?? loop.what, ""] { writer.string(text) }
+        for text in [loop.what, ""] { writer.string(text) }
         // No outage, a message is owed, no resolved problems and no failovers.
         writer.raw([0, 1, 0, 0])
         for text in [loop.id.kind.name, "n1", ""] { writer.string(text) }

@@ -184,7 +184,7 @@ struct FullReport {
 }
 
 private struct KnownFact: Fact {
-    let problems = [Problem(.outage, formerText: "an outage"), Problem(.warning, formerText: "a problem")]
+    let problems = [Problem(.outage, .other, quoting: "an outage"), Problem(.warning, .other, quoting: "a problem")]
 }
 
 extension StatusReport.Server {

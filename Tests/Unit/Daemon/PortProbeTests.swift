@@ -125,8 +125,8 @@ import Testing
         #expect(
             scene.verdict.facts.flatMap(\.problems) == [
                 Problem(
-                    .outage,
-                    formerText: "clients can't reach frontend http at 10.0.0.100:80: node n1's firewall blocks TCP 80")
+                    .outage, .portBlocked, of: "http/10.0.0.100:80",
+                    "clients can't reach frontend http at 10.0.0.100:80: node n1's firewall blocks TCP 80")
             ])
         var next = Scene(wanted: [own])
         #expect(next.evaluate([vip: .silent]) == .blocked, "the previous owner had the same fault")

@@ -6,9 +6,8 @@ import Testing
 
 private let first = repeated(1, 32)
 private let second = repeated(2, 32)
-private let tag: UInt64 = 0x1122_3344_5566_7788
 private let members = [MemberID(0), MemberID(1), MemberID(2)]
-private let naming = Naming(cluster: "c", members: ["a", "b", "c"], formerTag: tag)
+private let naming = Naming(cluster: "c", members: ["a", "b", "c"])
 
 private func envelope(_ me: Int, boot: UInt64, keys: [[UInt8]] = [first], naming: Naming = naming) -> Envelope {
     Envelope(naming, me: MemberID(me), memberCount: 3, boot: boot, keys: keys)
@@ -20,8 +19,6 @@ private func altered(_ datagram: [UInt8], _ changes: [Int: [UInt8]]) -> [UInt8] 
     for (offset, bytes) in changes { signed.replaceSubrange(offset..<offset + bytes.count, with: bytes) }
     return signed + HMAC(key: first).tag(signed).prefix(16)
 }
-
-private let tagBytes: [UInt8] = [0x11, 0x22, 0x33, 0x44, 0x55, 0x66, 0x77, 0x88]
 
 /// Two members that know each other's boots, as after an exchange of hellos.
 private func acquainted(bootA: UInt64 = 100, bootB: UInt64 = 200) -> (a: Envelope, b: Envelope) {
@@ -70,13 +67,9 @@ private func acquainted(bootA: UInt64 = 100, bootB: UInt64 = 200) -> (a: Envelop
         #expect(a.open(b.seal([1], to: members[1])) == .dropped(.otherCluster))
     }
 
-    @Test func thePreviousReleaseIsHeardUnderItsOtherTagAndTheFirstOnesAreRefused() {
+    @Test func aReleaseThatAddressesNodesByIndexIsRefused() {
         var (a, b) = acquainted()
-        let datagram = a.seal([1], to: members[1])
-        #expect(b.open(altered(datagram, [7: tagBytes, 31: [0]])) == .dropped(.otherVersion))
-        #expect(
-            b.open(altered(datagram, [7: tagBytes]))
-                == .message(from: members[0], boot: 100, payload: [1], fromFence: false))
+        #expect(b.open(altered(a.seal([1], to: members[1]), [31: [0]])) == .dropped(.otherVersion))
     }
 
     // MARK: getting acquainted
@@ -383,7 +376,6 @@ private func acquainted(bootA: UInt64 = 100, bootB: UInt64 = 200) -> (a: Envelop
             .tooLong: good + repeated(0, 1201 - good.count),
             .badMagic: changed(3, UInt8(ascii: "B")),
             .otherVersion: changed(4, 2),
-            .unknownSender: altered(good, [5: [3], 7: tagBytes]),
             .fromOurselves: b.seal([1], to: members[0]),
             .notForMe: a.seal([1], to: members[2]),
         ]
@@ -402,7 +394,7 @@ private func acquainted(bootA: UInt64 = 100, bootB: UInt64 = 200) -> (a: Envelop
         // One that nobody has seen yet: what was seen isn't hashed.
         let fresh = a.seal([1], to: members[1])
         provoked[.badMAC] = fresh.dropLast() + [fresh[fresh.count - 1] ^ 1]
-        for reason in DropReason.allCases {
+        for reason in DropReason.allCases where reason != .unknownSender {
             guard let datagram = provoked[reason] else {
                 Issue.record("\(reason) is not provoked")
                 continue

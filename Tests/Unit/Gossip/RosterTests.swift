@@ -39,7 +39,7 @@ import Testing
     @Test func aSeatIsKeptAndThenSomebodyElses() throws {
         var roster = three
         roster.free(MemberID(1))
-        #expect(!roster.isPlain && roster.member(named: "n3") == MemberID(2))
+        #expect(roster.member(named: "n3") == MemberID(2))
         roster.addLearners(Self.nodes("n9"))
         #expect(roster.member(named: "n9") == MemberID(1))
         #expect(roster.moves(from: Roster(founding: Self.nodes("a", "n1", "n3"), leaseTerms: Self.leaseTerms)))

@@ -70,33 +70,17 @@ import Testing
         #expect(problems.map(\.id) == [problem.id] && bytes.count <= Envelope.payloadBytesMax)
     }
 
-    @Test(arguments: [
-        ("one client of backend api gets errors while others are served: 9", Problem.ID(.oneClientFails, of: "api")),
-        ("clients can't reach frontend web at [::1]:80: why", Problem.ID(.portBlocked, of: "web/[::1]:80")),
-        ("revision 7 isn't used here: why", Problem.ID(.revisionUnused)),
-        (
-            "this node can't deliver alerts: sending to URL 1 (ntfy) failed; look",
-            Problem.ID(.deliveryFails, node: Problem.thisNode, of: "URL 1 (ntfy)")
-        ),
-        ("anything else: why", Problem.ID(.other, of: "anything else")),
-    ])
-    func anOlderPeerSendsOnlyTexts(text: String, id: Problem.ID) {
-        let bytes = {
-            var writer = ByteWriter()
-            writer.raw([0x84, 0, 1, 0])
-            writer.string(text)
-            return writer.bytes
-        }()
-        #expect(
-            Bulletin.decode(bytes)
-                == .problems(
-                    [Problem(.warning, id.kind, node: id.node, of: id.subject, text)], part: 0, count: 1)
-        )
+    @Test func problemsOfUnknownKindsStayApart() {
+        let sent = ["one thing: why", "another thing: why"].map { Problem(.warning, .other, $0) }
+        guard case .problems(let problems, _, _)? = Bulletin.decode(Bulletin.parts(of: sent)[0].encode()) else {
+            return #expect(Bool(false))
+        }
+        #expect(problems.map(\.id.subject) == ["one thing", "another thing"])
     }
 
-    @Test func aProblemOfThisNodeAndOfAnOlderPeerIsListedOnce() {
+    @Test func aProblemOfThisNodeAndOfAPeerIsListedOnce() {
         let fact = AddressListFact(errors: ["a typo"])
-        let peer = PeerProblemsFact(node: "n2", reported: [Problem(.warning, formerText: fact.problems[0].text)])
+        let peer = PeerProblemsFact(node: "n2", reported: fact.problems)
         #expect(Situation(facts: [fact], peerProblems: [peer]).problems([], CertificateFact()) == fact.problems)
     }
 }

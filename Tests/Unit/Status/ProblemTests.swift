@@ -103,7 +103,7 @@ import Testing
         ("fd88::1 is lost; add it", "fd88::1 is lost", "add it"),
     ])
     func aProblemTextIsSplitIntoSummaryAndCause(text: String, what: String, why: String) {
-        let problem = Problem(.warning, formerText: text)
+        let problem = Problem(.warning, .other, quoting: text)
         #expect(problem.what == what && problem.why == why)
     }
 
@@ -219,18 +219,16 @@ import Testing
 
     /// Peers repeat the problems of the node that serves clients.
     @Test func peersRepeatANodesOutages() {
-        let peerProblems = PeerProblemsFact(
-            node: "n2",
-            reported: [Problem(.outage, formerText: "clients refuse the certificate for a.example: it expired")],
-            shutOut: "https")
+        let expired = CertificateFact.Served(
+            names: ["a.example"], objection: "a.pem: it expired", concern: "a.pem: it expired")
+        let outages = CertificateFact(served: [expired]).problems.filter { $0.level == .outage }
+        let peerProblems = PeerProblemsFact(node: "n2", reported: outages, shutOut: "https")
         var situation = Situation(facts: [silent[0], FileFact(awaitsRestart: ["data"])], peerProblems: [peerProblems])
         #expect(
             situation.problems([], CertificateFact()).map(\.text).first
-                == "clients refuse the certificate for a.example: it expired; reported by node n2")
+                == outages.first.map { "\($0.text); reported by node n2" })
         #expect(situation.problems([], CertificateFact()).map(\.level) == [.outage, .warning, .notice])
         // A problem that both nodes see is reported once.
-        let expired = CertificateFact.Served(
-            names: ["a.example"], objection: "a.pem: it expired", concern: "a.pem: it expired")
         #expect(situation.problems([], CertificateFact(served: [expired])).count { $0.level == .outage } == 1)
         #expect(situation.shared(CertificateFact(served: [expired])).map(\.level) == [.outage, .notice])
         #expect(situation.shared(CertificateFact()).count == 1, "the others see for themselves who is silent")
@@ -261,7 +259,7 @@ import Testing
 
     @Test func aLongListOfProblemsIsSentInParts() {
         let many = (0..<40).map {
-            Problem(.warning, formerText: "name \($0) is lost: " + String(repeating: "x", count: 400))
+            Problem(.warning, .other, quoting: "name \($0) is lost: " + String(repeating: "x", count: 400))
         }
         var peerProblems: [Problem] = []
         for bulletin in Bulletin.parts(of: many) {
@@ -371,7 +369,7 @@ import Testing
         var watch = ProblemWatch()
         func at(_ seconds: Double) -> Instant { Instant(nanoseconds: UInt64((100 + seconds) * 1e9)) }
         func look(_ texts: [String], _ seconds: Double) -> [ProblemWatch.LogLine] {
-            watch.logLines(texts.map { Problem(.outage, formerText: $0) }, now: at(seconds))
+            watch.logLines(texts.map { Problem(.outage, .other, quoting: $0) }, now: at(seconds))
         }
         // Transient problems aren't reported.
         #expect(look(["a is lost: 1 of 3"], 0) == [] && look([], 1) == [])
@@ -391,7 +389,7 @@ import Testing
 
     @Test func aThousandProblemsComeInPieces() {
         var watch = ProblemWatch()
-        let many = (0..<50).map { Problem(.warning, formerText: "name \($0) is lost") }
+        let many = (0..<50).map { Problem(.warning, .other, quoting: "name \($0) is lost") }
         _ = watch.logLines(many, now: Instant(nanoseconds: 1_000_000_000))
         let counts = (3...6).map { watch.logLines(many, now: Instant(nanoseconds: $0 * 1_000_000_000)).count }
         #expect(counts == [20, 20, 10, 0])

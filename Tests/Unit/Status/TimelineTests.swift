@@ -57,7 +57,7 @@ import Testing
         var events: [KeptEvent] = []
         // No server is up from second 10 to 20, and one unrelated request fails in second 23.
         for second in 0..<50 {
-            let problem = Problem(.outage, formerText: "clients of backend shop get errors: why").about(["shop"])
+            let problem = Problem(.outage, .other, quoting: "clients of backend shop get errors: why").about(["shop"])
                 .ofBackend
             var findings = Findings(10..<35 ~= second ? [problem] : [], [])
             if 10...20 ~= second { findings.acute = ["shop"] }
@@ -251,7 +251,7 @@ import Testing
         var events: [KeptEvent] = []
         // Requests fail from second 10 to 40. The problem lags at both ends.
         for second in 0..<70 {
-            let problem = Problem(.outage, formerText: "clients of backend shop get errors: why").about(["shop"])
+            let problem = Problem(.outage, .other, quoting: "clients of backend shop get errors: why").about(["shop"])
                 .ofBackend
             var findings = Findings(13..<55 ~= second ? [problem] : [], [])
             let failed: Int = 7 + 10 * min(max(0, second - 9), 31)

@@ -176,13 +176,12 @@ package final class ClusterClient: Sendable {
     /// The message for the user in a response to `send`.
     package func message(of response: HTTPAnswer) -> String {
         if response.status == 401, state.withLock({ $0.token }) == nil { return AdminToken.missing }
-        if response.isUnknownAdminRoute { return Self.earlierVersion(without: "this command") }
+        if response.isUnknownAdminRoute {
+            return "the node runs an earlier version of Triad without this command. "
+                + "Upgrade it, or name another node with --url"
+        }
         let json = JSONValue(JSON5.parse(response.body, bytesMax: HTTPAnswer.statusBytesMax).value)
         return json["text"].text ?? StatusText.firstLine(response.text)
-    }
-
-    package static func earlierVersion(without feature: String) -> String {
-        "the node runs an earlier version of Triad without \(feature). Upgrade it, or name another node with --url"
     }
 
     /// Calls each node at most once. If all fail, the result is the first server error, or else the failures of all.

@@ -16,8 +16,7 @@ struct ClusterFile {
         let request = AdminRequest.configuration(ChangeRequest(verb: .show, body: writer.bytes))
         let response = try AdminResponse(to: request, command, cluster)
         guard response.isOK, let bytes = response.json["base64"].text.flatMap({ Base64.decode($0) }) else {
-            let isUnknown = response.isOK || response.text == ResponseText.unknownField("file")
-            throw ChangeError(description: isUnknown ? ClusterClient.earlierVersion(without: "--file") : response.text)
+            throw ChangeError(description: response.text)
         }
         path = response.json["path"].text
         self.bytes = bytes

@@ -95,8 +95,7 @@ struct ClientOrder {
                 writer.field("text", file.text)
                 writer.field("name", file.name)
                 writer.array("files") { writer in for other in file.others { other.write(to: &writer) } }
-                // Nodes of the previous release refuse the field, even if it is null.
-                if let version = file.editedFrom { writer.field("editedFrom", version) }
+                writer.field("editedFrom", file.editedFrom)
             }
             writer.field("revision", revision)
             writer.field("ifRevision", ifRevision)

@@ -9,28 +9,23 @@ package import NodeSupport
 import Proxy
 
 package enum RestartCommand {
-    package static func command(survey: @escaping UpgradeReview.ContainerSurvey) -> Subcommand {
-        Subcommand(
-            name: "restart", summary: "restart nodes one at a time, for a new binary or settings that need it",
-            positionals: [.init(name: "NODE", required: false, values: .node, isList: true)],
-            options: AdminCommands.options + [
-                .flag("at-once", "skip the canary"),
-                .flag("yes", "consent to what the new version changes for the cluster's file"),
-            ],
-            details: [
-                "By default restarts all nodes, the leader last, so that the VIP moves only once. Each must be ready before the next one stops.",
-                "The first one is a canary: it serves one client in twenty for up to a minute. If it has more errors or is slower than",
-                "the leader, no other node is restarted.",
-                "Connections that outlast timeouts.drain on a restarting node are cut. The command first says how many are open.",
-                "Before an upgrade from 0.2.1964, it shows the guards that will apply to more requests, and the containers that only",
-                "loopback reaches. If there are any, it needs consent.",
-            ],
-            run: { (arguments) throws(UsageError) in try run(arguments, survey) })
-    }
+    package static let command = Subcommand(
+        name: "restart", summary: "restart nodes one at a time, for a new binary or settings that need it",
+        positionals: [.init(name: "NODE", required: false, values: .node, isList: true)],
+        options: AdminCommands.options + [
+            .flag("at-once", "skip the canary"),
+            .flag("yes", "consent to what the new version changes for the cluster's file"),
+        ],
+        details: [
+            "By default restarts all nodes, the leader last, so that the VIP moves only once. Each must be ready before the next one stops.",
+            "The first one is a canary: it serves one client in twenty for up to a minute. If it has more errors or is slower than",
+            "the leader, no other node is restarted.",
+            "Connections that outlast timeouts.drain on a restarting node are cut. The command first says how many are open.",
+            "Before an upgrade from 0.2.2059, it shows the backends that would stop serving. If there are any, it needs consent.",
+        ],
+        run: run)
 
-    private static func run(_ arguments: Arguments, _ survey: @escaping UpgradeReview.ContainerSurvey)
-        throws(UsageError) -> Int32
-    {
+    private static func run(_ arguments: Arguments) throws(UsageError) -> Int32 {
         let cluster = try ClusterClient(arguments)
         let before: StatusReport
         do { before = try report(cluster) } catch {
@@ -50,7 +45,7 @@ package enum RestartCommand {
         // The node that receives the request waits for the others to return.
         func turn(_ node: String) -> Int { node == before.leader ? 2 : node == before.node ? 1 : 0 }
         let order = known.filter(wanted.contains).sorted { (turn($0), $0) < (turn($1), $1) }
-        let review = UpgradeReview(cluster: cluster, report: before, arguments: arguments, survey: survey)
+        let review = UpgradeReview(report: before, arguments: arguments)
         guard review.accepts(restartOf: order) else { return 1 }
         announceCuts(before.nodes.filter { order.contains($0.id) })
         for (position, node) in order.enumerated() {

@@ -1,24 +1,18 @@
 // UpgradeReview: what `triad restart` shows before it replaces a version that has laxer defaults for the same file.
 //
-// The nodes still run that version, so this command's own binary examines their file and the containers of this machine.
+// The nodes still run that version, so this command's own binary examines their status.
 
-import NodeAdminAPI
-package import NodeConfiguration
 import NodeStatus
-package import NodeSupport
+import NodeSupport
 
-package struct UpgradeReview {
-    /// The containers of this machine as `triad containers` would list them, without and with `docker.avoidLoopback`.
-    package typealias ContainerSurvey =
-        @Sendable (Arguments) throws -> (before: [ContainerStatus], after: [ContainerStatus])
-
+struct UpgradeReview {
     /// The last version with the former defaults.
-    private static let lastLaxVersion = Version.number(of: "0.2.1964")
+    private static let lastLaxVersion = Version.number(of: "0.2.2059")
+    /// The reasons of the failed checks after which that version still fails open, and this one doesn't.
+    private static let newRefusals = ["HTTP 404", "gRPC: status 14"]
 
-    let cluster: ClusterClient
     let report: StatusReport
     let arguments: Arguments
-    let survey: ContainerSurvey
 
     /// Whether the restart of a node with this version changes what its file means.
     static func isUpgrade(from version: String?, to own: String = Version.text) -> Bool {
@@ -33,12 +27,17 @@ package struct UpgradeReview {
             $0.id == report.node ? report.version : $0.version
         }
         guard versions.contains(where: { Self.isUpgrade(from: $0) }) else { return true }
-        guard let shown = ChangeCommands.fetch(nil, "restart", cluster) else { return false }
-        guard let file = JSON5.parse(Array(shown.text.utf8)).value else {
-            return hasConsent(to: ["this version can't parse the cluster's file; see `triad show` and `triad check`"])
-        }
-        let guards = ConfigurationReader.heldGuards(in: file, file: "triad.json5").map(\.description)
-        return hasConsent(to: guards + (file["docker"]["avoidLoopback"].isMissing ? containerChanges() : []))
+        return hasConsent(to: report.backends.compactMap(Self.outage))
+    }
+
+    /// Says that the backend would stop serving; nil if it wouldn't. A quiet backend isn't reported as failing open.
+    static func outage(of backend: StatusReport.Backend) -> String? {
+        let candidates = backend.servers.filter { $0.canServe(isPanicking: true) }
+        guard backend.isAdaptive, !backend.panic, candidates.allSatisfy({ $0.health == "down" }),
+            let refusing = candidates.first(where: { newRefusals.contains(where: $0.reason.hasPrefix) })
+        else { return nil }
+        return "all servers of backend \(backend.name) fail their check (\(refusing.reason)), and clients would get 503; "
+            + "if the servers work, check a path that they serve"
     }
 
     private func hasConsent(to changes: [String]) -> Bool {
@@ -48,28 +47,5 @@ package struct UpgradeReview {
         if arguments.has("yes") || Console.canAsk && Console.ask("Restart with these changes? [y/N] ") { return true }
         Console.error("triad restart: nothing was restarted; change the file with `triad edit`, or consent with --yes")
         return false
-    }
-
-    private func containerChanges() -> [String] {
-        var hosts = Set((report.containers ?? []).filter { $0.state == .served }.map(\.host))
-        if hosts.isEmpty { return [] }
-        var changes: [String] = []
-        if let (before, after) = try? survey(arguments) {
-            let served = before.filter { $0.state == .served }
-            hosts.subtract(served.map(\.host))
-            for container in after
-            where container.state != .served && served.contains(where: { $0.name == container.name }) {
-                changes.append(
-                    "container \(container.name) on \(container.host) would get no requests, because only loopback "
-                        + "reaches it; let its server listen on 0.0.0.0, or set docker.avoidLoopback: false")
-            }
-        }
-        if !hosts.isEmpty {
-            changes.append(
-                "a container on the host's network gets no requests if only loopback reaches it, and the containers of "
-                    + "\(hosts.sorted().listed) can't be examined from here; run "
-                    + "`triad docker --check --config FILE` there, and consent if it names none")
-        }
-        return changes
     }
 }

@@ -159,10 +159,6 @@ extension Configuration {
     var gossipAddresses: [SocketAddress] { nodes.map { $0.gossipAddress ?? .nowhere } }
 
     func naming(_ roster: Roster) -> Naming {
-        let names = (0..<Limits.memberSlotsMax).map { roster.name(MemberID($0)) }
-        let tag = clusterTag(
-            name: cluster, members: roster.members.map(roster.name), lease: gossip.lease,
-            electionTimeoutMin: gossip.electionTimeoutMin)
-        return Naming(cluster: cluster, members: names, formerTag: roster.isPlain ? tag : nil)
+        Naming(cluster: cluster, members: (0..<Limits.memberSlotsMax).map { roster.name(MemberID($0)) })
     }
 }

@@ -118,7 +118,6 @@ final class Telemetry: Component {
         // The last summaries of lost peers still name this node as the owner after it has released the VIP.
         (row[.leadsMs], row[.ownsMs]) = (held(view.roles.leader), view.core.holdsAddress ? held(view.roles.owner) : 0)
         (row[.version], row[.wireVersion]) = (Version.number, UInt64(WireVersion.current))
-        for capability in NodeField.capabilities { row[capability] = 1 }
         (row[.stateIndex], row.stateDigest) = (view.core.appliedIndex, view.core.table.digest)
         row[.shutOut] = view.configuration.frontends.firstIndex { $0.name == shutOut }.map { UInt64($0 + 1) } ?? 0
         row[.wallMs] = UInt64(clamping: view.wallMs)

@@ -68,17 +68,6 @@ struct SwitchCheck {
         return conversion.isComplete
     }
 
-    /// What the cluster would make of this machine's containers with this value of `docker.avoidLoopback`.
-    func statuses(on cluster: ClusterLink, avoidingLoopback: Bool) throws -> [ContainerStatus] {
-        var report = AgentReport()
-        report.isCheck = true
-        var settings = try cluster.send(report)
-        settings.avoidsLoopback = avoidingLoopback
-        report.host = settings.host
-        report.containers = try containers(settings)
-        return try cluster.send(report).containers
-    }
-
     static func concernOnlyCertificateFiles(_ problems: ConfigurationProblems) -> Bool {
         let keys = ["].file", "].keyFile", ".tls.clientCA", ".tls.defaultCertificate"]
         return problems.all.allSatisfy { keys.contains(where: $0.path.hasSuffix) }

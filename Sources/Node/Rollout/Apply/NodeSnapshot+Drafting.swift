@@ -40,7 +40,7 @@ extension NodeSnapshot {
             text = try keepingDeployedServers(in: text, proposal)
             proposal.text = try file.history.keep(text, as: .text)
         }
-        // Each node works out the files of a rollback itself. Older versions can't, so they get this node's result.
+        // Each node works out the files of a rollback itself. This node's result is for one that has missed the target.
         let files =
             order.isRollback
             ? try filePlan(for: proposal, text).changes.after.files

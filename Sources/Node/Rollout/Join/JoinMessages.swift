@@ -113,7 +113,7 @@ package struct Admission: Sendable, Equatable {
         writer.string(node)
         writer.flag(waits)
         writer.block(file.bytes)
-        // Without this flag, 0.2.1964 refuses to join as a witness.
+        // 0.2.2059 refuses an admission without this flag.
         writer.flag(true)
         return writer.bytes
     }
@@ -124,7 +124,7 @@ package struct Admission: Sendable, Equatable {
         var reader = ByteReader(bytes)
         problem = reader.string(limit: 4_096)
         (node, waits) = (reader.string(limit: Limits.nameBytesMax), reader.flag())
-        guard let file = SharedFile(reader.block(limit: SharedFile.bytesMax)), reader.flag(), !reader.failed,
+        guard let file = SharedFile(reader.block(limit: SharedFile.bytesMax)), !reader.failed,
             Limits.isName(node) || !problem.isEmpty
         else { return nil }
         self.file = file

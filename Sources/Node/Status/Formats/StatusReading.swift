@@ -43,7 +43,7 @@ extension StatusReport {
         problems = root["problems"].elements.compactMap(\.text).enumerated().map { index, text in
             let level: Problem.Level = outages.contains(text) ? .outage : notices.contains(text) ? .notice : .warning
             let kind = kinds.dropFirst(index).first ?? .other
-            let problem = kind == .other ? Problem(level, formerText: text) : Problem(level, kind, text)
+            let problem = Problem(level, kind, text)
             return ofBackends.contains(text) ? problem.ofBackend : problem
         }
         containers = root["containers"].isMissing ? nil : ContainerStatus.all(in: JSONValue(root))

@@ -82,9 +82,6 @@ package enum Bulletin: Equatable, Sendable {
     private static let metricsByte: UInt8 = 0x80
     private static let eventsByte: UInt8 = 0x81
     private static let ticketsByte: UInt8 = 0x82
-    /// 0.2.1964 sends these two, which have bare texts, until it has the recipient's metrics.
-    private static let outagesByte: UInt8 = 0x83
-    private static let problemTextsByte: UInt8 = 0x84
     private static let probesByte: UInt8 = 0x85
     private static let flowsByte: UInt8 = 0x88
     private static let mirrorByte: UInt8 = 0x89
@@ -102,10 +99,6 @@ package enum Bulletin: Equatable, Sendable {
         var bulletin: Bulletin?
         if kind == metricsByte { bulletin = .metrics(reader.rows { MetricRow(from: &$0) }) }
         if kind == eventsByte { bulletin = .events(reader.rows { PeerEvent(from: &$0) }) }
-        if kind == outagesByte {
-            let texts = reader.rows { $0.string(limit: Limit.textBytes) }
-            bulletin = .problems(texts.map { Problem(.outage, formerText: $0) }, part: 0, count: 1)
-        }
         if kind == probesByte { bulletin = .probes(ProbeReport(from: &reader)) }
         if kind == pathsByte { bulletin = .paths(PathReport(from: &reader)) }
         if kind == checksByte { bulletin = .checks(reader.rows { CheckReport(from: &$0) }) }
@@ -114,10 +107,9 @@ package enum Bulletin: Equatable, Sendable {
         if kind == flowsByte { bulletin = .flows(FlowMessage(from: &reader)) }
         if kind == mirrorByte { bulletin = .mirror(reader.raw(reader.remaining)) }
         if kind == journalByte { bulletin = .journal(reader.byte(), reader.raw(reader.remaining)) }
-        if kind == problemsByte || kind == problemTextsByte {
-            let hasIDs = kind == problemsByte
+        if kind == problemsByte {
             let (part, count) = (reader.count(limit: Limit.problemParts), reader.count(limit: Limit.problemParts))
-            bulletin = .problems(reader.rows { Problem(from: &$0, hasID: hasIDs) }, part: part, count: count)
+            bulletin = .problems(reader.rows { Problem(from: &$0) }, part: part, count: count)
         }
         if kind == ticketsByte {
             let publicKey = reader.raw(KeyExchange.keyBytes)
@@ -267,16 +259,14 @@ extension Problem {
         return writer.bytes
     }
 
-    fileprivate init(from reader: inout ByteReader, hasID: Bool) {
+    fileprivate init(from reader: inout ByteReader) {
         let level = Self.levels.dropFirst(Int(clamping: reader.byte())).first ?? .warning
         let text = reader.string(limit: Bulletin.Limit.problemBytes)
-        guard hasID else {
-            self.init(level, formerText: text)
-            return
-        }
         let kind = Kind(name: reader.string(limit: Bulletin.Limit.kindBytes))
         let node = reader.string(limit: Limits.nameBytesMax)
         self.init(level, kind, node: node, of: reader.string(limit: Bulletin.Limit.subjectBytes), text)
+        // Keeps the kinds of a later version apart.
+        if kind == .other { id.subject = what }
     }
 }
 

@@ -56,7 +56,6 @@ package struct CheckResults: Equatable, Sendable {
     var bytes: [UInt8] {
         var writer = ByteWriter()
         writer.fixed64(server)
-        // Versions up to 0.2.1881 send zeros in the upper half, and ignore it.
         writer.varint(UInt64(clamping: errorResponses) << 32 | UInt64(clamping: failures))
         return writer.bytes
     }

@@ -18,7 +18,7 @@ private enum MetricLimit {
     static let wide: UInt64 = 1 << 62
 }
 
-/// The fields of the row that a node sends about itself.
+/// The fields of the row that a node sends about itself. The reserved ones keep the others at their indices.
 package enum NodeField: Int, RowField, CaseIterable {
     case uptimeMs
     /// How long the node has been the leader and has owned the VIP; 0 if it isn't or doesn't.
@@ -39,7 +39,7 @@ package enum NodeField: Int, RowField, CaseIterable {
     case wireVersion
     /// The node's link faults, and the peers from which it gets no gossip: see `Links`, `PeerDiagnosis`.
     case linkFaults, notReceivingFrom
-    case sharesTickets
+    case reserved1
     /// 1 + the index of a frontend that most clients can't connect to; 0: none.
     case shutOut
     /// The CPU limit in thousandths of a CPU, the throttle count, the steal time in thousandths, and 1 while requests
@@ -49,8 +49,8 @@ package enum NodeField: Int, RowField, CaseIterable {
     case driftedFrom
     /// The node's part in canaries: see `CanaryFlags`.
     case canary
-    case readsProblems
-    case sharesFlows
+    case reserved2
+    case reserved3
     /// The connections that the node serves at the VIPs.
     case vipConnections
     /// For evacuations: a number that changes at a reboot; the applied index once an evacuated node has no clients; and 1
@@ -58,32 +58,25 @@ package enum NodeField: Int, RowField, CaseIterable {
     case machineBoot, vacatedIndex, isStopping
     /// Digests of the DNS credentials and of the gossip key that conceals them; 0 from a node that doesn't use any.
     case dnsCredentials, dnsCredentialsKey
-    case measuresPaths
+    case reserved4
     /// The node's `Abilities`.
     case presentAbilities, absentAbilities
-    case spreadsEchoes
+    case reserved5
     /// The state of the node's journals: see `JournalKeeper`.
     case eventsJournal, requestsJournal
     /// The time of day in milliseconds since 1970.
     case wallMs
     /// The node's `AlertMachine.Standing`, and the `CredentialsDigest` of its URLs; 0 without `alerts`.
     case alertsWorking, alertsReporting, alertURLs, alertURLsKey
-    case followsVIPRoutes
+    case reserved6
     /// The node's own `LinkTest`.
     case linkTest
-    case readsProblemIDs
+    case reserved7
     /// `AlertMachine.Standing.attempts`.
     case alertAttempts
-    case readsCheckResults
+    case reserved8
 
     package static let count = allCases.count
-
-    /// Always 1, and never read. Without them, 0.2.1964 withholds tickets, flows and reports.
-    package static let capabilities: [NodeField] = [
-        .sharesTickets, .readsProblems, .sharesFlows, .measuresPaths, .spreadsEchoes, .followsVIPRoutes,
-        .readsProblemIDs,
-        .readsCheckResults,
-    ]
 
     package static func limit(_ rowIndex: Int) -> UInt64 {
         switch NodeField(rawValue: rowIndex) {

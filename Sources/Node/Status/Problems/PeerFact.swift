@@ -171,7 +171,7 @@ extension DropReason {
     package var charge: String? {
         switch self {
         case .badMAC: "it is signed with a different key"
-        case .otherCluster: "it comes from a cluster with a different name, or with different nodes or timings"
+        case .otherCluster: "it comes from a cluster with a different name, or with different nodes"
         case .otherVersion: "it comes from a release before \(Version.previous)"
         case .badMagic: "it comes from another program"
         case .unknownSender, .notForMe: "the two configuration files list different nodes, or mix up their addresses"
@@ -187,8 +187,8 @@ extension DropReason {
         switch self {
         case .badMAC: "it is signed with a different gossip key: copy one key file to every node"
         case .otherCluster:
-            "the sender's cluster has a different name, or different nodes or timings (lease, electionTimeout): copy one "
-                + "configuration file to every node, and restart the nodes that used a different one"
+            "the sender's cluster has a different name, or different nodes: copy one configuration file to every node, "
+                + "and restart the nodes that used a different one"
         case .otherVersion: "it comes from a release before \(Version.previous): \(Version.upgradeRemedy)"
         case .badMagic: "it comes from another program: find out what sends to this port from there"
         case .unknownSender, .notForMe:

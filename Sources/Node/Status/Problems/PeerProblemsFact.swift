@@ -32,7 +32,7 @@ package struct PeerProblemsFact: Fact {
 
     /// Adds the node to a text that doesn't name it. An outage is the cluster's, so its headline is the same on all nodes.
     private func attributing(_ problem: Problem) -> Problem {
-        if problem.id.kind == .other ? problem.mentions(node: node) : problem.id.node == node { return problem }
+        if problem.id.node == node { return problem }
         if problem.level == .outage { return problem.reworded("\(problem.text); reported by node \(node)") }
         return problem.reworded("on node \(node), \(problem.text)").affecting([node])
     }
@@ -40,8 +40,6 @@ package struct PeerProblemsFact: Fact {
 
 extension Problem {
     fileprivate func reworded(_ text: String) -> Problem {
-        var problem = Problem(level, id.kind, node: id.node, of: id.subject, text)
-        if id.kind == .other { problem.id = problem.formerID }
-        return problem
+        Problem(level, id.kind, node: id.node, of: id.subject, text)
     }
 }

@@ -45,7 +45,7 @@ extension Problem {
         case listShortened
         /// Only in stored alerts and events.
         case oldNodesLimitSite, ordersOnHold
-        /// From another version, which has no kinds or more of them.
+        /// From a later version, which has more kinds, or from alerts that were saved without one.
         case other
 
         private static let names = Dictionary(uniqueKeysWithValues: allCases.map { ($0, $0.hyphenated) })

@@ -80,7 +80,7 @@ package struct Problem: Sendable, Equatable {
     }
 
     /// For a text from another module or process, whose headline is all that tells its subject.
-    init(_ level: Level, _ kind: Kind, quoting text: String, hasEvent: Bool = false) {
+    package init(_ level: Level, _ kind: Kind, quoting text: String, hasEvent: Bool = false) {
         self.init(level, kind, text, hasEvent: hasEvent)
         id.subject = what
     }

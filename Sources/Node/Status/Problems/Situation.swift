@@ -55,7 +55,7 @@ package struct Situation: Sendable {
         let facts = ordered + (backends as [any Fact]) + [certificates]
         let own = Problem.all(facts)
         if peerProblems.isEmpty { return own }
-        let same = Set((own.filter { $0.level == .outage } + facts.flatMap(\.shared)).flatMap { [$0.id, $0.formerID] })
+        let same = Set((own.filter { $0.level == .outage } + facts.flatMap(\.shared)).map(\.id))
         var outages: Set<Problem.ID> = []
         let heard = peerProblems.flatMap { $0.problems(besides: same) }
             .filter { $0.level != .outage || outages.insert($0.id).inserted }

@@ -23,7 +23,7 @@ import Testing
         let cluster = try SimulatedCluster.settled()
         let (leader, target) = (try #require(cluster.owner), cluster.followers[0])
         let problems = Bulletin.problems(
-            [Problem(.warning, formerText: "this node can't forward in the kernel: a firewall")], part: 0, count: 1)
+            [Problem(.warning, .cannotForward, node: Problem.thisNode, "a firewall")], part: 0, count: 1)
         leader.process.handle(.bulletin(problems, from: target.view.me, boot: target.view.boot))
         #expect(try cluster.request(.handover(to: target.id), on: leader.id).bodyText.contains("can't forward"))
     }
