@@ -320,7 +320,7 @@ public final class DataPlane: Sendable {
         for mailbox in mailboxes { mailbox.post { $0.closeIdle = true } }
     }
 
-    /// Resets the tunnels, the requests whose clients have left, and the responses that have begun without a length.
+    /// Resets the tunnels, and the responses that have begun without a length and so may never end.
     public func endStreams() {
         for mailbox in mailboxes { mailbox.post { $0.endsStreams = true } }
     }

@@ -246,36 +246,11 @@ def test_requests_wait_for_the_first_check_of_a_backend_that_a_reload_adds(shop)
 # Clients that leave
 
 
-@pytest.mark.parametrize("method, path, reaction", [("GET", "/", None), ("GET", "/", 500), ("POST", "/events", None)])
-def test_a_server_learns_that_its_client_has_left_and_is_not_blamed_for_giving_up(shop, method, path, reaction):
-    seen, arrived = [], threading.Event()
-
-    def application(request):
-        if request.path == "/events":
-            request.wfile.write(b"HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\n")
-        arrived.set()
-        seen.append(request.sees_eof())
-        if reaction:
-            request.respond(reaction)
-        request.hang_up()
-
-    shop.start(application, count=2)
-    with shop.send(method, path) as client:
-        assert arrived.wait(TIMEOUT)
-        time.sleep(AFTER_THE_REQUEST)
-        client.shutdown(socket.SHUT_WR)
-        with suppress(ConnectionResetError):
-            while client.recv(4096):
-                pass
-    wait("the request to be counted", lambda: [(one["requests"], one["sessions"]) for one in shop.node.servers()].count((1, 0)))
-    assert seen == [True]
-    assert [(one["errors"], one["retries"], one["responses"]["5xx"]) for one in shop.node.servers()] == [(0, 0, 0)] * 2
-
-
-def test_a_half_closed_client_gets_a_response_that_ends_with_its_connection(shop):
+def test_a_half_closed_client_gets_the_whole_of_a_response_that_ends_with_its_connection(shop):
     def application(request):
         request.wfile.write(b"HTTP/1.1 200 OK\r\n\r\npart")
-        request.wfile.write(b"rest" if request.sees_eof() else b"")
+        # Like nginx, which ends the response at an EOF.
+        request.wfile.write(b"" if request.sees_eof(2) else b"rest")
         request.hang_up()
 
     shop.start(application)
@@ -310,8 +285,8 @@ def test_a_request_whose_client_has_left_keeps_its_place_until_the_server_respon
             assert first.recv(12) == second.recv(12) == b"HTTP/1.1 200"
 
 
-@pytest.mark.parametrize("method, pause", [("GET", 0), ("POST", AFTER_THE_REQUEST)])
-def test_an_eof_that_came_with_the_request_or_follows_a_write_is_not_passed_on(shop, method, pause):
+@pytest.mark.parametrize("method, pause", [("GET", 0), ("GET", AFTER_THE_REQUEST), ("POST", AFTER_THE_REQUEST)])
+def test_the_eof_of_a_client_is_not_passed_on(shop, method, pause):
     shop.start(lambda request: request.respond(409 if request.sees_eof(2) else 200))
     with shop.connect() as client:
         # The request and the EOF of a corked socket travel in one segment.

@@ -84,7 +84,6 @@ struct Exchange: BitwiseCopyable {
     /// The request is counted in `FrontendMetric.waiting`.
     var isWaiting = false
     var outcomeStage = OutcomeStage.none
-    var clientEOF = ClientEOF.none
     /// When the request was handed to its backend. Before that: when its collected body last made progress.
     var waitingSinceMs: UInt64 = 0
 

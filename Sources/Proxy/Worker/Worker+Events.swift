@@ -35,13 +35,29 @@ extension Worker {
         }
         let connection = exchanges[slot].connection
         if readiness.contains(.hungUp), exchanges[slot].state == .queued { return abort(slot, .clientClosed) }
-        if connections[connection].channel.peerClosed, !handleClientEOF(slot) { return }
+        // The protocol on a TCP connection may half-close at any time.
+        if connections[connection].channel.peerClosed, !exchanges[slot].isTCP {
+            if isAbandoned(slot) { return abort(slot, .clientClosed) }
+            noteClientEOF(slot)
+        }
         switch exchanges[slot].state {
         case .head: readRequest(connection)
         case .collecting: if !exchanges[slot].awaitsBodyMemory { collect(slot) }
         case .queued, .connecting: break
         case .exchanging: pump(slot)
         case .tunnel: pumpTunnel(slot)
+        }
+    }
+
+    /// Whether an HTTP client's EOF ends its exchange. The client may still want the response, so a forwarded request
+    /// continues unless the backend has `abortsOnClose`.
+    private mutating func isAbandoned(_ slot: ExchangeSlot) -> Bool {
+        switch exchanges[slot].state {
+        case .queued: return true
+        case .connecting, .exchanging:
+            return exchanges[slot].link.isThere && !exchanges[slot].responseStarted
+                && backends[Int(exchanges[slot].backend)].rules.abortsOnClose
+        case .head, .collecting, .tunnel: return false
         }
     }
 
@@ -268,7 +284,7 @@ extension Worker {
                 exchanges[slot].hasResponseHead && !exchanges[slot].responseDone
                 && exchanges[slot].responseFramer.kind != .length
             let isTunnel = exchanges[slot].isTCP || exchanges[slot].state == .tunnel
-            guard mayBeEndless || isTunnel || exchanges[slot].clientEOF == .passedOn else { continue }
+            guard mayBeEndless || isTunnel else { continue }
             connections[exchanges[slot].connection].channel.resetOnClose()
             closeConnection(exchanges[slot].connection, .nodeStopped)
         }

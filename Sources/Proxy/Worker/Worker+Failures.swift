@@ -70,7 +70,6 @@ extension Worker {
 
     /// The server closed or reset the connection before a byte of its response.
     mutating func linkBroke(_ slot: ExchangeSlot, _ cause: ErrorCause, isReset: Bool = false) {
-        if exchanges[slot].clientEOF == .passedOn { return endAfterEOF(slot) }
         let link = exchanges[slot].link
         let server = Int(links[link].server)
         let isUntouched = links[link].channel.isUntouched

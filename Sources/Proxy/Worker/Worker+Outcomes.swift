@@ -23,8 +23,6 @@ extension Worker {
     @inline(__always) mutating func awaitOutcome(_ slot: ExchangeSlot) {
         exchanges[slot].outcomeStage = .waiting
         exchanges[slot].waitingSinceMs = nowMs
-        // No event announces an EOF that has arrived already.
-        if connections[exchanges[slot].connection].channel.peerClosed { exchanges[slot].clientEOF = .withheld }
         counters.add(.waiting, backend: Int(exchanges[slot].backend))
     }
 
@@ -83,12 +81,10 @@ extension Worker {
             // This is how an endless stream ends.
             settle(slot, as: .served)
         } else if exchanges[slot].outcomeStage == .waiting {
-            if hasJustArrived(slot) { exchanges[slot].outcomeStage = .halfClosed } else { settleAbandoned(slot) }
+            let cameWithRequest = nowMs &- exchanges[slot].waitingSinceMs < WaitLimits.cancelMs
+            if cameWithRequest { exchanges[slot].outcomeStage = .halfClosed } else { settleAbandoned(slot) }
         }
     }
-
-    /// Whether an EOF at this moment has come with the request.
-    func hasJustArrived(_ slot: ExchangeSlot) -> Bool { nowMs &- exchanges[slot].waitingSinceMs < WaitLimits.cancelMs }
 
     /// Counts the outcome of a request that ends without a failure.
     @inline(__always) mutating func settleAtEnd(_ slot: ExchangeSlot) {

@@ -25,11 +25,6 @@ extension Worker {
         else { return false }
         if response.head.status == 101 { return switchProtocols(slot, &response) }
         if response.head.isInterim { return forwardInterim(slot, &response) }
-        // Many servers report a request that they have cancelled as an error.
-        if response.head.isServerFault, exchanges[slot].clientEOF == .passedOn {
-            endAfterEOF(slot)
-            return false
-        }
         // Record the server's status and latency, for metrics, outlier detection and its rating.
         recordResponse(slot, response)
         // Report a server that wants HTTPS, or that redirects in a loop.

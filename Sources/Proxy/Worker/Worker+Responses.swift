@@ -239,7 +239,6 @@ extension Worker {
             exchanges[slot].linkIsReusable = false
             return pumpResponse(slot)
         }
-        if exchanges[slot].clientEOF == .passedOn { return endAfterEOF(slot) }
         if !exchanges[slot].hasResponseHead, !exchanges[slot].responseStarted {
             if exchanges[slot].response.isEmpty {
                 buffers.release(&exchanges[slot].response)

@@ -303,7 +303,7 @@ extension Worker {
         }
         let isGood =
             exchanges[slot].linkIsReusable && exchanges[slot].requestDone && !links[link].channel.peerClosed
-            && !links[link].channel.isReadable && !links[link].hasHeader && exchanges[slot].clientEOF != .passedOn
+            && !links[link].channel.isReadable && !links[link].hasHeader
         guard isGood, servers[server].isUsable, servers[server].epoch == links[link].epoch else {
             return closeLink(link)
         }
