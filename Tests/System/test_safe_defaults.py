@@ -207,6 +207,29 @@ def test_a_stopping_leader_ends_streams_first_and_lets_requests_finish(shop):
 # Sick and new servers
 
 
+def test_a_new_url_stays_with_a_silent_server_and_a_known_one_moves(shop):
+    seen, is_stuck, thawed = [], threading.Event(), threading.Event()
+
+    def application(request):
+        seen.append(request.path)
+        if is_stuck.is_set() and request.server.server_port == PORTS[0]:
+            thawed.wait(TIMEOUT)
+        request.respond()
+
+    shop.start(application, count=2)
+    assert {shop.ask(path="/login?known").status for _ in range(20)} == {200}
+    is_stuck.set()
+    links, clients = [f"/login?{number}" for number in range(12)], []
+    for path in links + ["/login?known"] * 4:
+        clients.append(shop.send(path=path))
+        # Only a request that came after the silence began can move.
+        time.sleep(0.005)
+    assert [client.recv(12) for client in clients[-4:]] == [b"HTTP/1.1 200"] * 4
+    thawed.set()
+    assert {client.recv(12) for client in clients[:-4]} == {b"HTTP/1.1 200"}
+    assert [seen.count(path) for path in links] == [1] * len(links)
+
+
 def test_servers_that_answer_their_check_with_503_get_no_requests(shop):
     migrating, orders = threading.Event(), []
 

@@ -29,8 +29,8 @@ struct AttemptWatch: BitwiseCopyable {
     fileprivate var reviewAtMs = UInt64.max
     /// The end of the exchange's own timeout.
     fileprivate var timeoutAtMs: UInt64 = 0
-    /// The hash of the backend, the host and the path without its query. Only GET and HEAD requests have one.
-    var path: UInt64?
+    /// The hash of the backend, the host, the path and the query. Only GET and HEAD requests have one.
+    var url: UInt64?
     /// The server was already failing its health check when it got the request.
     var isLastResort = false
     fileprivate(set) var stage = Stage.unwatched
@@ -108,7 +108,7 @@ extension Adaptive {
                 watch.reviewAtMs = min(watch.reviewAtMs, stallAtMs)
             }
         }
-        if watch.stage == .stalled, watch.path != nil {
+        if watch.stage == .stalled, watch.url != nil {
             // The server may yet be found silent. The interval grows, because a worker may hold thousands of long polls.
             watch.reviewAtMs = min(watch.reviewAtMs, nowMs + (nowMs - watch.sentMs) / 8)
         }
@@ -121,7 +121,7 @@ extension Adaptive {
         let tookMs = nowMs - watch.sentMs
         // A broken server that refuses everything at once must not set the pace.
         let isTypical = watch.stage != .sending && head.status < 400 && !head.hasFailed
-        if isTypical, let path = watch.path { paces.note(path: path, isQuick: tookMs < Self.quickMs) }
+        if isTypical, let url = watch.url { paces.note(url: url, isQuick: tookMs < Self.quickMs) }
         watch.isOdd = head.hasFailed || head.status >= 300 && head.status != 304
         watch.stage = head.awaitsTrailers ? .awaitingTrailers : .responding
         if head.awaitsTrailers {
@@ -161,7 +161,7 @@ extension Adaptive {
     @inline(__always) private func rateResult(
         hasFailed: Bool, tookMs: UInt64?, _ watch: AttemptWatch, _ pending: inout PendingReports, nowMs: UInt64
     ) {
-        if watch.path == nil { rateWrite(hasFailed: hasFailed, watch, &pending, nowMs: nowMs) }
+        if watch.url == nil { rateWrite(hasFailed: hasFailed, watch, &pending, nowMs: nowMs) }
         if hasFailed {
             rate(.failed(client: watch.client), watch, &pending, nowMs: nowMs)
         } else {

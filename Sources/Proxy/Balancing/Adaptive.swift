@@ -24,7 +24,7 @@ struct Adaptive {
         var concurrency: ConcurrencyLimits?
         var shunned: Cohort?
         /// As in `AttemptWatch`.
-        var path: UInt64?
+        var url: UInt64?
         /// The backend allows retries.
         var mayRetry = true
         var serverTimeoutMs: UInt64
@@ -79,13 +79,13 @@ struct Adaptive {
 
     private func chooseByRating(_ request: Request, _ balancer: inout Balancer, nowMs: UInt64) -> Int? {
         let backend = request.backend
-        let isRepeatable = request.path != nil && request.mayRetry
+        let isRepeatable = request.url != nil && request.mayRetry
         if isRepeatable { ratings.noteRepeatable(backend, nowMs: nowMs) }
         var filter = filter(for: request, nowMs: nowMs)
         if request.tried.isEmpty {
             let hasBetterProbes = ratings.getsRepeatable(backend, nowMs: nowMs)
             filter.demand.mayProbeErrors = isRepeatable || !hasBetterProbes
-            filter.demand.mayProbeSilence = isRepeatable && isQuick(request.path) || !hasBetterProbes
+            filter.demand.mayProbeSilence = isRepeatable && isQuick(request.url) || !hasBetterProbes
             filter.demand.acceptsErrors = balancer.needsFailingServers(
                 ratings, paces, isRepeatable: isRepeatable, nowMs: nowMs)
         }
@@ -100,27 +100,28 @@ struct Adaptive {
 
     private func filter(for request: Request, nowMs: UInt64) -> Balancer.RatingFilter {
         Balancer.RatingFilter(
-            ratings: ratings, nowMs: nowMs, writeRatings: request.path == nil ? writeRatings : nil,
+            ratings: ratings, nowMs: nowMs, writeRatings: request.url == nil ? writeRatings : nil,
             lastResortSilenceMs: request.failsOpen ? request.serverTimeoutMs : nil)
     }
 
-    /// Whether the latest good response for a GET or HEAD request's path was quick, so that it has no work to repeat.
-    func isQuick(_ path: UInt64?) -> Bool { path.map { paces.isQuick(path: $0) } ?? false }
+    /// Whether the latest good response for a GET or HEAD request's URL was quick. A URL that has never been answered may
+    /// work only once, as a login link does.
+    func isQuick(_ url: UInt64?) -> Bool { url.map { paces.isQuick(url: $0) } ?? false }
 
     // MARK: moving
 
     /// Whether an unpinned request should get another attempt instead of this 5xx response.
     /// - Parameter asksForPause: the response has `Retry-After`. The server sheds load, which a retry would defeat.
     func retriesError(of watch: AttemptWatch, asksForPause: Bool, backend: Int, nowMs: UInt64) -> Bool {
-        guard watch.path != nil else { return false }
+        guard watch.url != nil else { return false }
         let wasQuick = nowMs < watch.sentMs + Self.quickMs
-        if isAvoided(Int(watch.server), nowMs: nowMs) { return wasQuick || isQuick(watch.path) }
+        if isAvoided(Int(watch.server), nowMs: nowMs) { return wasQuick || isQuick(watch.url) }
         return wasQuick && !asksForPause && ratings.retryYield(of: backend).isWorthTrying(nowMs: nowMs)
     }
 
     /// Whether an unpinned request that has stalled should leave its server.
     func leavesSilentServer(_ watch: AttemptWatch, nowMs: UInt64) -> Bool {
-        isQuick(watch.path) && ratings.restriction(of: Int(watch.server)).releases(sentMs: watch.sentMs, nowMs: nowMs)
+        isQuick(watch.url) && ratings.restriction(of: Int(watch.server)).releases(sentMs: watch.sentMs, nowMs: nowMs)
     }
 
     /// Whether at least `count` servers are neither in `tried` nor avoided.

@@ -1,4 +1,4 @@
-// PaceTable: how long servers and paths take, shared by all workers of a node.
+// PaceTable: how long servers and URLs take, shared by all workers of a node.
 //
 // The counts of lagging requests are exact. Everything else is updated as in `RatingTable`: by one worker at a time,
 // which publishes the results as atomic words.
@@ -34,24 +34,24 @@ final class PaceTable: @unchecked Sendable {
     /// The handle that threads use; valid while the table lives.
     let paces = Paces(
         servers: RatingTable.zeroed(ProxyLimits.serversMax), backends: RatingTable.zeroed(ProxyLimits.backendsMax),
-        paths: RatingTable.zeroed(Paces.pathsMax), lock: UpdateLock())
+        urls: RatingTable.zeroed(Paces.urlsMax), lock: UpdateLock())
 
     deinit {
         free(paces.servers)
         free(paces.backends)
-        free(paces.paths)
+        free(paces.urls)
         paces.lock.free()
     }
 }
 
 /// A handle to a `PaceTable`, without reference counting. Servers and backends are named by slot. Thread-safe.
 struct Paces {
-    /// A path replaces another in its cell, and the forgotten one counts as slow until its next quick response.
-    fileprivate static var pathsMax: Int { 1 << 16 }
+    /// A URL replaces another in its cell, and the forgotten one counts as slow until its next quick response.
+    fileprivate static var urlsMax: Int { 1 << 16 }
 
     fileprivate let servers: UnsafeMutablePointer<ServerCell>
     fileprivate let backends: UnsafeMutablePointer<BackendCell>
-    fileprivate let paths: UnsafeMutablePointer<Atomic<UInt32>>
+    fileprivate let urls: UnsafeMutablePointer<Atomic<UInt32>>
     fileprivate let lock: UpdateLock
 
     @inline(__always) private func cell(server: Int) -> UnsafeMutablePointer<ServerCell> {
@@ -165,18 +165,18 @@ struct Paces {
         own.pointee.slowUntilMs.store(0, ordering: .relaxed)
     }
 
-    // MARK: paths
+    // MARK: URLs
 
-    /// Records how the latest successful response for a path has been.
-    @inline(__always) func note(path key: UInt64, isQuick: Bool) {
-        guard isQuick != self.isQuick(path: key) else { return }
-        paths[Self.index(key)].store(isQuick ? Self.fingerprint(key) : 0, ordering: .relaxed)
+    /// Records how the latest successful response for a URL has been.
+    @inline(__always) func note(url key: UInt64, isQuick: Bool) {
+        guard isQuick != self.isQuick(url: key) else { return }
+        urls[Self.index(key)].store(isQuick ? Self.fingerprint(key) : 0, ordering: .relaxed)
     }
 
-    @inline(__always) func isQuick(path key: UInt64) -> Bool {
-        paths[Self.index(key)].load(ordering: .relaxed) == Self.fingerprint(key)
+    @inline(__always) func isQuick(url key: UInt64) -> Bool {
+        urls[Self.index(key)].load(ordering: .relaxed) == Self.fingerprint(key)
     }
 
-    @inline(__always) private static func index(_ key: UInt64) -> Int { Int(key % UInt64(pathsMax)) }
+    @inline(__always) private static func index(_ key: UInt64) -> Int { Int(key % UInt64(urlsMax)) }
     @inline(__always) private static func fingerprint(_ key: UInt64) -> UInt32 { UInt32(key >> 32) | 1 }
 }

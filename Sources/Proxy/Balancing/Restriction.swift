@@ -26,6 +26,9 @@ struct Restriction: BitwiseCopyable, Equatable {
         var acceptsErrors = false
     }
 
+    /// How long the probe of a silent server waits for a request that can move. On some sites, no URL ever recurs.
+    private static var probeWaitMs: UInt64 { 10_000 }
+
     var cause: Avoidance?
     var untilMs: UInt64 = 0
     /// When the next probe is due; 0 on probation, when every request that may probe is admitted.
@@ -55,8 +58,9 @@ struct Restriction: BitwiseCopyable, Equatable {
             if !isFrozen { return true }
         }
         if cause == .errors, demand.acceptsErrors { return true }
-        let mayProbe = cause == .silent ? demand.mayProbeSilence : demand.mayProbeErrors
-        return mayProbe && nowMs >= probeAtMs
+        guard cause == .silent else { return demand.mayProbeErrors && nowMs >= probeAtMs }
+        if demand.mayProbeSilence { return nowMs >= probeAtMs }
+        return demand.mayProbeErrors && nowMs >= probeAtMs + Self.probeWaitMs
     }
 
     /// Whether the server is silent, and was so before it got this request. An earlier one may be what keeps it busy.

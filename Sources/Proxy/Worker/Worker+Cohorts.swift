@@ -33,14 +33,17 @@ extension Worker {
         let target = request.head.path
         let method = 0..<request.head.methodEnd
         let credentials: UInt64 = request.head.hasCredentials ? 1 : 2
-        let (url, access) = buffers.bytes(request.from) { bytes in
+        let isWatched = request.head.method.isGetOrHead && backends[backend].isAdaptive
+        let (resource, url) = buffers.bytes(request.from) { bytes in
             let site = Bytes.hash(bytes, host, seed: UInt64(truncatingIfNeeded: backend))
-            let url = Bytes.hash(bytes, target.lowerBound..<Bytes.skipPath(bytes, target), seed: site)
-            return (url, Bytes.hash(bytes, method, seed: credentials))
+            let query = Bytes.skipPath(bytes, target)..<target.upperBound
+            let path = Bytes.hash(bytes, target.lowerBound..<query.lowerBound, seed: site)
+            // A server may refuse the same path without credentials, or with another method.
+            let resource = path ^ Bytes.hash(bytes, method, seed: credentials)
+            return (resource, isWatched && !query.isEmpty ? Bytes.hash(bytes, query, seed: path) : path)
         }
-        // A server may refuse the same URL without credentials, or with another method.
-        exchanges[slot].resource = url ^ access
-        exchanges[slot].watch.path = request.head.method.isGetOrHead && backends[backend].isAdaptive ? url : nil
+        exchanges[slot].resource = resource
+        exchanges[slot].watch.url = isWatched ? url : nil
     }
 
     /// Remembers what the established servers serve, and counts the new servers' 4xx that are no change from that.

@@ -15,7 +15,7 @@ extension Worker {
         return Adaptive.Request(
             backend: backend, tried: exchanges[slot].attempts.tried, key: exchanges[slot].key,
             preferred: backends[backend].stickName.hasBuffer ? exchanges[slot].stick.server : -1, concurrency: limits,
-            shunned: backends[backend].newPercent == 0 ? nil : shunnedCohort(slot), path: exchanges[slot].watch.path,
+            shunned: backends[backend].newPercent == 0 ? nil : shunnedCohort(slot), url: exchanges[slot].watch.url,
             mayRetry: retryPolicy(backend).retriesMax > 0, serverTimeoutMs: UInt64(backends[backend].timeouts.serverMs),
             failsOpen: backends[backend].failsOpen)
     }

@@ -79,7 +79,7 @@ extension Worker {
     /// because the server could still execute it after newer ones.
     mutating func leaveDownServer(_ slot: ExchangeSlot) -> Bool {
         // A failed check is no news about a last resort, which may well be working on the request.
-        let mayBeAtWork = exchanges[slot].watch.isLastResort && !adaptive.isQuick(exchanges[slot].watch.path)
+        let mayBeAtWork = exchanges[slot].watch.isLastResort && !adaptive.isQuick(exchanges[slot].watch.url)
         return !mayBeAtWork && waitsForDownServer(exchanges[slot].link) && exchanges[slot].method.isSafe
             && moveUnanswered(slot, .serverDown)
     }

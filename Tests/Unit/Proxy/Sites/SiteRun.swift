@@ -90,7 +90,7 @@ final class SiteRun {
         for exchange in exchanges {
             agenda.run(until: exchange.request.time)
             exchange.cookie = site.users == nil ? nil : cookies[exchange.request.user]
-            exchange.watch.path = exchange.request.isSafe ? exchange.request.path : nil
+            exchange.watch.url = exchange.request.isSafe ? exchange.request.path : nil
             workers[exchange.request.worker].budget.request()
             if queue.isEmpty { dispatch(exchange) } else { enqueue(exchange) }
         }
@@ -162,7 +162,7 @@ final class SiteRun {
         let worker = exchange.request.worker
         let request = Adaptive.Request(
             backend: Self.backend, tried: exchange.attempts.tried, preferred: Int32(exchange.cookie ?? -1),
-            concurrency: limits, path: exchange.watch.path, serverTimeoutMs: UInt64(site.serverTimeout * 1_000),
+            concurrency: limits, url: exchange.watch.url, serverTimeoutMs: UInt64(site.serverTimeout * 1_000),
             failsOpen: areChecksFailing)
         if areChecksFailing {
             guard isAdaptive, adaptive.hasLastResort(for: request, &workers[worker].balancer, nowMs: nowMs) else {
