@@ -230,13 +230,14 @@ def test_a_new_url_stays_with_a_silent_server_and_a_known_one_moves(shop):
     assert [seen.count(path) for path in links] == [1] * len(links)
 
 
-def test_servers_that_answer_their_check_with_503_get_no_requests(shop):
+@pytest.mark.parametrize("status", [404, 503])
+def test_servers_whose_check_says_no_get_no_requests(shop, status):
     migrating, orders = threading.Event(), []
 
     def application(request):
         if request.path != "/health":
             orders.append(request.command)
-        request.respond(503 if migrating.is_set() and request.path == "/health" else 200)
+        request.respond(status if migrating.is_set() and request.path == "/health" else 200)
 
     shop.start(application, count=2, check={"path": "/health", "timeout": "5s"})
     migrating.set()

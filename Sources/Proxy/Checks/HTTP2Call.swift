@@ -3,7 +3,7 @@
 // The response is consumed as it arrives, so a server can't make the call buffer more than `ResponseReader` allows.
 
 final class HTTP2Call {
-    private static let bodyBytesMax = 1 << 10
+    private static let bodyBytesMax = 16 << 10
 
     private let shared = HTTP2Shared(headBytesMax: 16 << 10)
     private let session: HTTP2Session
@@ -75,13 +75,51 @@ enum GRPCHealth {
         case "0": break
         case "5": return .failed("gRPC: unknown service")
         case "12": return .failed("gRPC: grpc.health.v1.Health is not implemented")
+        case "14": return .failed("gRPC: status 14", .unavailable)
         case nil:
             return .failed(
                 answer.isCut ? "the response is too long for a gRPC health check" : "the server doesn't speak gRPC")
         case let other?: return .failed("gRPC: status \(Array(other.utf8).printable)")
         }
-        // Status (field 1) is 1 for SERVING.
-        return answer.body == [0, 0, 0, 0, 2, 8, 1]
-            ? .passed("gRPC: serving") : .failed("gRPC: not serving", .unavailable)
+        return isServing(answer.body) ? .passed("gRPC: serving") : .failed("gRPC: not serving", .unavailable)
+    }
+
+    /// Whether the body is one uncompressed message whose `status` (field 1) is SERVING (1). Other fields are skipped.
+    private static func isServing(_ body: [UInt8]) -> Bool {
+        var rest = body.dropFirst(5)
+        let declared = body.prefix(5).reduce(0) { $0 &<< 8 | Int(clamping: $1) }
+        guard declared == rest.count else { return false }
+        var status = 0
+        while !rest.isEmpty {
+            guard let tag = varint(&rest) else { return false }
+            if tag & 7 == 0 {
+                guard let value = varint(&rest) else { return false }
+                if tag >> 3 == 1 { status = value }
+            } else {
+                guard let count = length(ofWireType: tag & 7, &rest), 0...rest.count ~= count else { return false }
+                rest = rest.dropFirst(count)
+            }
+        }
+        return status == 1
+    }
+
+    /// The size of a field's value that is no varint.
+    private static func length(ofWireType type: Int, _ rest: inout ArraySlice<UInt8>) -> Int? {
+        switch type {
+        case 1: 8
+        case 2: varint(&rest)
+        case 5: 4
+        default: nil
+        }
+    }
+
+    private static func varint(_ rest: inout ArraySlice<UInt8>) -> Int? {
+        var value = 0
+        for shift in stride(from: 0, to: 64, by: 7) {
+            guard let byte = rest.popFirst() else { return nil }
+            value |= Int(clamping: byte & 0x7f) &<< shift
+            if byte < 0x80 { return value }
+        }
+        return nil
     }
 }

@@ -3,7 +3,7 @@
 //
 // If these servers refuse connections or stop responding (`LastResort`), clients get 503 as if there were none.
 //
-// A server that answers its check with 503 is no last resort. With `waitForServer`, the others are first given that long
+// A server whose check says no (`FailureCause`) is no last resort. With `waitForServer`, the others first get that long
 // to restart, because one that is starting may accept requests and fail them.
 
 extension BackendSlots {

@@ -42,12 +42,13 @@ import Testing
     @Test func aReasonTellsOtherNodesTheCause() throws {
         let causes: [String: FailureCause] = [
             "no response in 400ms": .unanswered, "no connection in 400ms": .other,
-            "HTTP 503, expected 200": .unavailable,
+            "HTTP 404, expected 200": .unavailable, "HTTP 503, expected 200": .unavailable,
+            "gRPC: status 14": .unavailable, "gRPC: status 13": .other,
             "gRPC: not serving": .unavailable, "standby: HTTP 503": .standby, "Redis is a replica": .standby,
             "Redis is a master": .standby, "Redis is a sentinel": .other, "HTTP 500, expected 200": .other, "": .other,
         ]
         for (reason, cause) in causes { #expect(FailureCause(agreedReason: reason) == cause, "\(reason)") }
-        for status in [200, 429, 500, 503] {
+        for status in [200, 404, 429, 500, 503] {
             let (reason, cause) = try #require(
                 failure(HTTPCheck(path: "/v1/sys/health", expectBody: "ok"), "", status: status))
             #expect(FailureCause(agreedReason: reason) == cause, "\(reason)")
@@ -56,6 +57,27 @@ import Testing
         _ = answer.read(Array("HTTP/1.1 200 OK\r\ngrpc-status: 0\r\nContent-Length: 0\r\n\r\n".utf8))
         #expect(GRPCHealth.evaluate(answer, status: 200) == .failed("gRPC: not serving", .unavailable))
         #expect(GRPCHealth.evaluate(answer, status: 503) == .failed("HTTP 503 instead of gRPC", .unavailable))
+    }
+
+    private func evaluate(grpcStatus: Int = 0, message: [UInt8]) -> Conversation.Step {
+        var answer = ResponseReader(readsBodyOf: StatusRanges([200...599]))
+        let head = "HTTP/1.1 200 OK\r\ngrpc-status: \(grpcStatus)\r\nContent-Length: \(5 + message.count)\r\n\r\n"
+        _ = answer.read(Array(head.utf8) + [0, 0, 0, 0, UInt8(message.count)] + message)
+        return GRPCHealth.evaluate(answer, status: 200)
+    }
+
+    @Test func aGRPCCheckSkipsUnknownFields() {
+        let serving: [[UInt8]] = [
+            [8, 1], [8, 1, 0x10, 2], [0x12, 2, 8, 2, 8, 1], [8, 2, 8, 1], [8, 0x81, 0], [8, 1, 0xa0, 6, 0xac, 2],
+            [0x15, 8, 2, 8, 2, 8, 1], [8, 1, 0x11, 8, 2, 8, 2, 8, 2, 8, 2],
+        ]
+        for message in serving { #expect(evaluate(message: message) == .passed("gRPC: serving"), "\(message)") }
+        let endless: [UInt8] = [8, 1, 0x12] + Array(repeating: 0xff, count: 9) + [1]
+        let others: [[UInt8]] = [[], [8, 2], [0x10, 1], [0x12, 2, 8, 1], [8, 1, 8, 2], [8, 1, 0x12, 5], [8], endless]
+        for message in others {
+            #expect(evaluate(message: message) == .failed("gRPC: not serving", .unavailable), "\(message)")
+        }
+        #expect(evaluate(grpcStatus: 14, message: []) == .failed("gRPC: status 14", .unavailable))
     }
 
     @Test func theBodyMustHoldTheText() {

@@ -53,8 +53,8 @@ extension BackendFact {
         let down = servers.filter(\.isDown)
         if down.contains(where: { $0.cause == .unavailable }) {
             return
-                "; a server that reports itself unavailable gets no requests: if it can still serve, check a liveness path instead, "
-                + "or set `panicThreshold`"
+                "; a server that reports itself unavailable, or lacks the checked page, gets no requests: if it can still serve, "
+                + "check a liveness path instead, or set `panicThreshold`"
         }
         return isAdaptive && !down.isEmpty ? "; requests are still tried on the last servers" : ""
     }
