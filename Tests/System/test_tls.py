@@ -150,6 +150,24 @@ def test_backends_share_no_trust_and_a_reload_reads_changed_cas(cluster):
     wait("the changed CAs", lambda: served() == {"system"})
 
 
+@pytest.mark.needs("openssl", "nginx")
+@pytest.mark.parametrize("location, status", [("cas", 200), ("cas/ca.pem", 502)])
+def test_the_systems_cas_come_from_its_folder_and_not_from_a_store(cluster, location, status):
+    """Only the store, which some versions of OpenSSL can't share among threads, takes a file for SSL_CERT_DIR."""
+    certificate = cluster.certify("server", f"IP:{SERVERS}")
+    start_nginx(cluster, certificate)
+    backend = {"name": "api", "tls": True, "check": False, "servers": [f"{SERVERS}:{PORTS['secure']}"]}
+    cluster.config |= {"vip": None, "backends": [backend], "frontends": [{"name": "http", "port": 80, "backend": "api"}]}
+    (node,) = cluster.add_nodes(1)
+    (node.folder / "cas").mkdir()
+    node.write("cas/ca.pem", Path(certificate["file"]).read_text())
+    run("openssl", "rehash", node.folder / "cas").expect()
+    node.configure()
+    node.start(SSL_CERT_DIR=str(node.folder / location))
+    request = ["curl", "-so/dev/null", "-w%{http_code}", f"http://{node.address}/"]
+    wait(f"status {status}", lambda: cluster.client.run(*request).out == str(status))
+
+
 @pytest.mark.needs("openssl")
 def test_a_certificate_with_too_many_names_is_refused(cluster):
     names = ",".join(f"DNS:{number}.a" for number in range(10_001))

@@ -93,7 +93,8 @@ typedef struct stack_st_GENERAL_NAME GENERAL_NAMES;
       (context, keep)) \
     F(ssl, void, SSL_CTX_set_verify, (SSL_CTX *context, int mode, int (*judge)(int is_good, X509_STORE_CTX *chain)), \
       (context, mode, judge)) \
-    F(ssl, int, SSL_CTX_set_default_verify_paths, (SSL_CTX *context), (context)) \
+    F(ssl, int, SSL_CTX_set_default_verify_file, (SSL_CTX *context), (context)) \
+    F(ssl, int, SSL_CTX_set_default_verify_dir, (SSL_CTX *context), (context)) \
     F(ssl, X509_STORE *, SSL_CTX_get_cert_store, (const SSL_CTX *context), (context)) \
     F(ssl, void, SSL_CTX_set1_cert_store, (SSL_CTX *context, X509_STORE *store), (context, store)) \
     F(ssl, X509_VERIFY_PARAM *, SSL_get0_param, (SSL *ssl), (ssl)) \

@@ -72,8 +72,11 @@ final class TLSClientTemplate: @unchecked Sendable {
             }
         } else if case .bundle(let caBundle) = settings.trust {
             TLSPolicy.trust(caBundle, template)
-        } else if settings.trust == .system, SSL_CTX_set_default_verify_paths(template) != 1 {
-            throw TLSPolicy.failed("the system's CA certificates")
+        } else if settings.trust == .system {
+            // WHY not the default paths: they add a lookup by URI, which crashes OpenSSL 3.0.17 and 3.3.4 in two threads.
+            guard SSL_CTX_set_default_verify_file(template) == 1, SSL_CTX_set_default_verify_dir(template) == 1 else {
+                throw TLSPolicy.failed("the system's CA certificates")
+            }
         }
         if settings.trust != .anyone { SSL_CTX_set_verify(template, Int32(SSL_VERIFY_PEER), nil) }
         TLSClient.cacheSessions(of: template)
