@@ -67,6 +67,8 @@ public struct FrontendSettings: Sendable, Equatable {
     /// `0.0.0.0` binds every IPv4 address; `::` binds every address of both families.
     /// An address that no interface has (yet) is bound all the same. Port 0 takes a free one (see `DataPlane.ports`).
     public var address: SocketAddress
+    /// The TCP ports of the other frontends, except 80 and 443. A redirect to one of them isn't repaired.
+    public var otherPorts: [UInt16] = []
     /// An index into `ProxySettings.backends`.
     public var backend: Int
     /// false: requests that no route or rule takes get 404, and `backend` is a placeholder.

@@ -59,13 +59,14 @@ class Shop:
     def __init__(self, cluster):
         self.cluster, self.listeners = cluster, []
 
-    def serve(self, application, port):
-        with self.cluster.servers.entered():
-            server = Server((SERVERS, port), Handler)
+    def serve(self, application, port, on_loopback=False):
+        address = "127.0.0.1" if on_loopback else SERVERS
+        with (self.node if on_loopback else self.cluster.servers).entered():
+            server = Server((address, port), Handler)
         server.application = application
         self.listeners.append(server)
         threading.Thread(target=server.serve_forever, args=[0.01], daemon=True).start()
-        return f"{SERVERS}:{port}"
+        return f"{address}:{port}"
 
     def start(self, application, count=1, nodes=1, frontend=None, **keys):
         self.frontend = {"name": "http", "port": 80, "backend": "shop"} | (frontend or {})
@@ -340,6 +341,10 @@ def test_redirects_are_repaired_unless_that_would_loop(shop, frontend):
         ("GET", "/", 302, f"{OWN}/login?a=b", "/login?a=b"),
         ("GET", "/", 302, "http://shop.example/login", "/login"),
         ("GET", "/", 302, f"http://shop.example:{PORTS[0]}/login", "/login"),
+        ("GET", "/", 302, f"http://0.0.0.0:{PORTS[0]}/login", "/login"),
+        ("GET", "/", 302, f"http://[::]:{PORTS[0]}/login", "/login"),
+        ("GET", "/", 302, "http://0.0.0.0:9000/login", None),
+        ("GET", "/", 302, f"http://localhost:{PORTS[0]}/login", None),
         ("POST", "/form", 303, f"{OWN}/form", "/form"),
         ("POST", "/form", 302, f"{OWN}/form", "/form"),
         ("GET", "/page?a", 302, "http://shop.example/page?a#top", None),
@@ -356,6 +361,34 @@ def test_a_redirect_to_https_on_the_servers_port_stays(shop):
     shop.start(redirecting)
     url = f"https://shop.example:{PORTS[0]}/login"
     assert shop.ask(To=url).getheader("Location") == url
+
+
+def test_localhost_names_a_server_on_loopback(shop):
+    shop.start(redirecting)
+    local = shop.serve(redirecting, PORTS[1], on_loopback=True)
+    shop.node.reload(backends=[shop.backend | {"servers": [local]}]).expect()
+    wait("the repair", lambda: shop.ask(To=f"http://localhost:{PORTS[1]}/login").getheader("Location") == "/login")
+
+
+@pytest.mark.parametrize("rules, is_repaired", [([], False), ([{"rewriteLocation": True}], True)])
+def test_a_redirect_to_another_frontend_stays_unless_a_rule_repairs_it(shop, rules, is_repaired):
+    shop.start(redirecting, frontend={"rules": rules})
+    url = f"http://shop.example:{PORTS[0]}/login"
+    assert shop.ask(To=url).getheader("Location") == "/login"
+    shop.node.reload(frontends=[shop.frontend, {"name": "login", "port": PORTS[0], "backend": "shop"}]).expect()
+    assert shop.ask(To=url).getheader("Location") == ("/login" if is_repaired else url)
+    assert shop.ask(To=f"{OWN}/login").getheader("Location") == "/login"
+
+
+def test_the_redirects_of_a_login_service_stay(shop):
+    shop.start(redirecting)
+    login = {"name": "login", "servers": [shop.serve(lambda request: request.respond(302, Location=url), PORTS[1])]}
+    url = f"http://{login['servers'][0]}/sign-in"
+    rules = [{"path": "/wiki", "forwardAuth": {"backend": "login", "path": "/check"}}, {"path": "/sso", "backend": "login"}]
+    shop.node.reload(frontends=[shop.frontend | {"rules": rules}], backends=[shop.backend, login]).expect()
+    for method, path, body in ("GET", "/sso/sign-out", None), ("GET", "/wiki", None), ("POST", "/wiki", b"text"):
+        assert shop.ask(method, path, body).getheader("Location") == url
+    assert shop.ask(To=f"{OWN}/login").getheader("Location") == "/login"
 
 
 def test_the_location_of_a_new_item_or_of_a_repeated_write_stays(shop):

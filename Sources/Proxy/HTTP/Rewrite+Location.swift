@@ -12,6 +12,8 @@ struct RedirectOrigin {
     let server: SocketAddress
     /// The server's host name in the configuration; empty if it has none.
     var serverName = BufferRange()
+    /// The server's port is also that of another frontend, to which the server may be sending its client.
+    var sharesPortWithFrontend = false
 }
 
 extension Rewrite {
@@ -51,15 +53,17 @@ extension Rewrite {
         let sentHost = origin.hosts.text(in: KeptTexts.sentHost, pool)
         if isSite(sentHost, bytes, authority, pool) { return true }
         let isHTTPS = Bytes.equal(bytes, url.prefix(6), "https:")
-        // Without a port, the client's host names another of its sites. A frontend may have HTTPS on the server's port,
+        // Without a port, the client's host names another of its sites. The server's port may have HTTPS or a frontend,
         // so only a rule keeps a client away from there.
         if isHost(clientHost, bytes, authority, pool) {
-            return named == serverPort && (origin.isClientSecure || !isHTTPS || !sentHost.isEmpty)
+            let mayBeMeant = origin.sharesPortWithFrontend || isHTTPS && !origin.isClientSecure
+            return named == serverPort && (!mayBeMeant || !sentHost.isEmpty)
         }
         let standard = isHTTPS ? 443 : 80
         guard named ?? standard == serverPort else { return false }
         return isHost(sentHost, bytes, authority, pool) || isHost(origin.serverName, bytes, authority, pool)
-            || AddressText.parse(bytes, authority)?.hasSameHost(as: origin.server) == true
+            || AddressText.parse(bytes, authority).map { $0.isAny || $0.hasSameHost(as: origin.server) } == true
+            || origin.server.isLoopback && Bytes.equal(bytes, RouteTable.name(bytes, authority), "localhost")
     }
 
     /// Copies a response head with the client's prefix in its Location. Returns false, and writes nothing, if the head

@@ -137,4 +137,6 @@ extension SocketAddress {
 extension SocketAddress {
     /// `0.0.0.0` or `::`.
     package var isAny: Bool { high == 0 && low == 0 }
+
+    package var isLoopback: Bool { isIPv6 ? high == 0 && low == 1 : high >> 56 == 127 }
 }

@@ -64,6 +64,9 @@ struct FrontendTables {
         }
     }
 
+    /// See `FrontendSettings.otherPorts`.
+    func hasFrontend(on port: UInt16, besides slot: Int) -> Bool { sources[slot].settings.otherPorts.contains(port) }
+
     /// See `ReplacementTable.adopt`.
     mutating func adopt(
         replacements list: BufferRange, from earlier: ReplacementTable, _ adopted: inout [Int: Int],

@@ -60,7 +60,7 @@ extension Worker {
     ) -> Bool {
         // A program reads the Location of another status, such as 201, itself, and may not expect a path there.
         let isFollowed = header == .refresh || 300..<400 ~= status
-        guard isFollowed || exchanges[slot].rules.repairsLocation else { return false }
+        guard isFollowed && mayRepairRedirects(slot) || exchanges[slot].rules.repairsLocation else { return false }
         guard !exchanges[slot].rules.hosts.isEmpty, !head.overflowed,
             buffers.bytes(head.written(), { Rewrite.url(of: header, in: $0) }) != nil
         else { return false }
@@ -72,9 +72,11 @@ extension Worker {
             buffers.release(changed.buffer)
         }
         if let host = serverNames[server].host { for byte in host.utf8 { name.append(buffers, byte: byte) } }
+        let address = servers[server].address
         let origin = RedirectOrigin(
             hosts: exchanges[slot].rules.hosts, isClientSecure: exchanges[slot].rules.isClientSecure,
-            server: servers[server].address, serverName: name.written())
+            server: address, serverName: name.written(),
+            sharesPortWithFrontend: tables.hasFrontend(on: address.port, besides: Int(exchanges[slot].frontend)))
         guard Rewrite.origin(head.written(), in: header, origin, buffers, into: &changed), !changed.overflowed
         else { return false }
         restorePrefixes(slot, &changed, in: header)

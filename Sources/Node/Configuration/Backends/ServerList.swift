@@ -407,6 +407,7 @@ extension Configuration {
             timeouts: timeouts.proxy, limits: limits, accessLog: access)
         settings.keepsRequests = log.keepsRequests
         SharedServers.mark(&settings.backends, servers: backends.map(\.targets))
+        spareDeliberateRedirects(in: &settings)
         return settings
     }
 

@@ -1,4 +1,4 @@
-// SocketAddress+Kinds: classifies addresses as loopback, multicast, reserved or a likely network.
+// SocketAddress+Kinds: classifies addresses as multicast, reserved or a likely network.
 
 package import ProxySystem
 
@@ -16,8 +16,6 @@ extension SocketAddress {
         if (224...239).contains(first) { return "a multicast" }
         return first >= 240 ? "a reserved" : nil
     }
-
-    package var isLoopback: Bool { isIPv6 ? high == 0 && low == 1 : high >> 56 == 127 }
 
     /// The network that was probably meant if the prefix length was forgotten: `10.0.0.0/8` for `10.0.0.0`. nil for an
     /// address that looks like a host's.
