@@ -117,7 +117,10 @@ FAULTS = {
     "pauses": Fault("one pauses twice for 2s", {0: Server.freeze, 2: Server.thaw, 10: Server.freeze, 12: Server.thaw}),
     "cold": Fault("one restarts, and is slow for 10s", {0: Server.kill, 3: Server.start_cold}),
     "checks": Fault(
-        "all fail their HTTP check", {0: lambda server: server.change(health=503)}, hits_all_servers=True, is_of_checks=True
+        "all checks say no, with 503", {0: lambda server: server.change(health=503)}, hits_all_servers=True, is_of_checks=True
+    ),
+    "broken-checks": Fault(
+        "all checks break, with 500", {0: lambda server: server.change(health=500)}, hits_all_servers=True, is_of_checks=True
     ),
     "overload": Fault("twice the capacity", {}, is_overload=True),
     "bad-url": Fault("control: one URL fails on all servers", {}, odd_path="/bad", odd_share=0.3),
