@@ -96,5 +96,7 @@ extension SavedAlerts.Open {
 
 extension Problem {
     /// The identity that this problem has if it was saved without its kind.
-    var formerID: ID { ID(.other, of: id.kind == .backendFails ? "clients of backend \(id.subject) aren't served" : what) }
+    var formerID: ID {
+        ID(.other, of: id.kind == .backendFails ? "clients of backend \(id.subject) aren't served" : what)
+    }
 }

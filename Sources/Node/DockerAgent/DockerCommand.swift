@@ -1,7 +1,7 @@
 // DockerCommand: `triad docker`, the agent on a Docker host, and its dry run.
 
 import NodeAdminAPI
-package import NodeCommands
+import NodeCommands
 package import NodeSupport
 import Proxy
 

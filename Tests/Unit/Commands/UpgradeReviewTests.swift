@@ -14,11 +14,12 @@ import Testing
         #expect(UpgradeReview.isUpgrade(from: running, to: installed) == isReviewed)
     }
 
-    @Test(arguments: [
-        (["HTTP 404, expected 200-399"], true), (["connection refused", "HTTP 404, expected 200"], true),
-        (["gRPC: status 14"], true), (["HTTP 404, expected 200", ""], false), (["HTTP 500, expected 200"], false),
-        (["HTTP 503, expected 200"], false), ([], false),
-    ] as [([String], Bool)])
+    @Test(
+        arguments: [
+            (["HTTP 404, expected 200-399"], true), (["connection refused", "HTTP 404, expected 200"], true),
+            (["gRPC: status 14"], true), (["HTTP 404, expected 200", ""], false), (["HTTP 500, expected 200"], false),
+            (["HTTP 503, expected 200"], false), ([], false),
+        ] as [([String], Bool)])
     func onlyABackendThatFailsOpenOnANewRefusalNeedsConsent(reasons: [String], needsConsent: Bool) {
         var backend = StatusReport.Backend(
             name: "shop",

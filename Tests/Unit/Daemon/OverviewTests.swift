@@ -57,7 +57,7 @@ import Testing
         (metrics[.responses1], metrics[.responses5]) = (1, 5)
         (metrics[.stateIndex], metrics.stateDigest, metrics[.datagramsSent]) = (9, .max - 2, 77)
         (metrics[.version], metrics[.wireVersion]) = (Version.number, 2)
-        (metrics[.linkFaults], metrics[.notReceivingFrom], metrics[.sharesTickets]) = (3, 15, 1)
+        (metrics[.linkFaults], metrics[.notReceivingFrom], metrics[.shutOut]) = (3, 15, 1)
         // A row leaves out zeros at its end.
         metrics[try #require(NodeField.allCases.last)] = 2
         guard case .metrics(let rows) = Bulletin.decode(Bulletin.metrics([metrics.row]).encode()) else {

@@ -73,7 +73,9 @@ import Testing
         ]
         for message in serving { #expect(evaluate(message: message) == .passed("gRPC: serving"), "\(message)") }
         let endless: [UInt8] = [8, 1, 0x12] + Array(repeating: 0xff, count: 9) + [1]
-        let others: [[UInt8]] = [[], [8, 2], [0x10, 1], [0x12, 2, 8, 1], [8, 1, 8, 2], [8, 1, 0x12, 5], [8], endless]
+        let others: [[UInt8]] = [
+            [], [8, 2], [0x10, 1], [0x12, 2, 8, 1], [8, 1, 8, 2], [8, 1, 0x12, 5], [8], endless,
+        ]
         for message in others {
             #expect(evaluate(message: message) == .failed("gRPC: not serving", .unavailable), "\(message)")
         }

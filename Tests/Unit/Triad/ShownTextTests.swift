@@ -23,7 +23,8 @@ import Testing
         let event = StatusEvent(atMs: 0, node: "n2", kind: "admin", text: evil)
         (report.events, report.eventsElsewhere, report.refusals) = ([event], [event], [event])
         report.problems = [
-            Problem(.outage, .other, quoting: evil), Problem(.warning, .other, quoting: evil), Problem(.notice, .other, quoting: evil),
+            Problem(.outage, .other, quoting: evil), Problem(.warning, .other, quoting: evil),
+            Problem(.notice, .other, quoting: evil),
         ]
         report.backends[0].servers[0].reason = "a\u{9b}31m"
         report.nodes[1].version = "\u{1b}c"

@@ -36,7 +36,8 @@ struct UpgradeReview {
         guard backend.isAdaptive, !backend.panic, candidates.allSatisfy({ $0.health == "down" }),
             let refusing = candidates.first(where: { newRefusals.contains(where: $0.reason.hasPrefix) })
         else { return nil }
-        return "all servers of backend \(backend.name) fail their check (\(refusing.reason)), and clients would get 503; "
+        return
+            "all servers of backend \(backend.name) fail their check (\(refusing.reason)), and clients would get 503; "
             + "if the servers work, check a path that they serve"
     }
 
