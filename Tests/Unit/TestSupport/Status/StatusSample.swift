@@ -31,7 +31,7 @@ extension StatusReport {
             StatusEvent(atMs: 1_767_225_600_000, node: "n1", kind: "vip-acquired", text: "took 10.0.0.100/32")
         ]
         (report.fencing, report.forced) = ("wait", true)
-        report.problems = [Problem(.warning, .other, quoting: "node n3 is silent")]
+        report.problems = [Problem(.warning, .other, "node n3 is silent")]
         report.gossip = Gossip(datagramsSent: 7, drops: [Drop(reason: "badMAC", count: 2)])
         report.traffic = StatusReport.Traffic(totals: totals)
         return report
