@@ -76,9 +76,9 @@ def test_commands_name_an_older_certificate_and_a_lost_revocation_list(cluster, 
     node.triad("plan", copy, "--with-files").expect("shop.pem is an older certificate")
 
     node.write("clients.pem", issuer.root + "<html>Not found</html>\n")
-    node.triad("check", node.file).expect(", 0 revocation lists;", "as from a failed download")
-    node.triad("reload").expect("frontend https admits revoked clients again")
-    wait("the problem", lambda: node.reports("clients.pem", "as from a failed download"))
+    node.triad("check", node.file).expect("as from a failed download", code=1)
+    node.triad("reload").expect("nothing changed", "as from a failed download", code=1)
+    wait("the problem", lambda: node.reports_to_admin("clients.pem", "as from a failed download"))
 
 
 def test_a_revocation_list_that_is_lost_during_a_reboot_stays_in_force(cluster, issuer):
@@ -93,8 +93,9 @@ def test_a_revocation_list_that_is_lost_during_a_reboot_stays_in_force(cluster, 
     node.start()
     wait("the problem", lambda: node.reports("clients.pem", "to admit the revoked clients"))
 
-    node.write("triad.json5", node.file.read_text().replace('"name": "https"', '"name": "renamed"'))
-    node.triad("reload").expect("frontend renamed admits revoked clients again")
+    node.reload(frontends=[https | {"name": "renamed"}]).expect("the previous ones stay in use")
+    node.write("open.pem", issuer.root)
+    node.reload(frontends=[HTTPS | {"name": "renamed", "tls": {"clientCA": "open.pem"}}]).expect("admits revoked clients again")
     wait("the copy's removal", lambda: not any(node.folder.rglob("last-good-certificates")))
 
 

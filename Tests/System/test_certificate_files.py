@@ -175,13 +175,16 @@ def test_revoked_clients_are_locked_out(cluster, issuer, tmp_path):
     wait("the lost list", lambda: node.reports("the revocation list of CN=root is missing"))
     node.apply("--at-once", timeouts={"server": "41s"}).expect()
     assert is_admitted("kept") and not is_admitted("lost")
-    node.triad("reload").expect()
+    node.triad("reload").expect("give the file another name")
+    assert is_admitted("kept") and not is_admitted("lost")
+    node.write("open.pem", issuer.root + branch)
+    node.reload(frontends=[HTTPS | {"tls": {"clientCA": "open.pem"}}]).expect("admits revoked clients again")
     assert is_admitted("lost")
 
     # A rollback brings back a list from before the revocation.
     for revocations in (first, issuer.revocation_list()):
         (cluster.folder / "desk/clients.pem").write_text(issuer.root + branch + revocations)
-        node.apply("--with-files", "--yes").expect()
+        node.apply("--with-files", "--yes", "--overwrite").expect()
     node.triad("rollback").expect()
     wait("the older list", lambda: node.reports("older than the one in use"))
     assert is_admitted("kept") and not is_admitted("lost")

@@ -8,7 +8,7 @@ public struct CABundle: Sendable, Equatable {
 
     /// See `TLSCertificate.fingerprint`. Computed once, because every server's settings are compared by them.
     public let fingerprints: [String]
-    /// Names the file and the remedy if a revocation list in it can't be parsed.
+    /// Names the file and the remedy if a revocation list in it can't be parsed, or an error page stands in its place.
     public let damage: String?
     /// Describes the file's other content that may be meant as a revocation list.
     private let unknownContent: [String]
@@ -30,7 +30,7 @@ public struct CABundle: Sendable, Equatable {
         certificates = contents.certificates
         revocationLists = contents.revocationLists
         fingerprints = certificates.map(\.fingerprint)
-        damage = contents.hasDamagedList ? "\(pem.path): a revocation list in it is damaged; copy the list again" : nil
+        damage = contents.damage.map { "\(pem.path): \($0)" }
         unknownContent = contents.unknown
         // OpenSSL sorts a list at its first lookup, which must not happen in two workers at once.
         for list in revocationLists { _ = list.revokes(certificates[0].pointer) }

@@ -17,10 +17,13 @@ struct PEMBlock {
     var isStandard = false
     /// Describes content that is neither a PEM block nor DER. Only revocation lists are taken from it.
     var strayForm: String?
+    /// The content is a line of a web server's response, which stands where a download should have put a revocation list.
+    var isErrorPage = false
 
     private typealias Rest = ArraySlice<UInt8>
 
     private static let dash = UInt8(ascii: "-")
+    private static let space = UInt8(ascii: " ")
     private static let begin = Array("-----BEGIN ".utf8)
     /// The tag with which every DER object in such a file starts.
     private static let sequenceTag: UInt8 = 0x30
@@ -52,14 +55,14 @@ struct PEMBlock {
                 let line = rest.prefix { !isLineBreak($0) }
                 rest = rest.dropFirst(line.count)
                 isCommentedOut = line.contains(begin)
-                if let form = suspiciousForm(of: line) { blocks.append(PEMBlock(strayForm: form)) }
+                if let block = suspiciousContent(line, isIndented: gap.last == space) { blocks.append(block) }
             }
         }
         return blocks
     }
 
     private static func strays(in bytes: [UInt8], form: String) -> [PEMBlock] {
-        all(in: bytes).map { PEMBlock(bytes: $0.bytes, strayForm: $0.strayForm ?? form) }
+        all(in: bytes).map { PEMBlock(bytes: $0.bytes, strayForm: $0.strayForm ?? form, isErrorPage: $0.isErrorPage) }
     }
 
     /// Reads the ASCII characters in UTF-16 at the start of `rest`, which begins at a character's nonzero byte.
@@ -94,14 +97,16 @@ struct PEMBlock {
     }
 
     /// What a line outside of all blocks is, unless it looks like a comment.
-    private static func suspiciousForm(of line: Rest) -> String? {
+    private static func suspiciousContent(_ line: Rest, isIndented: Bool) -> PEMBlock? {
         if line.contains("BEGIN ".utf8), line.contains("CRL".utf8) || line.contains("REVOCATION".utf8) {
-            return "a revocation list whose BEGIN line is altered or follows other text"
+            return PEMBlock(strayForm: "a revocation list whose BEGIN line is altered or follows other text")
         }
         if line.first == UInt8(ascii: "<") || line.first == UInt8(ascii: "{") {
-            return "HTML, XML or JSON, as from a failed download"
+            // OpenSSL's `-text` prints indented lines such as `<EMPTY>`.
+            let isErrorPage = !isIndented || line.contains("</".utf8)
+            return PEMBlock(strayForm: "HTML, XML or JSON, as from a failed download", isErrorPage: isErrorPage)
         }
-        return line.contains { (1...8).contains($0) } ? "binary data" : nil
+        return line.contains { (1...8).contains($0) } ? PEMBlock(strayForm: "binary data") : nil
     }
 
     /// The size of the DER object of at least 128 bytes that starts with `head`. No UTF-8 text starts like one.

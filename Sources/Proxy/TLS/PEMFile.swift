@@ -58,8 +58,18 @@ struct PEMFile {
         var revocationLists: [RevocationList] = []
         /// A block that may be a revocation list can't be parsed.
         var hasDamagedList = false
+        /// See `PEMBlock.isErrorPage`.
+        var hasErrorPage = false
         /// Describes each kind of other content that was skipped, although it may be meant as a revocation list.
         var unknown: [String] = []
+
+        /// Why the file may lack a revocation list that it should have, and the remedy.
+        var damage: String? {
+            if hasErrorPage {
+                return "it contains HTML, XML or JSON, as from a failed download; download the revocation list again"
+            }
+            return hasDamagedList ? "a revocation list in it is damaged; copy the list again" : nil
+        }
     }
 
     private static let certificateLabels = ["CERTIFICATE", "X509 CERTIFICATE"]
@@ -72,6 +82,7 @@ struct PEMFile {
     /// Throws if there is no certificate, or if a standard block is damaged. Other blocks may be comments.
     func contents() throws(TLSError) -> Contents {
         var contents = Contents()
+        contents.hasErrorPage = blocks.contains(where: \.isErrorPage)
         var firstError: TLSError?
         for block in blocks where !block.holdsKey {
             let isCertificate = block.label.map(Self.certificateLabels.contains) ?? true

@@ -96,19 +96,19 @@ package struct KeptCertificates {
     }
 
     /// Also keeps the revocation lists that a `clientCA` file has lost, as after a failed download or a rollback.
+    /// A reload is no consent to that loss, because operators and scripts reload for other reasons.
     private mutating func chooseCAs(_ entry: Entry) {
         guard let former = inUse.caBundle(entry), let result = served.caBundles[entry] else { return }
         switch result {
         case .failure(let damage):
             if excuse(damage) { served.caBundles[entry] = .success(former) }
         case .success(var fresh):
-            if case .reload = purpose { return }
             let issuers = entry.isServer ? fresh.keepRevocationLists(of: former) : []
             if issuers.isEmpty { return }
             served.caBundles[entry] = .success(fresh)
             heldBack.reasons.append(
                 "\(fresh.file): the revocation list of \(issuers.listed) is missing, or older than the one in use; "
-                    + "install the current list, or run `triad reload` to admit the revoked clients")
+                    + "install the current list, or give the file another name to admit the revoked clients")
         }
     }
 

@@ -307,6 +307,19 @@ private struct Hierarchy: Sendable {
         }
     }
 
+    @Test(arguments: [
+        ("<html><body>404</body></html>", true), ("\r\n<!DOCTYPE html>\r\n<p>Sign in", true), ("  <h1>Gone</h1>", true),
+        ("\u{feff}<?xml version=\"1.0\"?>", true), ("{\n  \"error\": 404\n}", true),
+        ("X509v3 extensions:\n    <EMPTY>\n", false), ("Bag Attributes: <No Attributes>\n", false),
+        ("# <ann@example.com>\n", false),
+    ])
+    func anErrorPageIsDamage(text: String, isDamage: Bool) throws {
+        for names in ["root", "root i1 second.crl"] {
+            let bundle = try CABundle("ca", pem: files.bytes(names) + Array(text.utf8))
+            #expect((bundle.damage?.contains("failed download") == true) == isDamage)
+        }
+    }
+
     @Test func contentWithoutEffectIsNamed() throws {
         let other = try files.text("other")
         let cases = [
