@@ -13,6 +13,8 @@ public enum ClientEvent: Int, CaseIterable, Sendable {
     case rejected
     /// A frontend's 3xx and 4xx responses, from servers and to invalid requests.
     case redirected, refused
+    /// A request from a private address named another client in a header, which the frontend removed.
+    case untrustedForwarding
 
     /// Only frontends count the other events.
     static let ofBackends: [ClientEvent] = [.served, .failed, .gaveUp]
@@ -22,7 +24,7 @@ public enum ClientEvent: Int, CaseIterable, Sendable {
 public struct ClientGroups: Sendable, Equatable {
     public static var count: Int { 64 }
     /// The number of counters. Those of one event are adjacent, so a healthy site touches few cache lines.
-    static var words: Int { count &* (ClientEvent.refused.rawValue &+ 1) }
+    static var words: Int { count &* (ClientEvent.untrustedForwarding.rawValue &+ 1) }
 
     /// Empty until something is counted.
     private var values: [Int] = []

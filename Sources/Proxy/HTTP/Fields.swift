@@ -68,6 +68,11 @@ struct FieldTable {
     /// Whether the head had such a field when it was parsed.
     @inline(__always) func has(_ name: FieldName) -> Bool { names & name.bit != 0 }
 
+    /// Whether the head had a field in which a proxy names its client.
+    @inline(__always) var namesClient: Bool {
+        names & (FieldName.xForwardedFor.bit | FieldName.forwarded.bit | FieldName.realIP.bit) != 0
+    }
+
     /// Reads the field lines from `from` to the empty line that ends at `bytes.count`.
     mutating func parse(_ bytes: Span<UInt8>, from: Int, ofResponse: Bool = false) -> Refusal? {
         let last = bytes[bytes.count - 2] == Bytes.cr ? bytes.count - 2 : bytes.count - 1

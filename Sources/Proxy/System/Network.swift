@@ -48,3 +48,15 @@ extension Network {
 
     public func overlaps(_ other: Network) -> Bool { contains(other.address) || other.contains(address) }
 }
+
+extension SocketAddress {
+    /// Whether it is a loopback, private (RFC 1918, 4193), link-local or CGNAT (RFC 6598) address.
+    @inlinable public var isPrivate: Bool {
+        @inline(__always) func isIn(_ first: UInt64, prefix: UInt64) -> Bool {
+            (high ^ first << 48) >> (64 - prefix) == 0
+        }
+        if isIPv6 { return isIn(0xfc00, prefix: 7) || isIn(0xfe80, prefix: 10) || high == 0 && low == 1 }
+        return isIn(10 << 8, prefix: 8) || isIn(172 << 8 | 16, prefix: 12) || isIn(192 << 8 | 168, prefix: 16)
+            || isIn(127 << 8, prefix: 8) || isIn(169 << 8 | 254, prefix: 16) || isIn(100 << 8 | 64, prefix: 10)
+    }
+}

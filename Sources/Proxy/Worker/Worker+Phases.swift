@@ -144,9 +144,21 @@ extension Worker {
             // RFC 9110, 7.4: only a proxy that we trust can have received it over TLS.
             refuse(slot, .secureTarget)
             return false
+        } else if fields.namesClient {
+            countUntrustedForwarding(slot)
         }
         nameRequest(slot, &request)
         return true
+    }
+
+    /// Lets the status notice a proxy that `trustedProxies` lacks. A PROXY header has named the real client already.
+    @inline(never) private func countUntrustedForwarding(_ slot: ExchangeSlot) {
+        let connection = exchanges[slot].connection
+        let peer = connections[connection].peer
+        guard peer.isPrivate, !exchanges[slot].rules.hasWaited else { return }
+        let parent = connections[connection].parent
+        if connections[parent.isThere ? parent : connection].hasPreface { return }
+        counters.add(.untrustedForwarding, of: peer, frontend: Int(exchanges[slot].frontend))
     }
 
     /// Takes the client's address from a trusted proxy, and records which forwarding headers that proxy wrote itself.

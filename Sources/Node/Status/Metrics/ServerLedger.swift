@@ -64,6 +64,10 @@ package struct ServerLedger: Sendable {
     package mutating func close(_ second: ServerSecond, _ own: Metrics) -> [[UInt8]] {
         lastMinute.record(
             own.frontends, own.totals, unrouted: own.causes[.noRoute], clients: own.frontendClients, now: second.now)
+        let proxies = second.configuration.frontends.filter { $0.mode == .http }.map {
+            ($0.name, $0.settings.trustedProxies)
+        }
+        lastMinute.watchProxies(own, trusted: Dictionary(proxies) { first, _ in first })
         let names = second.servers.backends.joined().map(\.name)
         if names != self.names || second.servers.names != backends {
             (self.names, backends) = (names, second.servers.names)

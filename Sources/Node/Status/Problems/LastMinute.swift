@@ -27,6 +27,7 @@ package struct LastMinute: Sendable {
     /// Oldest first, about a second apart.
     private var samples: [Sample] = []
     private var watches: [String: ClientWatch] = [:]
+    private var proxyWatches: [String: UnlistedProxyWatch] = [:]
     /// Host names that clients requested, and that no certificate covers any more.
     var lostNames: [String] = []
 
@@ -41,7 +42,19 @@ package struct LastMinute: Sendable {
         samples.removeAll { $0.at.duration(to: now) > Self.span }
     }
 
-    package var facts: [any Fact] { (handshakes as [any Fact]) + (refusals as [any Fact]) }
+    /// - Parameter trusted: the `trustedProxies` of each HTTP frontend.
+    mutating func watchProxies(_ metrics: Metrics, trusted: [String: [Network]]) {
+        proxyWatches = proxyWatches.filter { trusted[$0.key] == $0.value.trusted }
+        for (name, networks) in trusted {
+            proxyWatches[name, default: UnlistedProxyWatch(trusting: networks)]
+                .step(metrics.frontends[name] ?? Tally(), metrics.frontendClients[name] ?? ClientGroups())
+        }
+    }
+
+    package var facts: [any Fact] {
+        let proxies = proxyWatches.filter(\.value.isNoticed).keys.sorted().map(UnlistedProxyFact.init)
+        return (handshakes as [any Fact]) + (refusals as [any Fact]) + (proxies as [any Fact])
+    }
 
     /// The first frontend that most clients can't connect to.
     var shutOut: String? { handshakes.first { $0.problems.first?.level == .outage }?.frontend }

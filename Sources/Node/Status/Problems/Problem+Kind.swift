@@ -26,7 +26,7 @@ extension Problem {
         case addressListInvalid, addressListUnsaved, fileOutdated
         // Frontends
         case frontendFull, frontendStalled, notAccepting, handshakesFail, oneClientCannotConnect, rulesRefuse
-        case loginsDenied, loginServiceFails, requestsMalformed, sourcesRefused
+        case loginsDenied, loginServiceFails, requestsMalformed, sourcesRefused, proxyUnlisted
         // Backends
         case backendFails, backendDegraded, oneClientFails, only4xx, serversFail, serverSlow, serverAvoided
         case retriesHideErrors, failingOpen, panic, healthUnknown, serversExpectHTTPS, redirectLoop, selectionFails
