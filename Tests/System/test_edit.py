@@ -105,7 +105,7 @@ def site(shared_cluster):
 def cluster(site):
     """The shared cluster, which each test leaves with its first configuration."""
     yield site.cluster
-    site.cluster.nodes[0].apply("--at-once", "--overwrite").expect()
+    site.cluster.nodes[0].apply("--at-once", "--overwrite", "--yes").expect()
 
 
 @pytest.fixture

@@ -62,7 +62,7 @@ def cluster(site):
     yield site.cluster
     file = site.cluster.save()
     (file.parent / "staff.htpasswd").write_text(staff("ann", "kim", "lee"))
-    site.cluster.nodes[0].triad("apply", file, "--with-files", "--at-once", "--overwrite").expect()
+    site.cluster.nodes[0].triad("apply", file, "--with-files", "--at-once", "--overwrite", "--yes").expect()
 
 
 @pytest.fixture

@@ -150,7 +150,7 @@ def rollback(world: World) -> None:
     """Returns to the latest revision that differs."""
     earlier = [number for number, settings in world.revisions.items() if settings != world.settings()]
     unless(not earlier)
-    agree(world, world.revisions[max(earlier)] ^ world.settings(), "rollback", str(max(earlier)))
+    agree(world, world.revisions[max(earlier)] ^ world.settings(), "rollback", str(max(earlier)), "--yes")
 
 
 @operation(2, list(MISTAKES))

@@ -175,6 +175,17 @@ import Testing
         #expect(plan.needsConsent == needsConsent && !plan.keys.isEmpty, "\(plan.text)")
     }
 
+    @Test(arguments: [
+        (#"{ path: "/staff", users: "users" },"#, "", true), ("10.0.0.0/8", "0.0.0.0/0", true),
+        (#"{ clientCA: "blog.pem" }"#, "true", true), ("/*http*/", #"trustedProxies: ["0.0.0.0/0"],"#, true),
+        (#"balance: "single", "#, "", false), ("/*top*/", #"timeouts: { tunnel: "5s" },"#, false),
+        ("port: 5432,", "port: 5432, maxConnections: 1,", false),
+    ])
+    func onlyWeakerAccessControlIsCritical(text: String, replacement: String, isCritical: Bool) throws {
+        let plan = plan(try load(), try load(Example(text: Self.base).with(text, replacement)))
+        #expect(plan.needsConsent && (plan.criticalPart(isRollback: false) != nil) == isCritical, "\(plan.text)")
+    }
+
     @Test func aListOfUsersThatWasEditedInPlaceCounts() throws {
         let old = try load()
         files.scratch.write("users", "bob:\(Self.hash)\n")

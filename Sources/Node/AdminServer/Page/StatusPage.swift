@@ -98,7 +98,9 @@ enum StatusPage {
         <label id="ask-address">Address or network<input name="address" required></label>
         <label id="ask-span">Duration, such as 1h; empty for no limit<input name="span" value="1h"></label>
         <label>Admin token<input name="token" type="password" autocomplete="current-password" required></label>
-        <p id="ask-problem" role="alert"></p><p class="go"><button type="button" name="cancel" value="cancel">Cancel</button>
+        <p id="ask-problem" role="alert"></p>
+        <label id="ask-consent"><input name="consent" type="checkbox" required>Roll back anyway</label>
+        <p class="go"><button type="button" name="cancel" value="cancel">Cancel</button>
         <button name="go" value="go">Confirm</button></p></form></dialog>
         """
 

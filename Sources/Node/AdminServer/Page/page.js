@@ -258,7 +258,14 @@ function ask(wanted, title) {
   byId("ask-span").hidden = form.elements.span.disabled = action.act !== "ban";
   form.elements.token.value = sessionStorage.getItem("triad-token") || "";
   byId("ask-problem").textContent = "";
+  askConsent(null);
   dialog.showModal();
+}
+// The consent holds only while the revision that the node has compared with is the last one. null hides the question.
+function askConsent(revision) {
+  action.ifRevision = revision;
+  form.elements.consent.checked = false;
+  byId("ask-consent").hidden = form.elements.consent.disabled = revision === null;
 }
 
 form.elements.cancel.addEventListener("click", () => dialog.close());
@@ -269,6 +276,7 @@ form.addEventListener("submit", async event => {
   if (action.server) body.server = action.server;
   if (action.to) body.to = action.to;
   if (action.revision) body.revision = Number(action.revision);
+  if (form.elements.consent.checked) Object.assign(body, { yes: true, ifRevision: action.ifRevision });
   if (action.act === "weight") body.weight = Number(form.elements.weight.value);
   if (action.act.endsWith("ban")) body.address = form.elements.address.value.trim();
   if (action.act === "ban") body.for = form.elements.span.value.trim() || null;
@@ -277,7 +285,7 @@ form.addEventListener("submit", async event => {
   let problem = "";
   try {
     const headers = { Authorization: `Bearer ${token}`, "Content-Type": "application/json" };
-    const { ok, text } =
+    const { ok, text, plan, revision } =
       action.act === "bans"
         ? await listBans(headers)
         : action.act === "requests"
@@ -292,6 +300,9 @@ form.addEventListener("submit", async event => {
         byId("done").textContent = "";
       }, 8000);
       dialog.close();
+    } else if (plan?.needsConsent) {
+      problem = plan.changes.map(change => change.text).join("\n");
+      askConsent(revision);
     } else problem = text;
   } catch (error) {
     problem = `no response from this node (${error.message}); the change may or may not have been made`;

@@ -155,7 +155,7 @@ struct EditCommand {
         case .refused(let reason): return .refused(reason)
         case .stopped: return .stopped
         }
-        guard let response = order.send(.apply) else { return .stopped }
+        guard let response = order.submit(.apply) else { return .stopped }
         let exitCode = order.print(response)
         let isStored = response.isOK || response.json["result"].text == ChangeOutcome.Result.agreed.rawValue
         if isStored { return .done(exitCode: exitCode) }

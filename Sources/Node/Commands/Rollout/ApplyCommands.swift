@@ -20,7 +20,7 @@ enum ApplyCommands {
         .flag(
             "yes", "consent to the lines of the plan that can do harm, and to replacing some servers with stopped ones"),
         .flag("no-canary", "skip the canary"),
-        .flag("at-once", "skip the plan, the checks of new servers and VIPs, and the canary"),
+        .flag("at-once", "skip the traffic sample, the checks of new servers and VIPs, and the canary"),
     ]
     private static let options =
         AdminCommands.options + revisionOptions + [
@@ -52,21 +52,24 @@ enum ApplyCommands {
         run: { (arguments) throws(UsageError) in
             guard var order = try ClientOrder(file: arguments, "apply") else { return 1 }
             guard arguments.has("json") || order.review() == .accepted else { return 1 }
-            return order.send(.apply)?.print(asJSON: arguments.has("json")) ?? 1
+            return order.submit(.apply)?.print(asJSON: arguments.has("json")) ?? 1
         })
 
     static let rollback = Subcommand(
         name: "rollback", summary: "return all nodes to an earlier revision of the configuration",
         positionals: [.init(name: "N", required: false)],
-        options: options + [.flag("at-once", "skip the checks of the servers that the revision brings back")],
+        options: options + [
+            .flag("yes", "consent to removing nodes and to weakening access control"),
+            .flag("at-once", "skip the checks of the servers that the revision brings back"),
+        ],
         details: [
             "N is a number from `triad history`; by default the revision before the current one. It becomes a new revision at once,",
-            "without a plan or a canary. Files are restored only if a later revision replaced them and nothing changed them since.",
+            "without a canary. Files are restored only if a later revision replaced them and nothing changed them since.",
             "Backends keep the servers from `triad deploy`, unless you pass --overwrite.",
         ],
         run: { (arguments) throws(UsageError) in
             var order = try ClientOrder(arguments, "rollback")
             order.revision = try arguments.integer("N", in: ChangeCommands.numbers)
-            return order.send(.rollback)?.print(asJSON: arguments.has("json")) ?? 1
+            return order.submit(.rollback)?.print(asJSON: arguments.has("json")) ?? 1
         })
 }

@@ -152,12 +152,33 @@ struct ClientOrder {
         // The plan is void once somebody else has changed the configuration.
         ifRevision = response.json["revision"].integer
         // A person is also asked before nodes join, which an outdated file may cause.
-        let members = plan["changes"].elements.filter { $0["kind"].text == "members" }.compactMap { $0["text"].text }
+        let members = Self.memberLines(of: plan)
         guard plan["needsConsent"].flag || !members.isEmpty && Console.canAsk, !acceptsPlan else { return .accepted }
         acceptsPlan = Console.canAsk && Console.ask(question(changing: members))
         if acceptsPlan { return .accepted }
         Console.error("triad \(command): nothing changed\(Console.canAsk ? "" : ": \(ChangeOrder.consentNeeded)")")
         return .stopped
+    }
+
+    /// Sends the change. A rollback and `--at-once` have no review, so the operator is prompted when the node asks for consent.
+    /// - Returns: nil if there is no response or no consent, and the reason was printed.
+    mutating func submit(_ verb: ChangeRequest.Verb) -> AdminResponse? {
+        guard let response = send(verb) else { return nil }
+        let plan = response.json["plan"]
+        let lacksConsent = response.isRefusal && plan["needsConsent"].flag && !acceptsPlan
+        guard lacksConsent, Console.canAsk, !arguments.has("json") else { return response }
+        // The first line is the advice for scripts.
+        Console.out(Printable.lines(String(response.text.drop { $0 != "\n" }.dropFirst())))
+        ifRevision = response.json["revision"].integer
+        acceptsPlan = Console.ask(
+            verb == .rollback ? "Roll back? [y/N] " : question(changing: Self.memberLines(of: plan)))
+        if acceptsPlan { return send(verb) }
+        Console.error("triad \(command): nothing changed")
+        return nil
+    }
+
+    private static func memberLines(of plan: JSONValue) -> [String] {
+        plan["changes"].elements.filter { $0["kind"].text == "members" }.compactMap { $0["text"].text }
     }
 
     private var isEdit: Bool { command == "edit" }

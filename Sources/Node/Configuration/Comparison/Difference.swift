@@ -18,8 +18,10 @@ package struct KeyChange: Sendable, Equatable {
     /// Such as `"single" -> "roundrobin"`, `added` or `removed`.
     package fileprivate(set) var text: String
     package var check: Impact.Check
-    /// Completes "this can …"; nil if the change needs no consent.
-    package var harm: String?
+    /// nil if the change needs no consent.
+    package var harm: Impact.Harm?
+    /// The key names another list of users, which has somebody whom the former list lacks.
+    package fileprivate(set) var admitsOtherUsers = false
 }
 
 package struct ConfigurationDifference {
@@ -93,12 +95,12 @@ package struct ConfigurationDifference {
                 changes += Self.compare(
                     backends[0][former]?[key.name] ?? .absent, backends[1][name]?[key.name] ?? .absent, site
                 )
-                .filter { $0.harm != nil && known.insert($0.path).inserted }
+                .filter { ($0.harm != nil || $0.admitsOtherUsers) && known.insert($0.path).inserted }
                 .map {
                     KeyChange(
                         path: $0.path, kind: $0.kind, members: $0.members,
                         text: "\($0.text), compared with backend \(former)", check: $0.check,
-                        harm: $0.harm)
+                        harm: $0.harm, admitsOtherUsers: $0.admitsOtherUsers)
                 }
             }
         }
@@ -157,7 +159,8 @@ package struct ConfigurationDifference {
         let harm = site.key.impact.harm(from: old, to: new, role: site.role)
         let kind: KeyChange.Kind = if old == .absent { .added } else if new == .absent { .removed } else { .changed }
         let whole = KeyChange(
-            path: site.path, kind: kind, text: describe(old, new, site.key), check: site.key.impact.check, harm: harm)
+            path: site.path, kind: kind, text: describe(old, new, site.key), check: site.key.impact.check, harm: harm,
+            admitsOtherUsers: site.key.name == "users" && new.isOtherFileWithNewEntries(than: old))
         guard let table = site.table else { return [whole] }
         var inner: [KeyChange]
         if old.isList || new.isList || identities[table.path] != nil {
@@ -212,7 +215,7 @@ package struct ConfigurationDifference {
         func path(_ list: [KeyValue], _ index: Int) -> String {
             "\(site.path)[\(identity.first.flatMap { list[index][$0].text }?.printable ?? "\(index)")]"
         }
-        func line(_ list: [KeyValue], _ index: Int, _ kind: KeyChange.Kind, harm: String? = nil) -> KeyChange {
+        func line(_ list: [KeyValue], _ index: Int, _ kind: KeyChange.Kind, harm: Impact.Harm? = nil) -> KeyChange {
             let keys = (list[index].members ?? [:]).keys.sorted()
             return KeyChange(
                 path: path(list, index), kind: kind, members: keys,

@@ -18,6 +18,24 @@ package struct Impact: Sendable {
         case untested
     }
 
+    /// Why a change needs consent.
+    package struct Harm: Sendable, Equatable, ExpressibleByStringLiteral {
+        /// Completes "this can …".
+        package let text: String
+        /// Such a change needs consent even in a rollback and with `--at-once`.
+        package let weakensAccessControl: Bool
+
+        package init(stringLiteral text: String) {
+            self.text = text
+            weakensAccessControl = false
+        }
+
+        package init(weakening text: String) {
+            self.text = text
+            weakensAccessControl = true
+        }
+    }
+
     /// A test of the old and the new value. An absent key has its default, or `.absent` if it has none.
     struct Trigger: Sendable {
         let holds: @Sendable (_ old: KeyValue, _ new: KeyValue, _ role: RuleRole) -> Bool
@@ -25,7 +43,7 @@ package struct Impact: Sendable {
 
     package let check: Check
     /// The changes that need the operator's consent, each with the harm that it can do.
-    private var risks: [(trigger: Trigger, harm: String)] = []
+    private var risks: [(trigger: Trigger, harm: Harm)] = []
 
     static let harmless = Impact(.harmless)
     static let sample = Impact(.sample)
@@ -35,8 +53,7 @@ package struct Impact: Sendable {
 
     init(_ check: Check) { self.check = check }
 
-    /// - Parameter harm: completes "this can …".
-    func consent(if trigger: Trigger, _ harm: String) -> Impact {
+    func consent(if trigger: Trigger, _ harm: Harm) -> Impact {
         var impact = self
         impact.risks.append((trigger, harm))
         return impact
@@ -47,17 +64,18 @@ package struct Impact: Sendable {
 
     /// Why a change needs consent; nil if it doesn't.
     /// - Parameter role: that of the rule which has the key.
-    func harm(from old: KeyValue, to new: KeyValue, role: RuleRole) -> String? {
+    func harm(from old: KeyValue, to new: KeyValue, role: RuleRole) -> Harm? {
         risks.first { $0.trigger.holds(old, new, role) }?.harm
     }
 }
 
 extension Impact {
-    package static let weakensGuard = "let clients past a guard"
-    package static let altersGuard = "let clients past a guard, or lock them out"
-    package static let locksOut = "lock clients out"
-    package static let addsWriter = "send writes to a second server"
-    package static let movesSessions = "move clients to servers that lack their sessions"
+    package static let weakensGuard = Harm(weakening: "let clients past a guard")
+    package static let altersGuard = Harm(weakening: "let clients past a guard, or lock them out")
+    static let trustsClients = Harm(weakening: "let clients forge their address")
+    package static let locksOut: Harm = "lock clients out"
+    package static let addsWriter: Harm = "send writes to a second server"
+    package static let movesSessions: Harm = "move clients to servers that lack their sessions"
 
     /// A condition that selects a rule's requests. A guard may cover more requests, which the sample judges.
     static let condition = sample.consent(
@@ -81,6 +99,8 @@ extension Impact.Trigger {
     static let gainsEntry = Self { old, new, _ in !new.elements.isSubset(of: old.elements) }
     /// The list, or the file, lacks a former entry.
     static let losesEntry = Self { old, new, _ in !old.elements.isSubset(of: new.elements) }
+    /// The list, or the file, keeps only some of its entries, and has no new one.
+    static let shrinks = Self { old, new, _ in new.isSet && new.elements.isStrictSubset(of: old.elements) }
 
     /// The rule refused requests with this status, and no longer does.
     static let denialEnded = Self { old, new, _ in RuleRole.isDenial(old) && !RuleRole.isDenial(new) }

@@ -77,6 +77,11 @@ enum KeyValue: Sendable, Hashable {
         }
     }
 
+    func isOtherFileWithNewEntries(than other: KeyValue) -> Bool {
+        guard case .file(let own) = self, case .file(let former) = other else { return false }
+        return own.name != former.name && !own.entries.isSubset(of: former.entries)
+    }
+
     /// The files that it names, at any depth.
     var files: [File] {
         switch self {

@@ -111,7 +111,7 @@ extension Configuration {
             Key(
                 "acceptProxy", \.settings.acceptProxy, .proxies,
                 "Networks whose connections must start with a PROXY protocol header (version 1 or 2).",
-                onChange: .sample.consent(if: .gainsEntry, "let clients forge their address"))
+                onChange: .sample.consent(if: .gainsEntry, Impact.trustsClients))
             Key(
                 "perSource", optionalObject: \.perSource, PerSource.keyTable,
                 "Rate limits and connection limits per client address.",
@@ -131,12 +131,12 @@ extension Configuration {
                 "trustedProxies", \.settings.trustedProxies,
                 .networks("the networks of the proxies in front: trustedProxies: [\"10.0.0.0/8\"]"),
                 "Networks of HTTP proxies in front of Triad whose forwarding headers are trusted.",
-                onChange: .sample.consent(if: .gainsEntry, "let clients forge their address")
+                onChange: .sample.consent(if: .gainsEntry, Impact.trustsClients)
             ).unless(needsHTTP)
             Key(
                 "trustedHeaders", optional: \.settings.proxyFields, .proxyHeaders,
                 "The forwarding headers that `trustedProxies` set themselves. Other forwarding headers aren't trusted. By default, all are trusted, but `X-Forwarded-Host` only if `Host` is an address or has no dot. If a request has both `X-Forwarded-For` and `Forwarded`, the key `forwarded` chooses.",
-                onChange: .sample.consent(if: .changed, "let clients forge their address")
+                onChange: .sample.consent(if: .changed, Impact.trustsClients)
             ).unless(needsHTTP)
             Key(
                 "ruleAddress", \.settings.rulesTestPeer, .words("client", "connection", "value of ruleAddress"),

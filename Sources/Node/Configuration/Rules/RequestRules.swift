@@ -94,7 +94,8 @@ extension Configuration {
                 """
                 Requires HTTP basic authentication against this htpasswd file (`htpasswd -B`). Requests without valid
                 credentials get 401. The others continue to the next rules.
-                """, onChange: .sample.consent(if: .losesEntry, Impact.altersGuard))
+                """,
+                onChange: .sample.consent(if: .shrinks, Impact.locksOut).consent(if: .losesEntry, Impact.altersGuard))
             Key(
                 "realm", optional: \.realm, .realm,
                 "The basic authentication realm for `users`, which browsers show in the password prompt. By default `restricted`.",

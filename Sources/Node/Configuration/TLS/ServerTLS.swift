@@ -27,7 +27,7 @@ extension Configuration {
             Key(
                 "verify", \.isVerified, .flag,
                 "Verifies the servers' certificates. `false` accepts any certificate, which allows man-in-the-middle attacks.",
-                onChange: .trial.consent(if: .removed, "trust any server")
+                onChange: .trial.consent(if: .removed, .init(weakening: "trust any server"))
             )
             Key(
                 "certificate", optional: \.certificate, .file,

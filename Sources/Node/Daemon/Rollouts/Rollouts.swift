@@ -144,10 +144,13 @@ final class Rollouts: Component {
         else { return }
         sampling[id] = nil
         startJob(effect, of: id, view) { [table = view.table, owner = view.owner.map(view.name)] node in
-            let revision = try node.draft(order, proposal, findings, log)
+            guard let revision = try node.draft(order, proposal, findings, log) else {
+                return .event(.drafted(.success(ChangeDraft())))
+            }
             let plan =
-                revision == nil || order.isAtOnce
-                ? nil : try node.plan(order, proposal, findings, samples, table, owner: owner)
+                order.isAtOnce
+                ? try node.criticalPlan(order, proposal, findings, log, table, owner: owner)
+                : try node.plan(order, proposal, findings, samples, table, owner: owner)
             return .event(.drafted(.success(ChangeDraft(revision: revision, plan: plan))))
         }
     }

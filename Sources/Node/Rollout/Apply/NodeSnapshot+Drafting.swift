@@ -148,7 +148,7 @@ extension NodeSnapshot {
             }
             throw ChangeError(
                 description:
-                    "revision \(undone.number) added nodes, and a rollback would remove them. If that is intended, run `triad rollback \(former.number)`"
+                    "revision \(undone.number) added nodes, and a rollback would remove them. If that is intended, run `triad rollback \(former.number) --yes`"
             )
         }
         throw ChangeError(
@@ -216,7 +216,7 @@ extension NodeSnapshot {
         guard let own = findings[id] else { return [] }
         let others = findings.filter { $0.key != id }
         if others.values.allSatisfy({ Set($0.changedFiles).isSubset(of: own.changedFiles) }) { return [] }
-        let replaced = others.map { replacedFiles(on: $0, $1) }
+        let replaced = others.map { replacedFiles(on: $0, $1) ?? [] }
         return (replaced.first ?? []).filter { file in
             !own.changedFiles.contains(file.path)
                 && replaced.allSatisfy { $0.contains { ($0.path, $0.bytes) == (file.path, file.bytes) } }

@@ -1,5 +1,5 @@
-// NodeSnapshot+Rollback: what a rollback does about deploys and evacuations, since it has no plan that could ask for
-// consent. These functions block.
+// NodeSnapshot+Rollback: what a rollback does about deploys and evacuations, which it asks no
+// consent for. These functions block.
 //
 // A rollback undoes changes of the file, and a deploy isn't one. So a backend whose deploy it would undo keeps its present
 // `servers`, unless leaving them is a repair or the operator passes --overwrite.

@@ -286,10 +286,10 @@ package struct JoinServer: Sendable {
             let reason = "`nodes` in its file can't be edited automatically: add \(entries) there, and `triad apply` it"
             throw ChangeError(description: Growth(names: names).error(reason))
         }
-        // The health of servers has nothing to do with new members.
+        // The health of servers has nothing to do with new members, and the invitation was the consent.
         let order = ChangeOrder(
             text: Array(fresh.utf8), name: "the file with \(names)", note: "\(names) joined", from: Self.author,
-            atMs: snapshot.wallMs, isAtOnce: true)
+            atMs: snapshot.wallMs, isAtOnce: true, acceptsPlan: true)
         return Growth(names: names, order: order)
     }
 }

@@ -8,7 +8,7 @@ extension Comparison {
     var loginChanges: [Plan.Change] {
         replacedLoginServices.map { Plan.Change($0, can: Impact.weakensGuard) }
             + Set(unfilteredIdentities + overwrittenIdentities).sorted().map {
-                Plan.Change($0, can: "let clients forge their identity")
+                Plan.Change($0, can: .init(weakening: "let clients forge their identity"))
             }
     }
 

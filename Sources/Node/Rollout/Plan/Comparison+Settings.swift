@@ -179,7 +179,7 @@ extension Comparison {
         var changes: [Plan.Change] = []
         if !leaving.isEmpty {
             let text = "\(leaving.sorted().listed) would leave the cluster\(alone)"
-            changes.append(Plan.Change(kind: .members, text: text, isDisruptive: true))
+            changes.append(Plan.Change(kind: .members, text: text, isDisruptive: true, isCritical: true))
         }
         if !joining.isEmpty {
             changes.append(Plan.Change(kind: .members, text: "\(joining.sorted().listed) would join the cluster"))

@@ -6,6 +6,16 @@ import NodeSupport
 import Proxy
 
 extension NodeSnapshot {
+    /// A rollback and a change with `--at-once` have a plan only if they lack consent for a critical change.
+    package func criticalPlan(
+        _ order: ChangeOrder, _ proposal: Proposal, _ findings: [String: Examination], _ log: RevisionLog,
+        _ table: BackendTable, owner: String?
+    ) throws -> Plan? {
+        let undoesLatestRevision = order.isRollback && proposal.rollbackTarget == log.previous?.number
+        if order.acceptsPlan || undoesLatestRevision { return nil }
+        return try plan(order, proposal, findings, [:], table, owner: owner).criticalPart(isRollback: order.isRollback)
+    }
+
     /// Runs the traffic samples of all nodes that examined the proposal through both configurations.
     /// - Parameter owner: the node that has the VIP.
     package func plan(
@@ -28,16 +38,19 @@ extension NodeSnapshot {
                     "this plan starts from the configuration of \(id), not from that of \(owner): \(error)".printable)
             }
         }
-        let (old, unknown) = Self.baseline(served, on: id, findings, replacedFiles)
+        let (old, unknown) = Self.baseline(served, on: id, findings) { replacedFiles(on: $0, $1) ?? [] }
         let text = try content(proposal.text, .text, from: proposal.coordinator)
         let new = try load(text, proposal)
+        let byFiles =
+            order.isRollback
+            ? try changes(byRestoredFiles: proposal, findings, in: new) : changes(bySentFiles: order, findings, in: new)
         var plan = Plan(
             from: old, to: new, samples: samples, table: table,
             replacedFiles: Set(findings.values.flatMap(\.changedFiles)).sorted(),
             fileChanges: unknown.map {
                 let text = "file \($0.printable) differs on other nodes, and can't be compared"
                 return Plan.Change(text, can: Impact.altersGuard)
-            } + Self.edits(findings) + changes(bySentFiles: order, findings, in: new))
+            } + Self.edits(findings) + byFiles)
         plan.notes += missing
         // On a node that uses another configuration, the change does more than this plan shows.
         if !missing.isEmpty || findings.values.contains(where: { $0.running != running }) {
@@ -103,11 +116,11 @@ extension NodeSnapshot {
         return (old, edited.subtracting(former.paths).sorted())
     }
 
-    /// The present version of the files that the change would replace on a node; none if it doesn't tell.
-    func replacedFiles(on node: String, _ found: Examination) -> [CarriedFile] {
+    /// The present version of the files that the change would replace on a node; nil if it doesn't tell.
+    func replacedFiles(on node: String, _ found: Examination) -> [CarriedFile]? {
         guard History.isHash(found.replacedFiles), let bytes = try? content(found.replacedFiles, .files, from: node)
-        else { return [] }
-        return CarriedFiles(bytes)?.files ?? []
+        else { return nil }
+        return CarriedFiles(bytes)?.files
     }
 
     private static func edits(_ findings: [String: Examination]) -> [Plan.Change] {

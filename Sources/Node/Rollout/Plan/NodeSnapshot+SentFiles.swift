@@ -1,10 +1,14 @@
-// NodeSnapshot+SentFiles: the plan's lines about the content of the files that a change sends. These functions block.
+// NodeSnapshot+SentFiles: the plan's lines about the content of the files that a change sends, or that a rollback
+// restores. These functions block.
 
 import NodeConfiguration
 import NodeSupport
 import Proxy
 
 extension NodeSnapshot {
+    /// By path, the versions of the files that a revision sent, and of those that a node still had after it.
+    private typealias RevisionFiles = (number: Int, sent: [String: String], left: [String: String])
+
     private static let namedUsersMax = 50
 
     func changes(
@@ -13,55 +17,127 @@ extension NodeSnapshot {
         let changed = Set(findings.values.flatMap(\.changedFiles))
         let sent = (order.files?.files ?? []).filter { changed.contains($0.path) }
         if sent.isEmpty { return [] }
-        // An edit began with the current content, so the operator has typed any return to an earlier one.
-        return (order.editedFrom == nil ? outdatedCopies(among: sent) : []) + userChanges(by: sent, findings, in: new)
+        let replaced = replacedFiles(findings)
+        let users = userChanges(by: sent, replacing: replaced.values.flatMap { $0 ?? [] }, in: new)
+        // An edit began with the current content, so the operator has typed every difference.
+        if order.editedFrom != nil { return users }
+        let history = revisionFiles()
+        let guards = paths(in: new, where: \.isGuard)
+        let losses = sent.compactMap { file -> Plan.Change? in
+            let isGuard = guards.contains(file.path)
+            let text = outdatedCopy(file, history) ?? lostEdit(of: file.path, replaced, history, isGuard: isGuard)
+            return text.map { Plan.Change(kind: .fileReplaced, text: $0, isDisruptive: true, isCritical: isGuard) }
+        }
+        return losses + users
     }
 
-    private func outdatedCopies(among sent: [CarriedFile]) -> [Plan.Change] {
+    /// The users and passwords that a rollback brings back.
+    func changes(
+        byRestoredFiles proposal: Proposal, _ findings: [String: Examination], in new: Configuration
+    ) throws -> [Plan.Change] {
+        let stored = try proposal.files.map { try content($0, .files, from: proposal.coordinator) }
+        let restored = stored.flatMap { CarriedFiles($0) }?.files ?? []
+        let lists = paths(in: new, where: \.listsUsers)
+        let replaced = replacedFiles(findings).values.flatMap { $0 ?? [] }
+        let readmissions = restored.filter { lists.contains($0.path) }.flatMap { list in
+            let users = Self.users(in: list.bytes)
+            let versions = Self.userLists(at: list.path, among: replaced)
+            let deleted = Self.added(users, to: versions)
+            let reset = users.filter { name, hash in !deleted.contains(name) && versions.contains { $0[name] != hash } }
+            return Self.lines(
+                list.path, [("bring back", deleted), ("restore the former password of", Set(reset.keys))])
+        }
+        // Each node restores its own former content, and only this node's is known.
+        let elsewhere = Set(findings.values.flatMap(\.changedFiles)).subtracting(restored.map(\.path))
+        let unknown = elsewhere.intersection(paths(in: new, where: \.isGuard)).sorted().map {
+            Plan.Change("file \($0.printable) would be restored only on other nodes", can: Impact.altersGuard)
+        }
+        return readmissions.map { Plan.Change(kind: .fileReplaced, text: $0, isDisruptive: true, isCritical: true) }
+            + unknown
+    }
+
+    /// Relative to the configuration's directory.
+    private func paths(in configuration: Configuration, where isWanted: (NamedFile) -> Bool) -> Set<String> {
+        Set(configuration.source.namedFiles.filter(isWanted).compactMap { Disk.relative($0.path, to: file.folder) })
+    }
+
+    /// By node, the files that the change would replace, which may differ after an edit in place; nil if they can't be fetched.
+    private func replacedFiles(_ findings: [String: Examination]) -> [String: [CarriedFile]?] {
+        let affected = findings.filter { !$0.value.changedFiles.isEmpty }
+        return Dictionary(uniqueKeysWithValues: affected.map { ($0, replacedFiles(on: $0, $1)) })
+    }
+
+    // MARK: - Old copies
+
+    private func revisionFiles() -> [RevisionFiles] {
         var node = self
         node.peers = living
-        let history = (log?.withExpired ?? []).map { revision in
+        return (log?.withExpired ?? []).map { revision in
             let versions = [revision.ownFiles, revision.files].map { hash in
                 hash.flatMap { try? node.versions(inFiles: $0, from: revision.node) } ?? [:]
             }
             return (number: revision.number, sent: versions[0], left: versions[1])
         }
-        return sent.compactMap { file in
-            let version = History.hash(file.bytes)
-            // The last revision that sent this version, or after which a node still had it.
-            guard let last = history.lastIndex(where: { [$0.sent[file.path], $0.left[file.path]].contains(version) }),
-                let later = history[(last + 1)...].first(where: { $0.sent[file.path] != nil })
-            else { return nil }
-            let text =
-                "file \(file.path.printable) would get back the content that revision \(later.number) replaced, "
-                + "so your copy may be outdated"
-            return Plan.Change(kind: .fileReplaced, text: text, isDisruptive: true)
-        }
     }
 
-    private func userChanges(
-        by sent: [CarriedFile], _ findings: [String: Examination], in new: Configuration
-    ) -> [Plan.Change] {
-        let paths = new.source.namedFiles.filter(\.listsUsers).compactMap { Disk.relative($0.path, to: file.folder) }
-        let lists = sent.filter { paths.contains($0.path) }
-        if lists.isEmpty { return [] }
-        // The nodes' files may differ, as after an edit in place.
-        let replaced = findings.flatMap { replacedFiles(on: $0, $1) }
-        return lists.flatMap { list in
+    private func outdatedCopy(_ file: CarriedFile, _ history: [RevisionFiles]) -> String? {
+        let version = History.hash(file.bytes)
+        // The last revision that sent this version, or after which a node still had it.
+        guard let last = history.lastIndex(where: { [$0.sent[file.path], $0.left[file.path]].contains(version) }),
+            let later = history[(last + 1)...].first(where: { $0.sent[file.path] != nil })
+        else { return nil }
+        return "file \(file.path.printable) would get back the content that revision \(later.number) replaced, "
+            + "so your copy may be outdated"
+    }
+
+    /// Only the content that was sent last shows that nobody has edited a file: deleting a user restores an earlier one.
+    private func lostEdit(
+        of path: String, _ replaced: [String: [CarriedFile]?], _ history: [RevisionFiles], isGuard: Bool
+    ) -> String? {
+        let lastSent = history.compactMap { $0.sent[path] }.last
+        // Sending a certificate or a page for the first time is the usual way to replace the one that was installed by hand.
+        guard lastSent != nil || isGuard else { return nil }
+        let edited = replaced.filter { _, files in
+            files?.contains { $0.path == path && History.hash($0.bytes) != lastSent } ?? true
+        }
+        if edited.isEmpty { return nil }
+        return "file \(path.printable) would lose content that was put on \(edited.keys.sorted().listed) "
+            + "outside of a revision, so your copy may be outdated"
+    }
+
+    // MARK: - Users
+
+    private func userChanges(by sent: [CarriedFile], replacing replaced: [CarriedFile], in new: Configuration)
+        -> [Plan.Change]
+    {
+        let lists = paths(in: new, where: \.listsUsers)
+        return sent.filter { lists.contains($0.path) }.flatMap { list in
             let users = Self.users(in: list.bytes)
-            let versions = Set(replaced.filter { $0.path == list.path }.map(\.bytes)).map(Self.users)
-            let added = users.filter { user in versions.isEmpty || versions.contains { !$0.contains(user) } }
-            let removed = Set(versions.joined()).subtracting(users)
-            return [("add", added), ("remove", removed)].filter { !$0.1.isEmpty }.map { verb, names in
-                let shown = names.sorted().listed(atMost: Self.namedUsersMax)
-                let text = "file \(list.path) would \(verb) the user\(names.count == 1 ? "" : "s") \(shown)"
-                return Plan.Change(kind: .fileReplaced, text: text.printable)
-            }
+            let versions = Self.userLists(at: list.path, among: replaced)
+            let removed = Set(versions.flatMap(\.keys)).subtracting(users.keys)
+            return Self.lines(list.path, [("add", Self.added(users, to: versions)), ("remove", removed)])
+                .map { Plan.Change(kind: .fileReplaced, text: $0) }
         }
     }
 
-    /// Those who can log in.
-    private static func users(in bytes: [UInt8]) -> Set<String> {
-        Set(UserFile((try? SavedText.decode(bytes)) ?? String(decoding: bytes, as: UTF8.self)).users.names)
+    /// The hashes of those who can log in, by name.
+    private static func users(in bytes: [UInt8]) -> [String: String] {
+        UserFile((try? SavedText.decode(bytes)) ?? String(decoding: bytes, as: UTF8.self)).users.hashes
+    }
+
+    private static func userLists(at path: String, among files: [CarriedFile]) -> [[String: String]] {
+        Set(files.filter { $0.path == path }.map(\.bytes)).map(users)
+    }
+
+    /// The users whom some node lacks today.
+    private static func added(_ users: [String: String], to versions: [[String: String]]) -> Set<String> {
+        Set(users.keys.filter { name in versions.isEmpty || versions.contains { $0[name] == nil } })
+    }
+
+    private static func lines(_ path: String, _ effects: [(verb: String, names: Set<String>)]) -> [String] {
+        effects.filter { !$0.names.isEmpty }.map { verb, names in
+            let shown = names.sorted().listed(atMost: namedUsersMax)
+            return "file \(path) would \(verb) the user\(names.count == 1 ? "" : "s") \(shown)".printable
+        }
     }
 }

@@ -34,6 +34,8 @@ package struct Plan: Sendable {
         /// false if the change depends on something that the sample does not keep.
         var isCertain = true
         var example: SampledRequest?
+        /// It removes nodes or weakens access control, so it needs consent even in a rollback and with `--at-once`.
+        var isCritical = false
     }
 
     /// The largest share comes first.
@@ -53,6 +55,7 @@ package struct Plan: Sendable {
     private let connections: Int
     /// What the samples cover.
     private let traffic: String
+    private var hasOnlyCriticalChanges = false
 
     /// - Parameters:
     ///   - samples: one for each node.
@@ -112,8 +115,25 @@ package struct Plan: Sendable {
 
     var needsConsent: Bool { changes.contains(where: \.isDisruptive) }
 
+    /// What a rollback or a change with `--at-once` needs consent for; nil if there is nothing.
+    /// - Parameter isRollback: an operator who adds a user means to, but a rollback does so by accident.
+    func criticalPart(isRollback: Bool) -> Plan? {
+        var part = self
+        part.hasOnlyCriticalChanges = true
+        part.servers = []
+        part.keys = keys.filter { $0.harm?.weakensAccessControl == true }
+        part.changes = changes.filter(\.isCritical)
+        for key in keys where isRollback && key.admitsOtherUsers && key.harm == nil {
+            part.changes.append(Change("\(key.path): \(key.text)", can: .init(weakening: "readmit a deleted user")))
+        }
+        return part.changes.isEmpty ? nil : part
+    }
+
     /// Lines without a final line end.
     var text: String {
+        let changeLines = changes.map { "  \($0.isDisruptive ? "!" : "-") \($0.text)" }
+        let warningLines = warnings.map { "Warning: \($0)" }
+        if hasOnlyCriticalChanges { return (changeLines + warningLines).joined(separator: "\n") }
         let counts = [(requests, "request"), (connections, "TCP connection")].filter { $0.0 > 0 }.map(Self.counted)
         let movesTraffic = servers.contains { !$0.lost.isEmpty } || changes.contains { $0.example != nil }
         var lines = [
@@ -124,7 +144,7 @@ package struct Plan: Sendable {
                     : "Plan: routing and access do not change for recent \(traffic) (\(counts.listed))."
                         + (changes.isEmpty ? "" : " Other effects:")
         ]
-        lines += changes.map { "  \($0.isDisruptive ? "!" : "-") \($0.text)" }
+        lines += changeLines
         let effects = servers.flatMap(\.lines)
         if !effects.isEmpty { lines += ["Servers in use:"] + effects.map { "    \($0)" } }
         let others = keys.filter { $0.harm == nil }
@@ -132,7 +152,7 @@ package struct Plan: Sendable {
         lines += others.map { "    \($0.path): \($0.text) (\($0.check.rawValue))" }
         let legend = Set(others.map(\.check)).map { "\($0.rawValue) = \($0.meaning)" }.sorted()
         if !legend.isEmpty { lines.append("Legend: \(legend.joined(separator: "; "))") }
-        lines += warnings.map { "Warning: \($0)" }
+        lines += warningLines
         lines += notes.map { "Note: \($0)" }
         if needsConsent { lines.append("Lines with ! can do harm, and need your consent.") }
         return lines.joined(separator: "\n")
@@ -209,7 +229,9 @@ extension Impact.Check {
 
 extension Plan.Change {
     /// A change that needs consent whatever the sample shows.
-    init(_ text: String, can harm: String) {
-        self.init(kind: .setting, text: "\(text); this can \(harm)", isDisruptive: true, isCertain: false)
+    init(_ text: String, can harm: Impact.Harm) {
+        self.init(
+            kind: .setting, text: "\(text); this can \(harm.text)", isDisruptive: true, isCertain: false,
+            isCritical: harm.weakensAccessControl)
     }
 }

@@ -44,7 +44,7 @@ package indirect enum ProcedureEffect: Sendable {
 package struct ChangeDraft: Sendable {
     /// nil: all nodes already use the proposed configuration.
     var revision: RevisionDraft?
-    /// nil with `--at-once` and for a rollback.
+    /// With `--at-once` and for a rollback, only the critical changes that lack consent; nil if there are none.
     var plan: Plan?
 
     package init(revision: RevisionDraft? = nil, plan: Plan? = nil) { (self.revision, self.plan) = (revision, plan) }

@@ -30,12 +30,12 @@ package struct ChangeOrder: Sendable {
     package var confirmSeconds = 0
     /// Manual edits may be lost.
     var overwrites = false
-    /// No plan, no checks of servers and no canary.
+    /// No traffic sample, no checks of servers and no canary.
     package var isAtOnce = false
-    /// A rollback without `--at-once`: it has no plan and no canary, but checks the servers that it brings back.
+    /// A rollback without `--at-once`: it has no traffic sample and no canary, but checks the servers that it brings back.
     var checksServers = false
     var skipsCanary = false
-    /// The operator accepts that current traffic is refused or redirected.
+    /// The operator consents to the harm that the plan shows.
     package var acceptsPlan = false
     /// The change is refused unless this is the last revision.
     package var ifRevision: Int?

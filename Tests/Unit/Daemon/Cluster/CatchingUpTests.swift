@@ -30,7 +30,8 @@ import Testing
 
     private static func change(seconds: Int, office: String? = nil) -> AdminRequest {
         let files = office.map { [["path": "office", "base64": Data($0.utf8).base64EncodedString()]] } ?? []
-        return .change(.apply, ["text": text(seconds: seconds), "files": files, "atOnce": true, "overwrite": true])
+        return .change(
+            .apply, ["text": text(seconds: seconds), "files": files, "atOnce": true, "overwrite": true, "yes": true])
     }
 
     private func succeed(_ request: AdminRequest) throws {

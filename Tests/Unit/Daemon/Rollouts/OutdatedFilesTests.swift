@@ -18,7 +18,7 @@ import Testing
         try cluster.settle()
         let files = sendsFile ? [["path": "office", "base64": Data("203.0.113.2\n".utf8).base64EncodedString()]] : []
         let change = AdminRequest.change(
-            .apply, ["text": text.replacing("403", with: "404"), "files": files, "atOnce": true])
+            .apply, ["text": text.replacing("403", with: "404"), "files": files, "atOnce": true, "yes": true])
         try #require(cluster.request(change).status == 200)
         return cluster
     }
@@ -67,7 +67,8 @@ import Testing
         let cluster = try SimulatedCluster(text, files: ["staff": users("ann", "bob")])
         try cluster.settle()
         let files = [["path": "staff", "base64": Data(users("ann").utf8).base64EncodedString()]]
-        try #require(cluster.request(.change(.apply, ["text": text, "files": files, "atOnce": true])).status == 200)
+        let change = AdminRequest.change(.apply, ["text": text, "files": files, "atOnce": true, "yes": true])
+        try #require(cluster.request(change).status == 200)
         for node in cluster.nodes {
             node.write("staff", users("ann", node.id == "n2" ? "bob" : "eve"))
             try cluster.request(.reload, on: node.id)
