@@ -18,14 +18,20 @@ extension NodeSnapshot {
         let sent = (order.files?.files ?? []).filter { changed.contains($0.path) }
         if sent.isEmpty { return [] }
         let replaced = replacedFiles(findings)
-        let users = userChanges(by: sent, replacing: replaced.values.flatMap { $0 ?? [] }, in: new)
+        let present = replaced.values.flatMap { $0 ?? [] }
+        let lists = paths(in: new, where: \.listsUsers)
+        let users = sent.filter { lists.contains($0.path) }.flatMap { Self.userChanges(by: $0, replacing: present) }
         // An edit began with the current content, so the operator has typed every difference.
         if order.editedFrom != nil { return users }
         let history = revisionFiles()
         let guards = paths(in: new, where: \.isGuard)
         let losses = sent.compactMap { file -> Plan.Change? in
             let isGuard = guards.contains(file.path)
-            let text = outdatedCopy(file, history) ?? lostEdit(of: file.path, replaced, history, isGuard: isGuard)
+            let lastSent = history.compactMap { $0.sent[file.path] }.last
+            // The first sending is the usual way to replace a file that was installed by hand. But a user whom it adds may
+            // have been deleted there.
+            let isProtected = lastSent != nil || lists.contains(file.path) && Self.addsUsers(file, to: present)
+            let text = outdatedCopy(file, history) ?? (isProtected ? lostEdit(of: file.path, replaced, lastSent) : nil)
             return text.map { Plan.Change(kind: .fileReplaced, text: $0, isDisruptive: true, isCritical: isGuard) }
         }
         return losses + users
@@ -91,12 +97,7 @@ extension NodeSnapshot {
     }
 
     /// Only the content that was sent last shows that nobody has edited a file: deleting a user restores an earlier one.
-    private func lostEdit(
-        of path: String, _ replaced: [String: [CarriedFile]?], _ history: [RevisionFiles], isGuard: Bool
-    ) -> String? {
-        let lastSent = history.compactMap { $0.sent[path] }.last
-        // Sending a certificate or a page for the first time is the usual way to replace the one that was installed by hand.
-        guard lastSent != nil || isGuard else { return nil }
+    private func lostEdit(of path: String, _ replaced: [String: [CarriedFile]?], _ lastSent: String?) -> String? {
         let edited = replaced.filter { _, files in
             files?.contains { $0.path == path && History.hash($0.bytes) != lastSent } ?? true
         }
@@ -107,17 +108,16 @@ extension NodeSnapshot {
 
     // MARK: - Users
 
-    private func userChanges(by sent: [CarriedFile], replacing replaced: [CarriedFile], in new: Configuration)
-        -> [Plan.Change]
-    {
-        let lists = paths(in: new, where: \.listsUsers)
-        return sent.filter { lists.contains($0.path) }.flatMap { list in
-            let users = Self.users(in: list.bytes)
-            let versions = Self.userLists(at: list.path, among: replaced)
-            let removed = Set(versions.flatMap(\.keys)).subtracting(users.keys)
-            return Self.lines(list.path, [("add", Self.added(users, to: versions)), ("remove", removed)])
-                .map { Plan.Change(kind: .fileReplaced, text: $0) }
-        }
+    private static func userChanges(by list: CarriedFile, replacing present: [CarriedFile]) -> [Plan.Change] {
+        let users = Self.users(in: list.bytes)
+        let versions = userLists(at: list.path, among: present)
+        let removed = Set(versions.flatMap(\.keys)).subtracting(users.keys)
+        return lines(list.path, [("add", added(users, to: versions)), ("remove", removed)])
+            .map { Plan.Change(kind: .fileReplaced, text: $0) }
+    }
+
+    private static func addsUsers(_ list: CarriedFile, to present: [CarriedFile]) -> Bool {
+        !added(users(in: list.bytes), to: userLists(at: list.path, among: present)).isEmpty
     }
 
     /// The hashes of those who can log in, by name.

@@ -67,8 +67,7 @@ import Testing
         let cluster = try SimulatedCluster(text, files: ["staff": users("ann", "bob")])
         try cluster.settle()
         let files = [["path": "staff", "base64": Data(users("ann").utf8).base64EncodedString()]]
-        let change = AdminRequest.change(.apply, ["text": text, "files": files, "atOnce": true, "yes": true])
-        try #require(cluster.request(change).status == 200)
+        try #require(cluster.request(.change(.apply, ["text": text, "files": files, "atOnce": true])).status == 200)
         for node in cluster.nodes {
             node.write("staff", users("ann", node.id == "n2" ? "bob" : "eve"))
             try cluster.request(.reload, on: node.id)

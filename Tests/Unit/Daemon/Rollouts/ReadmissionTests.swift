@@ -129,8 +129,9 @@ import Testing
         try succeed(Self.apply(files: copy, "yes"))
     }
 
-    @Test func usersThatNoRevisionHasSentAreNotOverwritten() throws {
+    @Test func theFirstSendingOfAListNeedsConsentOnlyToAddUsers() throws {
         try expectQuestion(Self.apply(files: ["staff": Self.users("ann", "bob", "eve")]), "outside of a revision")
+        try succeed(Self.apply(files: ["staff": "ann:{PLAIN}changed\n"], "atOnce"))
     }
 
     @Test func anotherFileIsProtectedOnceARevisionHasSentIt() throws {
