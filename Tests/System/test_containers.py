@@ -10,7 +10,7 @@ import socket
 import threading
 import time
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import ExitStack, contextmanager
+from contextlib import ExitStack, contextmanager, suppress
 from pathlib import Path
 
 import pytest
@@ -276,6 +276,23 @@ def test_a_server_in_the_hosts_network_may_bind_any_of_its_addresses_but_loopbac
     assert node.status()["state"]["configDigest"] == digest
     for port in range(7000, 7004):
         wait(f"the site on {port}", lambda: docker.get(f"site{port}.apps.test") == f"site{port}")
+
+
+@stand_in_only
+def test_the_reports_of_an_agent_are_encrypted(docker):
+    node, lab = docker.with_lab(["*.apps.test"])
+    with node.entered():
+        wire = socket.socket(socket.AF_PACKET, socket.SOCK_RAW | socket.SOCK_NONBLOCK, socket.htons(3))
+    wire.setsockopt(socket.SOL_SOCKET, 33, 8 << 20)  # SO_RCVBUFFORCE
+    wire.bind(("eth0", 0))
+    digest = "W6ph5Mm5Pz8GgiULbPgzG37mj9g="
+    lab.start("shop", labels("shop", "routers.web.middlewares=staff", "middlewares.staff.basicauth.users=ann:{SHA}" + digest))
+    docker.expect("shop", "served")
+    recording = b""
+    with wire, suppress(BlockingIOError):
+        while True:
+            recording += wire.recv(1 << 17)
+    assert b"POST /admin/docker" in recording and digest.encode() not in recording
 
 
 def test_the_owner_of_a_network_stack_may_have_the_labels_of_its_guests(docker):

@@ -137,7 +137,7 @@ def test_an_edit_is_applied_and_leaves_nothing_behind(cluster, desk):
 
 def test_another_machine_can_edit_but_sends_no_files_in_clear_text(cluster, desk):
     url = f"http://{cluster.nodes[1].address}:8084"
-    desk.edit("touch opened", "--url", url, "--with-files", host=cluster.client).expect("clear text", code=1)
+    desk.edit("touch opened", "--url", url, "--with-files", host=cluster.client).expect("only over TLS", code=1)
     assert not (desk.folder / "opened").exists()
     desk.edit(LONGER, "--url", url, host=cluster.client).expect("is in use on")
     assert cluster.uses(timeouts={"server": "40s"})

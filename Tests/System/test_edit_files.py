@@ -178,7 +178,7 @@ def test_no_secret_comes_out(cluster, desk):
 def test_both_commands_are_privileged(cluster, desk):
     url = ["--url", f"http://{cluster.nodes[1].address}:8084"]
     assert "SHA" not in desk.run([cluster.binary, "show", *USERS, *url], "", host=cluster.client).expect("privileged", code=1)
-    desk.edit("touch opened", *USERS, *url, host=cluster.client).expect("clear text", code=1)
+    desk.edit("touch opened", *USERS, *url, host=cluster.client).expect("only over TLS", code=1)
     desk.edit("touch opened", *USERS, "--with-files").expect("omit --with-files", code=2)
     assert not (desk.folder / "opened").exists()
 

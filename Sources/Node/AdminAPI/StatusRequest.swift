@@ -182,9 +182,11 @@ private struct Head {
     func finish(_ bytes: [UInt8], bodyStart: Int) -> StatusRequest.Outcome {
         if minor == 1, host == nil { return StatusRequest.malformed("no Host field") }
         let length = length ?? 0
-        let isLong = length > StatusRequest.Limit.bodyBytes
+        let isSealed = TokenProof(authorization: authorization)?.isSealed == true
+        let contentBytes = length -| (isSealed ? SealedBytes.overheadBytes : 0)
+        let isLong = contentBytes > StatusRequest.Limit.bodyBytes
         let isUpload = StatusRequest.uploadPaths.contains(path)
-        if isLong, !isUpload || length > ChangeRequest.bytesMax {
+        if isLong, !isUpload || contentBytes > ChangeRequest.bytesMax {
             let limit = isUpload ? "8 MiB" : "48 KiB"
             return .refused(status: 413, text: "request body over \(limit)")
         }

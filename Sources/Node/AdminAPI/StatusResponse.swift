@@ -51,9 +51,11 @@ package struct StatusResponse: Sendable, Equatable {
 
     /// The bytes before the body.
     /// - Parameter length: false leaves Content-Length out: the body goes on until the connection closes.
-    package func head(keepsAlive: Bool, length: Bool = true) -> [UInt8] {
-        var head = "HTTP/1.1 \(status) \(Self.phrase(status))\r\nContent-Type: \(type)\r\n"
-        if length { head += "Content-Length: \(body.count)\r\n" }
+    package func head(keepsAlive: Bool, length: Bool = true, isSealed: Bool = false) -> [UInt8] {
+        var head = "HTTP/1.1 \(status) \(Self.phrase(status))\r\n"
+        head += "Content-Type: \(isSealed ? BodySeal.mediaType : type)\r\n"
+        if length { head += "Content-Length: \(isSealed ? BodySeal.sealedLength(of: body.count) : body.count)\r\n" }
+        if isSealed { head += BodySeal.fieldLine + "\r\n" }
         head += "Cache-Control: no-store\r\nX-Content-Type-Options: nosniff\r\n"
         for field in fields { head += field + "\r\n" }
         head += keepsAlive ? "\r\n" : "Connection: close\r\n\r\n"
@@ -76,6 +78,7 @@ package struct StatusResponse: Sendable, Equatable {
         case 417: "Expectation Failed"
         case 421: "Misdirected Request"
         case 431: "Request Header Fields Too Large"
+        case 501: "Not Implemented"
         case 503: "Service Unavailable"
         case 504: "Gateway Timeout"
         case 505: "HTTP Version Not Supported"

@@ -48,6 +48,13 @@ struct StatusConnection {
         case lingering
     }
 
+    struct Sealing {
+        let seal: BodySeal
+        /// Takes the place of `body`. It is sealed record by record as it is sent, and nil after the last.
+        var response: StatusResponse?
+        var nextRecord = 0
+    }
+
     var generation: UInt32 = 0
     /// -1: the slot is free.
     var channel = Channel.none
@@ -68,13 +75,13 @@ struct StatusConnection {
     var sent = 0
     var keepsAlive = false
     var omitsBody = false
-    /// For an event stream: events include clients' paths and addresses.
-    var seesClients = false
-    /// The backends that the reader of a live page has opened.
-    var opened: [String] = []
+    /// What the reader of an event stream or a live page sees.
+    var stream = StatusView.events
     var sentContinue = false
     /// The sender of the current request.
     var caller = StatusAccess.Caller.anybody
+    /// nil unless the current request and its response are encrypted.
+    var sealing: Sealing?
     /// The digest of an upload so far. Hashing it at the end would delay the heartbeats.
     var uploadDigest = SHA256()
     var refused = false
@@ -108,6 +115,36 @@ struct StatusConnection {
         return transfer
     }
 
+    /// A small body goes out with the head, and a large one is shared among its readers.
+    mutating func begin(_ response: StatusResponse, answer: Int) {
+        output += response.head(keepsAlive: keepsAlive, isSealed: sealing != nil)
+        if omitsBody { return }
+        self.answer = answer
+        if sealing != nil {
+            sealing?.response = response
+            // After a failure, the server tries again and closes the connection.
+            _ = sealNextRecord()
+        } else if response.body.count < StatusServer.Limit.streamBacklogBytes / 4 {
+            output += response.body
+        } else {
+            body = response.body
+        }
+    }
+
+    /// Appends the next record of a sealed response to `output`; false if OpenSSL fails.
+    mutating func sealNextRecord() -> Bool {
+        guard let next = sealing, let response = next.response else { return true }
+        guard let record = next.seal.record(next.nextRecord, of: response.body, status: response.status) else {
+            return false
+        }
+        output += record
+        sealing?.nextRecord += 1
+        if sealing?.nextRecord == BodySeal.records(for: response.body.count) { sealing?.response = nil }
+        return true
+    }
+
+    /// The size of the response that this connection keeps in memory, maybe together with others.
+    var heldBytes: Int { sealing?.response?.body.count ?? body.count }
     var unsent: Int { output.count + body.count - sent }
     var isIdle: Bool { isOpen && phase == .reading && input.isEmpty && !isShaking }
 

@@ -149,12 +149,12 @@ package final class StatusServer {
     /// Cuts off the readers of the oldest answers when more than `Limit.unreadBytes` would wait for slow readers.
     private func makeRoom(for bytes: Int) {
         var unread: [Int: Int] = [:]
-        for connection in connections where !connection.body.isEmpty {
-            unread[connection.answer] = connection.body.count
+        for connection in connections where connection.heldBytes > 0 {
+            unread[connection.answer] = connection.heldBytes
         }
         var sum = unread.values.reduce(bytes, +)
         for (answer, size) in unread.sorted(by: { $0.key < $1.key }) where sum > Limit.unreadBytes {
-            for slot in connections.indices where !connections[slot].body.isEmpty && connections[slot].answer == answer
+            for slot in connections.indices where connections[slot].heldBytes > 0 && connections[slot].answer == answer
             {
                 close(slot)
             }
@@ -199,7 +199,7 @@ package final class StatusServer {
             StatusView.messages(events, seesClients: true), StatusView.messages(events, seesClients: false)
         )
         for slot in connections.indices where connections[slot].isOpen && connections[slot].phase == .streaming {
-            let bytes = connections[slot].seesClients ? whole : cut
+            let bytes = connections[slot].stream.seesClients ? whole : cut
             if connections[slot].unsent + bytes.count > Limit.streamBacklogBytes {
                 close(slot)
             } else {
@@ -209,12 +209,12 @@ package final class StatusServer {
     }
 
     /// The different live pages that have readers, each given by its opened backends.
-    package var livePages: [[String]] { Array(Set(connections.filter { $0.phase == .watching }.map(\.opened))) }
+    package var livePages: [[String]] { Array(Set(connections.filter { $0.phase == .watching }.map(\.stream.opened))) }
 
     /// Sends the page to those who look at it live. Who hasn't taken the last one yet gets a later one instead.
     package func show(_ frame: [UInt8], opened: [String] = [], now: UInt64) {
         for slot in connections.indices where connections[slot].isOpen && connections[slot].phase == .watching {
-            if connections[slot].unsent == 0, connections[slot].opened == opened { send(slot, frame, now: now) }
+            if connections[slot].unsent == 0, connections[slot].stream.opened == opened { send(slot, frame, now: now) }
         }
     }
 
@@ -339,7 +339,10 @@ package final class StatusServer {
         connections[slot].output.removeAll()
         connections[slot].body = []
         connections[slot].sent = 0
-        return true
+        guard connections[slot].sealing?.response != nil else { return true }
+        // One record in each turn.
+        if connections[slot].sealNextRecord() { connections[slot].goesOn = true } else { close(slot) }
+        return false
     }
 
     /// Reads once; false when there is nothing, or the connection is gone.
@@ -368,6 +371,7 @@ package final class StatusServer {
     }
 
     private func finishWriting(_ slot: Int, now: UInt64) {
+        connections[slot].sealing = nil
         if connections[slot].refused {
             connections[slot].channel.endSending()
             connections[slot].phase = .lingering
@@ -437,15 +441,21 @@ package final class StatusServer {
     }
 
     private func answer(_ slot: Int, _ request: StatusRequest, now: UInt64) {
-        let caller = challenges.authenticate(request, access, now: now)
+        let (caller, seal) = challenges.authenticate(request, access, now: now)
         if caller == .wrong || caller == .replayed { guesses.record(wrongOneFrom: connections[slot].source, now: now) }
         if connections[slot].pool == .checks, !["/health", "/ready"].contains(request.path) {
             turnedAway += 1
             return refuse(slot, Self.full, now: now)
         }
         if request.path == TokenProof.challengePath, request.method == "GET" {
-            return prepare(slot, StatusResponse(200, challenges.issue(now: now)), now: now)
+            let response = StatusResponse(200, challenges.issue(now: now), fields: [BodySeal.fieldLine])
+            return prepare(slot, response, now: now)
         }
+        if seal != nil, let problem = TLSLibrary.problem {
+            let text = "this node needs OpenSSL for the encrypted commands of other machines: \(problem)"
+            return refuse(slot, status: 501, text: text, now: now)
+        }
+        connections[slot].sealing = seal.map { StatusConnection.Sealing(seal: $0) }
         connections[slot].origin?.isForwarded = request.isForwarded
         connections[slot].origin?.user = String(request.user.cut(toBytes: 64))
         connections[slot].caller = caller
@@ -504,12 +514,14 @@ package final class StatusServer {
     package func pollDenials(now: UInt64) -> String? { guesses.pollLogLine(now: now) }
 
     private func route(_ slot: Int, _ request: StatusRequest, _ bodyDigest: [UInt8], now: UInt64) {
-        if let proof = TokenProof(authorization: request.authorization), proof.bodyDigest != bodyDigest.hexadecimal() {
+        guard let request = request.opened(with: connections[slot].sealing?.seal, digest: bodyDigest) else {
             return prepare(slot, .admin(400, "the body was altered on its way, and nothing changed"), now: now)
         }
         connections[slot].deadlineNs = now + AdminRequest.answerNs
         switch StatusRoute(request, access, caller: connections[slot].caller, from: connections[slot].remote) {
         case .reply(let response): prepare(slot, response, now: now)
+        case .view(let view) where view.isStream && connections[slot].sealing != nil:
+            prepare(slot, StatusResponse(400, "a stream can't be sealed; use status.tls and a bearer token"), now: now)
         case .view(let view):
             connections[slot].phase = .waitingForView(view)
         case .change(let request):
@@ -541,24 +553,13 @@ package final class StatusServer {
     private func prepare(_ slot: Int, _ response: StatusResponse, now: UInt64) {
         requests += 1
         connections[slot].phase = .writing
-        connections[slot].output += response.head(keepsAlive: connections[slot].keepsAlive)
-        if !connections[slot].omitsBody { append(slot, response.body) }
+        connections[slot].begin(response, answer: answers)
         connections[slot].deadlineNs = now + Limit.writeNs
     }
 
     private func reply(_ slot: Int, _ response: StatusResponse, now: UInt64) {
         prepare(slot, response, now: now)
         pump(slot, now: now)
-    }
-
-    /// What is small goes out with the head; what isn't is shared among its readers.
-    private func append(_ slot: Int, _ body: [UInt8]) {
-        if body.count < Limit.streamBacklogBytes / 4 {
-            connections[slot].output += body
-        } else {
-            connections[slot].body = body
-            connections[slot].answer = answers
-        }
     }
 
     private func startStream(_ slot: Int, _ view: StatusView, _ response: StatusResponse, now: UInt64) {
@@ -569,7 +570,7 @@ package final class StatusServer {
         if connections[slot].omitsBody { return reply(slot, response, now: now) }
         requests += 1
         connections[slot].phase = view.kind == .live ? .watching : .streaming
-        (connections[slot].seesClients, connections[slot].opened) = (view.seesClients, view.opened)
+        connections[slot].stream = view
         send(slot, response.head(keepsAlive: false, length: false) + response.body, now: now)
     }
 

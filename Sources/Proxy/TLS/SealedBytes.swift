@@ -5,6 +5,8 @@ import COpenSSL
 
 public enum SealedBytes {
     public static let keyBytes = 32
+    /// How much longer the output is than the input.
+    public static let overheadBytes = nonceBytes +| tagBytes
     private static let nonceBytes = 12
     private static let tagBytes = 16
 

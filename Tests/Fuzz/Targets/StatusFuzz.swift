@@ -52,7 +52,7 @@ enum StatusFuzz {
     private static func routes(_ request: StatusRequest) throws {
         for access in access {
             var challenges = Challenges()
-            let caller = challenges.authenticate(request, access, now: 1)
+            let caller = challenges.authenticate(request, access, now: 1).caller
             try require(!caller.isKnown, "\(request.authorization ?? "") is let in")
             switch StatusRoute(request, access, caller: caller, from: nil) {
             // Peer and join requests have their own authentication.

@@ -31,7 +31,7 @@ import Testing
             node.authenticate(request(challenge), access, now: 6),
             node.authenticate(request(old), access, now: 61_000_000_000),
         ]
-        #expect(callers == [.wrong, .wrong, .replayed, .admin, .replayed, .replayed])
+        #expect(callers.map(\.caller) == [.wrong, .wrong, .replayed, .admin, .replayed, .replayed])
     }
 
     /// The guards know only the files that a key's form declares.

@@ -109,6 +109,7 @@ enum Readers {
         "Node/Status/Formats/StatusReading": "a node's status, in commands",
         "Node/AdminAPI/StatusRequest": "requests to the status port",
         "Node/AdminAPI/Client/StatusURL": "addresses in commands",
+        "Node/AdminAPI/BodySeal": "sealed requests and responses of the status port",
         "Node/AdminAPI/TokenProof": "requests to the status port",
         "Node/Daemon/Handover/UnackedBytes": "the kernel's messages",
         "Node/Scout/FrameStream": "the other process of a node",

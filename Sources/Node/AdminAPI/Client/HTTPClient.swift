@@ -1,9 +1,12 @@
 // HTTPClient: one request to one status port. Commands use it through `ClusterClient`.
 
+import CLinux
+import Glibc
 import Gossip
 package import NodeHTTPClient
 import NodeSupport
 import Proxy
+import Synchronization
 
 package struct HTTPClient {
     package var url: StatusURL
@@ -17,11 +20,15 @@ package struct HTTPClient {
     /// Called with the socket once the request has been sent.
     package var onSent: ((Int32) -> Void)?
 
+    /// The nodes that this process has warned of, because they can't seal.
+    private static let unsealedNodes = Mutex<Set<String>>([])
+
     package init(url: StatusURL, timeoutMs: Int = 5000, token: String? = nil) {
         (self.url, self.timeoutMs, self.token) = (url, timeoutMs, token)
     }
 
-    /// Without TLS, the request carries a proof of the token (`TokenProof`), never the token itself.
+    /// Without TLS, the request carries a proof of the token (`TokenProof`), never the token itself. Except on loopback, both
+    /// bodies are then encrypted (`BodySeal`).
     /// - Parameter body: nil sends a GET, else a POST of this JSON.
     package func send(_ path: String, body: [UInt8]? = nil) throws(HTTPError) -> HTTPAnswer {
         guard let token else { return try send(path, body, authorization: url.authorization) }
@@ -35,10 +42,57 @@ package struct HTTPClient {
             throw problem
         }
         guard response.status == 200 else { return response }
+        let challenge = StatusText.firstLine(response.text)
+        let isSealed = try seals(after: response)
+        var content = body
+        if isSealed, let body {
+            content = BodySeal(token: token, challenge: challenge).seal(request: body)
+            if content == nil { throw HTTPError(description: "OpenSSL failed to encrypt the request") }
+        }
         let proof = TokenProof(
-            token: token, challenge: StatusText.firstLine(response.text), method: body == nil ? "GET" : "POST",
-            path: String(path.prefix { $0 != "?" }), bodyDigest: SHA256.digest(body ?? []).hexadecimal())
-        return try send(path, body, authorization: proof.authorization)
+            token: token, challenge: challenge, method: body == nil ? "GET" : "POST",
+            path: String(path.prefix { $0 != "?" }), bodyDigest: SHA256.digest(content ?? []).hexadecimal(),
+            isSealed: isSealed)
+        let answer = try send(path, content, authorization: proof.authorization)
+        guard let seal = proof.seal(token: token) else { return answer }
+        return try open(answer, with: seal, isChange: body != nil)
+    }
+
+    /// Whether to seal the request that follows this challenge.
+    private func seals(after challenge: HTTPAnswer) throws(HTTPError) -> Bool {
+        if url.isPrivate { return false }
+        guard challenge.hasSealField else {
+            if Self.unsealedNodes.withLock({ $0.insert(url.text).inserted }) {
+                Console.error(
+                    "warning: \(url.text) runs an earlier version of Triad, so requests and responses cross the network "
+                        + "unencrypted; upgrade that node")
+            }
+            return false
+        }
+        guard let problem = TLSLibrary.problem else { return true }
+        // With `status.address`, a node's own commands use that address instead of loopback.
+        if url.addresses.allSatisfy(Self.isOwn) { return false }
+        throw HTTPError(description: "requests to \(url.text) are encrypted, which needs OpenSSL here: \(problem)")
+    }
+
+    /// The kernel reaches an address of this machine from that same address. No packet is sent.
+    private static func isOwn(_ address: SocketAddress) -> Bool {
+        guard let socket = try? System.socket(address.family, SOCK_DGRAM.rawValue) else { return false }
+        defer { System.close(socket) }
+        return System.connect(socket, address) == 0 && System.localAddress(socket)?.hasSameHost(as: address) == true
+    }
+
+    /// A node that doesn't accept the proof has no key. It then refuses a change, and shows what anybody may read.
+    private func open(_ answer: HTTPAnswer, with seal: BodySeal, isChange: Bool) throws(HTTPError) -> HTTPAnswer {
+        if !answer.hasSealField, !isChange || answer.status >= 400 { return answer }
+        guard let body = seal.open(response: answer.body, status: answer.status) else {
+            var failure = HTTPError(description: "the response from \(url.text) was altered on its way")
+            failure.wasSent = true
+            throw failure
+        }
+        var opened = answer
+        opened.body = body
+        return opened
     }
 
     private func send(_ path: String, _ body: [UInt8]?, authorization: String?) throws(HTTPError) -> HTTPAnswer {
@@ -49,7 +103,8 @@ package struct HTTPClient {
         call.onSent = onSent
         let target = "\(url.prefix)\(path)"
         let fields = [("User-Agent", "triad"), ("Authorization", authorization), ("From", user?.printable)]
-        let request = clientRequest(target, host: url.authority, fields, body: body, type: "application/json")
+        let type = TokenProof(authorization: authorization)?.isSealed == true ? BodySeal.mediaType : "application/json"
+        let request = clientRequest(target, host: url.authority, fields, body: body, type: type)
         for (address, trust) in url.addresses.flatMap({ address in ways.map { (address, $0) } }) {
             do throws(HTTPError) {
                 let tls = try trust.map(Self.client)
@@ -83,6 +138,8 @@ package struct HTTPClient {
 }
 
 extension HTTPAnswer {
+    fileprivate var hasSealField: Bool { field(BodySeal.field.name.lowercased()) == BodySeal.field.value }
+
     /// The node runs an earlier version that lacks the route.
     package var isUnknownAdminRoute: Bool { status == 404 && text.contains(ResponseText.unknownRoute) }
 }

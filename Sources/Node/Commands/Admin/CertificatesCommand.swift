@@ -64,7 +64,7 @@ package enum CertificatesCommand {
         let cluster = try ClusterClient(arguments)
         guard cluster.isPrivate else {
             Console.error(
-                "triad certificates: the private key would cross the network in clear text; run this on a node, or set "
+                "triad certificates: a private key may cross the network only over TLS; run this on a node, or set "
                     + "status: { tls: true }")
             return 1
         }

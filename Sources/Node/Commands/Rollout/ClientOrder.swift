@@ -66,11 +66,11 @@ struct ClientOrder {
         }
     }
 
-    /// Throws if others could read the files of `--with-files` or `--file` on the network.
+    /// The files of `--with-files` or `--file` need TLS or loopback: a seal is only as secret as the token, which scripts send in clear text.
     func requireSafeTransport() throws(ChangeError) {
         guard arguments.has("with-files") || isEdit && arguments["file"] != nil, !cluster.isPrivate else { return }
         let remedy = "run this on a node, or set `status: { tls: true }`"
-        throw ChangeError(description: "files with keys would cross the network in clear text; \(remedy)")
+        throw ChangeError(description: "files with keys may cross the network only over TLS; \(remedy)")
     }
 
     /// Sets the configuration. With `--with-files`, also reads the files that it names beside `path`.
