@@ -221,9 +221,7 @@ class Life:
     def change_an_unused_route(self, seconds):
         """One node's default route disappears, returns, or gets a router that doesn't exist."""
         node = self.chance.choice(self.cluster.nodes)
-        # A default route that rejects packets also overrides `vip.routes`, as install.md says, so that node wouldn't be healthy.
-        absent = "throw default" if self.layout == "vip.routes" else "unreachable default"
-        route = self.chance.choice([absent, f"default via {ROUTER}", "default via 10.80.0.254"])
+        route = self.chance.choice(["unreachable default", f"default via {ROUTER}", "default via 10.80.0.254"])
         self.story.append(f"{node}: {route}")
         node.ip(f"route replace {route}")
         self.watch(seconds)

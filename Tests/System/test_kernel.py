@@ -226,7 +226,8 @@ def is_quiet(connection):
     return not select.select([connection], [], [], 0)[0] or not connection.recv(1 << 20)
 
 
-def test_replies_use_the_routes_of_their_vip(cluster, net):
+@pytest.mark.parametrize("main_route", ["default via 10.80.0.254", "unreachable default"])
+def test_replies_use_the_routes_of_their_vip(cluster, net, main_route):
     router, far = cluster.host("router"), cluster.host("far")
     for number, host in enumerate([router, *cluster.nodes], 1):
         cluster.plug(host, "eth1", f"10.82.0.{number}/24")
@@ -234,6 +235,8 @@ def test_replies_use_the_routes_of_their_vip(cluster, net):
     router.ip(f"link add eth2 type veth peer eth0 netns {far.namespace}", "link set eth2 up", "address add 10.83.0.1/24 dev eth2")
     router.run("sysctl", "net.ipv4.ip_forward=1").expect()
     far.ip("link set eth0 up", "address add 10.83.0.2/24 dev eth0", "route add default via 10.83.0.1")
+    for node in cluster.nodes:
+        node.ip(f"route replace {main_route}")
     public = {"address": "10.82.0.100/24", "interface": "eth1", "routes": [{"to": "default", "via": "10.82.0.1"}]}
     untouched = settings_of(cluster.nodes[0])
     net.start(vip=[{"address": f"{VIP}/24", "interface": "eth0"}, public])

@@ -5,6 +5,8 @@ public enum Ability: Comparable, Sendable {
     case ipv4Route, ipv6Route
     /// The router of that default route responds.
     case ipv4NextHop, ipv6NextHop
+    /// The kernel sends packets from the VIPs to the destinations of `vip.routes`.
+    case vipRoutes
     /// Free local ports for connections to servers.
     case ports
     /// File descriptors and memory for new sockets.
@@ -16,7 +18,8 @@ public enum Ability: Comparable, Sendable {
 
     /// Sorted.
     static let all: [Ability] =
-        [.ipv4Route, .ipv6Route, .ipv4NextHop, .ipv6NextHop, .ports, .sockets] + (0..<nameBuckets).map(Ability.names)
+        [.ipv4Route, .ipv6Route, .ipv4NextHop, .ipv6NextHop, .vipRoutes, .ports, .sockets]
+        + (0..<nameBuckets).map(Ability.names)
 
     /// The wire format.
     fileprivate var bit: UInt64 {
@@ -27,6 +30,7 @@ public enum Ability: Comparable, Sendable {
         case .ipv6NextHop: 8
         case .ports: 16
         case .sockets: 32
+        case .vipRoutes: 64
         case .names(let bucket): 256 << UInt64(bucket)
         }
     }
@@ -34,7 +38,7 @@ public enum Ability: Comparable, Sendable {
     /// How long members may disagree only because they notice a shared fault, or its end, at different times.
     var skew: Duration {
         switch self {
-        case .ipv4Route, .ipv6Route, .ports, .sockets: .seconds(3)
+        case .ipv4Route, .ipv6Route, .vipRoutes, .ports, .sockets: .seconds(3)
         // A silent router is probed every ten seconds.
         case .ipv4NextHop, .ipv6NextHop: .seconds(10)
         // A silent name server is queried at least every eight seconds.
@@ -49,6 +53,7 @@ public enum Ability: Comparable, Sendable {
         case .ipv6Route: "has no default route for IPv6"
         case .ipv4NextHop: "gets no response from its IPv4 router"
         case .ipv6NextHop: "gets no response from its IPv6 router"
+        case .vipRoutes: "can't send replies along vip.routes"
         case .ports: "has no local port for connections to servers"
         case .sockets: "is out of file descriptors or memory"
         case .names: "can't resolve host names of servers"

@@ -50,17 +50,28 @@ package struct RoutingTables: Equatable, Sendable {
     }
 
     private static func defaultRoute(in table: UInt32) throws(SystemError) -> NetlinkMessage? {
-        var number: [UInt8] = []
-        Netlink.append(table, to: &number)
         // rtmsg: family, bits of destination and source, tos, table, protocol, scope, type (1 is unicast); RTA_TABLE.
-        return try dump(getRoute, family: AF_INET, filter: Netlink.attribute(15, number)).first {
+        try routes(in: table, family: AF_INET, limit: entriesMax).first {
             $0.byte(1) == 0 && $0.byte(7) == 1 && $0.number(15) == table
         }
     }
 
+    /// The tables that plain IPv4 rules select for packets from `source`.
+    package static func tables(selectedFor source: SocketAddress) throws(SystemError) -> [UInt32] {
+        try dump(getRule, family: AF_INET).compactMap(SourceRule.init).filter { $0.sources.contains(source) }.map(
+            \.table)
+    }
+
+    /// An old kernel adds the routes of all other tables.
+    static func routes(in table: UInt32, family: Int32, limit: Int) throws(SystemError) -> [NetlinkMessage] {
+        var number: [UInt8] = []
+        Netlink.append(table, to: &number)
+        return try dump(getRoute, family: family, filter: Netlink.attribute(15, number), limit: limit)
+    }
+
     /// Each dump has its own socket, because the rest of a long one stays unread.
     private static func dump(
-        _ kind: UInt16, family: Int32, filter: [UInt8] = []
+        _ kind: UInt16, family: Int32, filter: [UInt8] = [], limit: Int = entriesMax
     ) throws(SystemError) -> [NetlinkMessage] {
         let socket = try Netlink.socket(Netlink.route)
         defer { System.close(socket) }
@@ -69,7 +80,7 @@ package struct RoutingTables: Equatable, Sendable {
         var body = [UInt8(truncatingIfNeeded: family)] + [UInt8](repeating: 0, count: 11)
         body.append(contentsOf: filter)
         do {
-            return try NetlinkMessage.dump(kind, body: body, sequence: 1, on: socket, limit: entriesMax)
+            return try NetlinkMessage.dump(kind, body: body, sequence: 1, on: socket, limit: limit)
         } catch {
             // The kernel may lack the table, or policy rules altogether. Any other error must not look like a lost route.
             guard [ENOENT, EOPNOTSUPP, EAFNOSUPPORT].contains(error.code) else { throw error }
@@ -116,13 +127,13 @@ private struct SourceRule {
 extension NetlinkMessage {
     fileprivate var routingAttributes: [Netlink.Attribute] { Netlink.attributes(body.dropFirst(12)) }
 
-    fileprivate func byte(_ offset: Int) -> UInt8 { body.dropFirst(offset).first ?? 0 }
+    func byte(_ offset: Int) -> UInt8 { body.dropFirst(offset).first ?? 0 }
 
-    fileprivate func number(_ kind: UInt16) -> UInt32? {
+    func number(_ kind: UInt16) -> UInt32? {
         routingAttributes.first { $0.kind == kind }.map { Netlink.uint32($0.value) }
     }
 
-    fileprivate func address(_ kind: UInt16) -> SocketAddress? {
+    func address(_ kind: UInt16) -> SocketAddress? {
         routingAttributes.first { $0.kind == kind }.flatMap { Netlink.socketAddress($0.value) }
     }
 }

@@ -56,8 +56,8 @@ private func vip(_ text: String, routes: [FenceRoute] = []) throws -> FenceAddre
         let linked = FenceRoute(network: try address("10.9.0.7"), prefix: 16, via: nil, metric: 50)
         #expect(
             FenceLines.routes(of: try vip("10.0.0.100/32", routes: [everywhere, linked])) == [
-                "rule add from 10.0.0.100 lookup main suppress_prefixlength 0 pref 8400",
-                "rule add from 10.0.0.100 lookup 1409286244 pref 8401",
+                "rule add from 10.0.0.100 lookup main suppress_prefixlength 0 pref 8401",
+                "rule add from 10.0.0.100 lookup 1409286244 pref 8402",
                 "route replace 0.0.0.0/0 via 10.0.0.1 onlink dev eth1 table 1409286244",
                 "route replace 10.9.0.0/16 dev eth1 table 1409286244 metric 50",
             ])

@@ -88,6 +88,7 @@ enum Readers {
         "Node/Rollout/Search/SearchResult": "recent requests of other nodes",
         "Node/AdminAPI/RequestSearch": "requests to the status port",
         "Node/Firewall/FirewallRules": "the rules for packets",
+        "Node/Netlink/KernelRoute": "the kernel's messages",
         "Node/Netlink/RoutingTables": "the kernel's messages",
         "Node/Netlink/SynPacket": "answers to probes",
         "Node/Status/Hour/Hour+Coding": "the last hour of other nodes",

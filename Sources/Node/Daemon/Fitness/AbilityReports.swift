@@ -12,6 +12,7 @@ import Proxy
 final class AbilityReports: Component {
     private let machine: any Machine
     private let scout: any ScoutDriver
+    private let replies: ReplyRouting
     private var own = Abilities()
     /// What the core was last told.
     private var passedOn: [MemberID: Abilities] = [:]
@@ -20,17 +21,24 @@ final class AbilityReports: Component {
     /// Whether each bucket of names resolves; nil after the names or their answers have changed.
     private var nameBuckets: [Int: Bool]?
 
-    init(_ machine: any Machine, _ scout: any ScoutDriver) {
-        self.machine = machine
-        self.scout = scout
+    init(_ drivers: Drivers) {
+        machine = drivers.machine
+        scout = drivers.scout
+        replies = ReplyRouting(drivers)
     }
 
     override func step(_ event: NodeEvent, _ view: NodeView) {
         switch event {
         case .namesResolved, .configurationChanged(.file): nameBuckets = nil
+        case .configurationChanged(.vips): replies.poll(view)
+        case .tick:
+            guard let problem = replies.collect() else { return }
+            log(.warning, "a route of the main table overrides vip.routes, and can't be bypassed: \(problem)")
         case .secondElapsed:
+            replies.poll(view)
             own = Abilities()
             addRoutes(view)
+            own[.vipRoutes] = replies.followsRoutes
             addResources(view)
             let buckets = nameBuckets ?? Self.buckets(of: view.servers.site.hostNames, answers: view.names)
             nameBuckets = buckets
@@ -49,6 +57,12 @@ final class AbilityReports: Component {
         row[.presentAbilities] = own.present
         row[.absentAbilities] = own.absent
     }
+
+    override func addFacts(to situation: inout Situation, _ view: NodeView) {
+        if let fact = replies.fact(view) { situation.facts.append(fact) }
+    }
+
+    override func shutDown(_ exit: NodeExit, _ view: NodeView) { machine.replyPolicy.finish() }
 
     private func addRoutes(_ view: NodeView) {
         if !view.core.holdsAddress, !view.core.keepsFlows {

@@ -157,7 +157,7 @@ extension Ability {
     /// As the status names the lack of this ability.
     fileprivate var unfitReason: String {
         switch self {
-        case .ipv4Route, .ipv6Route, .ipv4NextHop, .ipv6NextHop: "route"
+        case .ipv4Route, .ipv6Route, .ipv4NextHop, .ipv6NextHop, .vipRoutes: "route"
         case .ports, .sockets: "resources"
         case .names: "names"
         }

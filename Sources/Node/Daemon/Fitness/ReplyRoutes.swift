@@ -86,7 +86,7 @@ final class ReplyRoutes {
         let own = preferred.map { nextHop($0.via, on: machine.interface(vip.interface)?.index) }
         if vip.address.isIPv6 { return machine.defaultRoute(isIPv6: true, from: vip.address) ?? own }
         let usual = own ?? machine.defaultRoute(isIPv6: false, from: nil)
-        let priority = own == nil ? RoutingTables.mainPriority : FenceLines.routesPriority
+        let priority = own == nil ? RoutingTables.mainPriority : UInt32(FenceLines.priorities.routes)
         guard let selected = tables.sourceRoutes.first(where: { $0.sources.contains(vip.address) }),
             usual == nil || selected.priority < priority
         else { return usual }

@@ -37,6 +37,7 @@ final class LinuxMachine: Machine {
     let dataPlane: DataPlane
     let scout: ScoutLink
     let outbound: any OutboundDriver
+    let replyPolicy: any ReplyPolicyDriver = ReplyPolicy()
     private let inputs: Inputs
     /// rtnetlink(7), group RTMGRP_LINK. Without it, links are only polled.
     private let linkNotifications = try? Netlink.socket(Netlink.route, groups: 0x1)

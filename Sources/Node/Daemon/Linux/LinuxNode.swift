@@ -172,4 +172,5 @@ extension ScoutLink: ScoutDriver {}
 extension FenceLink: FenceDriver {}
 extension KernelForwarder: ForwarderDriver {}
 extension OutboundRouting: OutboundDriver {}
+extension ReplyPolicy: ReplyPolicyDriver {}
 extension SynSocket: SynDriver {}

@@ -66,7 +66,7 @@ private func makeFeatures(_ start: NodeStart, _ drivers: Drivers, _ outputs: Out
         Evacuations(drivers),
         EvacuationRequests(scout),
         // These three combine the outputs above.
-        AbilityReports(machine, scout),
+        AbilityReports(drivers),
         Workers(dataPlane, outputs.workers),
         Fitness(),
         Elections(),

@@ -177,6 +177,12 @@ protocol OutboundDriver: AnyObject {
     func finish(_ vips: [FenceAddress], now: Instant)
 }
 
+/// Both calls block.
+protocol ReplyPolicyDriver: Sendable {
+    func keep(_ vips: [FenceAddress]) -> ReplyPolicy.Outcome
+    func finish()
+}
+
 protocol SynDriver {
     func send(to target: SocketAddress, from source: SocketAddress)
     func answers() -> [(target: SocketAddress, isOpen: Bool)]
@@ -197,6 +203,7 @@ protocol Machine: AnyObject {
     var fence: (any FenceDriver)? { get }
     var forwarder: (any ForwarderDriver)? { get }
     var outbound: any OutboundDriver { get }
+    var replyPolicy: any ReplyPolicyDriver { get }
     /// Starts a fence, or with nil forgets the one that has finished.
     func replaceFence(_ settings: FenceSettings?)
     func startForwarder(_ settings: KernelForwarder.Settings, plan: ForwardingPlan) throws(SystemError)

@@ -64,12 +64,14 @@ package enum FenceLines {
         return "\(network)/\(vip.prefix) dev \(vip.interface) metric \(subnetMetric)"
     }
 
-    /// The priority of the policy rule that selects the table of `vip.routes`.
-    package static let routesPriority: UInt32 = 8401
+    /// The priorities of the policy rules for `vip.routes`, in their order: for `overrideTable`, for the main table without its
+    /// default route, and for `table`.
+    // WHY 8400 first: 0.2.2059 removes the rules 8400 and 8401 when it starts. A leftover of the third does no harm behind its own.
+    package static let priorities = (override: 8400, main: 8401, routes: 8402)
 
     /// Adds the routes of `vip.routes`. IPv4 routes apply only to packets from the VIP: they are in a separate table,
-    /// which is consulted after all main routes except the default route. One `ip` process accepts rules for IPv4 only,
-    /// so IPv6 routes go into the main table with a high metric.
+    /// which is consulted after all main routes except the default route. Where that order is wrong, `ReplyPolicy` overrides it.
+    /// One `ip` process accepts rules for IPv4 only, so IPv6 routes go into the main table with a high metric.
     static func routes(of vip: FenceAddress) -> [String] {
         if vip.routes.isEmpty { return [] }
         if vip.address.isIPv6 {
@@ -79,18 +81,29 @@ package enum FenceLines {
         }
         let rule = "rule add from \(vip.address.host)"
         let rules = [
-            "\(rule) lookup main suppress_prefixlength 0 pref 8400",
-            "\(rule) lookup \(table(vip)) pref \(routesPriority)",
+            "\(rule) lookup main suppress_prefixlength 0 pref \(priorities.main)",
+            "\(rule) lookup \(table(vip)) pref \(priorities.routes)",
         ]
-        return rules
-            + vip.routes.map { "\(replace($0, vip)) table \(table(vip))" + ($0.metric.map { " metric \($0)" } ?? "") }
+        return rules + vip.routes.map { add($0, of: vip, to: table(vip)) }
+    }
+
+    static func add(_ route: FenceRoute, of vip: FenceAddress, to table: UInt32) -> String {
+        "\(replace(route, vip)) table \(table)" + (route.metric.map { " metric \($0)" } ?? "")
     }
 
     /// Removes the rules and routes that an earlier run or configuration may have left.
     static func clearRoutes(of vip: FenceAddress) -> [String] {
         if vip.address.isIPv6 { return [] }
-        let rule = "rule del from \(vip.address.host)"
-        return ["\(rule) pref 8400", "\(rule) pref \(routesPriority)", "route flush table \(table(vip))"]
+        let rules = [priorities.override, priorities.main, priorities.routes].map { removeRule($0, of: vip) }
+        return rules + ["route flush table \(table(vip))"]
+    }
+
+    static func clearOverride(of vip: FenceAddress) -> [String] {
+        vip.address.isIPv6 ? [] : [removeRule(priorities.override, of: vip), "route flush table \(overrideTable(vip))"]
+    }
+
+    private static func removeRule(_ priority: Int, of vip: FenceAddress) -> String {
+        "rule del from \(vip.address.host) pref \(priority)"
     }
 
     private static func replace(_ route: FenceRoute, _ vip: FenceAddress) -> String {
@@ -103,4 +116,7 @@ package enum FenceLines {
     package static func table(_ vip: FenceAddress) -> UInt32 {
         0x5400_0000 | UInt32(truncatingIfNeeded: vip.address.high >> 32) & 0xff_ffff
     }
+
+    /// The table of `ReplyPolicy`.
+    package static func overrideTable(_ vip: FenceAddress) -> UInt32 { table(vip) | 0x0100_0000 }
 }

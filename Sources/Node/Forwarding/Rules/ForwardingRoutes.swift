@@ -49,10 +49,12 @@ struct ForwardingRoutes {
             let priority = Self.priority(among: installed.filter { !ours.contains($0) })
             var wanted = opened.filter { $0.isIPv6 == isIPv6 }.map { PolicyRule(priority, Self.guardText($0)) }
             for (vip, mark) in marked where routes && !isIPv6 {
-                wanted += [
-                    PolicyRule(8_400, "from all fwmark \(mark) lookup main suppress_prefixlength 0 \(Self.owned)"),
-                    PolicyRule(8_401, "from all fwmark \(mark) lookup \(FenceLines.table(vip)) \(Self.owned)"),
+                let lookups = [
+                    (FenceLines.priorities.override, "\(FenceLines.overrideTable(vip))"),
+                    (FenceLines.priorities.main, "main suppress_prefixlength 0"),
+                    (FenceLines.priorities.routes, "\(FenceLines.table(vip))"),
                 ]
+                wanted += lookups.map { PolicyRule($0, "from all fwmark \(mark) lookup \($1) \(Self.owned)") }
             }
             let commands =
                 wanted.filter { !ours.contains($0) }.map(\.addition)

@@ -75,10 +75,37 @@ package struct MissingAbilityFact: Fact {
         case .ipv4Route: "restore the route (ip route), or it can't respond to clients behind a router"
         case .ipv6Route: "restore the route (ip -6 route), or it can't respond to clients behind a router"
         case .ipv4NextHop, .ipv6NextHop: "check its VLAN and its neighbour table (ip neigh)"
+        case .vipRoutes: "its kernel rejects them; \(RejectedRepliesFact.remedy)"
         case .ports: "find the program that holds the ports (ss -tanp), or widen net.ipv4.ip_local_port_range"
         case .sockets: "check LimitNOFILE (ulimit -n), fs.file-max and the free memory"
         case .names: "check its /etc/resolv.conf, and its routes to the name servers"
         }
+    }
+}
+
+/// This node's kernel rejects replies for an entry of `vip.routes`, and no other node is known to do better.
+package struct RejectedRepliesFact: Fact {
+    fileprivate static let remedy =
+        "remove the unreachable, blackhole or prohibit entry that applies first (ip rule, ip route show table all)"
+
+    let node: String
+    let vip: String
+    let destination: String
+    let ownsVIP: Bool
+
+    package init(node: String, vip: String, destination: String, ownsVIP: Bool) {
+        self.node = node
+        self.vip = vip
+        self.destination = destination
+        self.ownsVIP = ownsVIP
+    }
+
+    package var isOwn: Bool { true }
+
+    package var problems: [Problem] {
+        let text =
+            "node \(node) \(Ability.vipRoutes.lack): its kernel rejects packets from \(vip) to \(destination); \(Self.remedy)"
+        return [Problem(ownsVIP ? .outage : .warning, .abilityMissing, node: node, of: "\(Ability.vipRoutes)", text)]
     }
 }
 

@@ -13,12 +13,13 @@ import Testing
 
 @Suite struct AbilityReportsTests {
     enum Fault: CaseIterable {
-        case route, nextHop, names, ports, descriptors
+        case route, nextHop, replies, names, ports, descriptors
 
         var report: (unfit: String, text: String) {
             switch self {
             case .route: ("route", "has no default route for IPv4")
             case .nextHop: ("route", "gets no response from its IPv4 router")
+            case .replies: ("route", "can't send replies along vip.routes")
             case .names: ("names", "can't resolve host names")
             case .ports: ("resources", "has no local port")
             case .descriptors: ("resources", "is out of file descriptors")
@@ -29,6 +30,7 @@ import Testing
             switch self {
             case .route: node.machine.router = nil
             case .nextHop: node.machine.answersEcho = { host, _ in host.host != "10.0.0.1" }
+            case .replies: node.machine.rejectsReplies = true
             case .names: node.scout.reachesNameServers = false
             case .ports: node.scout.shortage = Int(EADDRNOTAVAIL)
             case .descriptors: node.machine.hasDescriptors = false
@@ -39,8 +41,10 @@ import Testing
     /// Slow heartbeats make long waits cheap.
     private func cluster(_ keys: String = "") throws -> SimulatedCluster {
         let site = SimulatedCluster.site.replacing("10.0.0.22", with: "b.test") + keys
+        let routed = "interface: 'eth0', routes: [{to: '10.88.0.0/24', via: '10.0.0.1'}]"
         let timing = "heartbeat: '100ms', lease: '500ms', electionTimeout: ['700ms', '900ms']"
-        let cluster = try SimulatedCluster(SimulatedCluster.text(site, gossip: timing))
+        let text = SimulatedCluster.text(site, gossip: timing).replacing("interface: \"eth0\"", with: routed)
+        let cluster = try SimulatedCluster(text)
         cluster.world.names = ["b.test": ["10.0.0.22"]]
         for node in cluster.nodes { node.machine.answersEcho = { _, _ in true } }
         try cluster.settle()
@@ -95,6 +99,7 @@ import Testing
         try cluster.run(for: .seconds(20))
         #expect(owner.ownsVIP && owner.events(.handover).isEmpty)
         #expect(try !cluster.problems().mention("unlike another node"))
+        #expect(try cluster.problems(of: owner.id).mention("rejects packets from 10.0.0.100 to 10.88.0.0/24"))
     }
 
     @Test(arguments: [1, 2]) func aNodeThatNeverHadADefaultRouteDoesNotLackIt(without: Int) throws {

@@ -15,6 +15,8 @@
 final class SimulatedMachine: Machine {
     private let process: SimulatedProcess
     let routing = SimulatedRouting()
+    /// The kernel rejects the replies for all of `vip.routes`.
+    var rejectsReplies = false
     var boot: UInt64 = 1
     /// Without the VIPs, and with port 0.
     var hosts: [SocketAddress]
@@ -46,6 +48,7 @@ final class SimulatedMachine: Machine {
     var fence: (any FenceDriver)? { simulatedFence }
     var forwarder: (any ForwarderDriver)? { simulatedForwarder }
     var outbound: any OutboundDriver { routing }
+    var replyPolicy: any ReplyPolicyDriver { SimulatedReplyPolicy(rejects: rejectsReplies) }
 
     func startForwarder(_ settings: KernelForwarder.Settings, plan: ForwardingPlan) throws(SystemError) {
         if let systemError { throw systemError }
@@ -118,6 +121,22 @@ final class SimulatedRouting: OutboundDriver {
     }
 
     func finish(_ vips: [FenceAddress], now: Instant) { role = nil }
+}
+
+private struct SimulatedReplyPolicy: ReplyPolicyDriver {
+    let rejects: Bool
+
+    func keep(_ vips: [FenceAddress]) -> ReplyPolicy.Outcome {
+        var outcome = ReplyPolicy.Outcome()
+        for vip in vips where rejects {
+            outcome.rejections += vip.routes.map {
+                ReplyPolicy.Rejection(vip: vip.address, destination: $0.destination)
+            }
+        }
+        return outcome
+    }
+
+    func finish() {}
 }
 
 private final class SimulatedEchoes: EchoDriver {
