@@ -88,17 +88,17 @@ def receive(connection, end):
     return data
 
 
-def test_a_guard_holds_below_a_route_but_spares_plain_exemptions(stage):
+def test_a_guard_holds_below_a_route_and_only_its_unless_exempts(stage):
     wiki, shop, preflight = "Host: wiki.example", "Host: shop.example", ("-X", "OPTIONS")
     stage.node.write("users", "ann:{PLAIN}a\n")
     routes = [{"pathIs": "/callback"}, {"path": "/.well-known/acme-challenge"}, {"method": "OPTIONS"}, {"host": "shop.example"}]
     login, password = {"host": "wiki.example", "forwardAuth": AUTH}, {"path": "/api", "users": "users"}
-    rules = [route | {"backend": "api"} for route in routes] + [login]
+    rules = [route | {"backend": "api"} for route in routes] + [login | {"unless": routes[0]}]
     stage.start([*rules, password, {"pathMatches": "^/secret", "answer": 403}])
     for version in VERSIONS:
         for target, host, more, status in [
             ("/callback", wiki, (), 200),
-            ("/.well-known/acme-challenge/a", wiki, (), 200),
+            ("/.well-known/acme-challenge/a", wiki, (), 302),
             ("/page", wiki, (), 302),
             ("/page", shop, (), 200),
             ("/api/a", shop, (), 401),
@@ -112,6 +112,36 @@ def test_a_guard_holds_below_a_route_but_spares_plain_exemptions(stage):
     stage.node.reload(frontends=stage.frontends([*rules, password | {"unless": {"method": "OPTIONS"}}])).expect()
     # The application has no handler for OPTIONS.
     assert [stage.get("/api/a", shop, more=more).status for more in (preflight, ())] == [501, 401]
+
+
+def test_a_guard_sees_the_rewritten_path_and_runs_once(stage):
+    stage.node.write("users", "ann:{PLAIN}a\n")
+    stage.start(
+        [
+            {"path": "/admin", "rateLimit": {"rate": "3/h"}},
+            {"path": ["/admin", "/en/admin"], "users": "users"},
+            {"pathEnds": ".php", "rateLimit": {"rate": "2/h"}},
+            {"path": "/wiki", "forwardAuth": AUTH, "unless": {"path": "/de"}},
+            {"pathMatches": "^/(en|de)(/.*)", "replacePath": "/{2}"},
+        ]
+    )
+    ann = ("-u", "ann:a")
+    assert stage.get("/de/admin").status == 401
+    assert [stage.get("/en/admin", more=more).status for more in (ann, (), ann)] == [200, 401, 429]
+    assert [stage.get("/en/wiki/a.php", ANN).status for _ in range(3)] == [200, 200, 429]
+    assert [stage.get(target).status for target in ("/en/wiki", "/en/%57iki", "/de/wiki", "/en/cart")] == [302, 302, 200, 200]
+    stage.node.triad("explain", "http://shop.example/de/admin").expect("rule 1: limits", "401", "(rule 2)")
+
+
+def test_a_guard_holds_for_a_rewrite_that_follows_from_a_later_login(stage):
+    stage.start(
+        [
+            {"path": "/admin", "rateLimit": {"rate": "1/h"}},
+            {"rateLimit": {"rate": "100/s"}, "forwardAuth": AUTH},
+            {"path": "/home", "header": {"Remote-User": "ann"}, "replacePath": "/admin"},
+        ]
+    )
+    assert [stage.get("/home", ANN).status for _ in range(2)] == [200, 429]
 
 
 def test_patterns_match_and_their_captures_stay_text(stage):

@@ -57,7 +57,7 @@ def test_a_login_outlasts_a_failover(cluster, tmp_path):
     cluster.servers.spawn("application", sys.executable, "-c", APPLICATION)
     rules = [
         {"path": "/oauth2", "backend": "sso"},
-        {"forwardAuth": {"backend": "sso", "path": "/", "copyHeaders": ["X-Auth-Request-User"]}},
+        {"forwardAuth": {"backend": "sso", "path": "/", "copyHeaders": ["X-Auth-Request-User"]}, "unless": {"path": "/oauth2"}},
     ]
     check = {"type": "http", "path": "/ping", "timeout": "1s", "fall": 5}
     cluster.start(

@@ -23,6 +23,8 @@ extension ImportDraft {
         var members: [String] = []
         /// The backend that the rule selects.
         var backend: String?
+        /// The rewrite that the members spell out.
+        var pathChange: PathChange?
         var fields: [Field] = []
         /// The text of the rule's DECIDE comment.
         var question: String?
@@ -74,16 +76,17 @@ extension ImportDraft {
 
 extension [ImportDraft.Rule] {
     /// - Parameter makeRoutes: removes the rules that become routes.
-    /// - Returns: the note for the section, if there are too many rules.
-    mutating func arrange(makeRoutes: (inout Self) -> Void = { _ in }) -> ImportNote.Outcome? {
+    mutating func arrange(_ notes: inout ImportNotes, section: ImportLine, makeRoutes: (inout Self) -> Void = { _ in })
+    {
+        exemptRewrites(&notes, section: section)
         self = flatMap(\.parts)
         joinChanges()
         makeRoutes(&self)
         defer { markWaiting() }
-        guard count > RequestRule.countMax else { return nil }
+        guard count > RequestRule.countMax else { return }
         let why = "there are \(count) rules, but the limit is \(RequestRule.countMax)"
         self = prefix(RequestRule.countMax - 1) + [ImportDraft.Rule(members: [HAProxyAction.refused], question: why)]
-        return .failingClosed(why)
+        notes.add(section, .failingClosed(why))
     }
 
     private mutating func markWaiting() {
@@ -141,15 +144,14 @@ extension [ImportDraft.Rule] {
 }
 
 extension ImportDraft.Frontend {
-    mutating func arrange() -> ImportNote.Outcome? {
+    mutating func arrange(_ notes: inout ImportNotes, section: ImportLine) {
         var arranged = rules
-        let excess = isHTTP ? arranged.exemptRoutes() : nil
-        let loss = arranged.arrange { rules in
+        if isHTTP { arranged.exemptRoutes(&notes, section: section) }
+        arranged.arrange(&notes, section: section) { rules in
             makeRoutes(&rules)
             groupRoutes(&rules)
         }
         rules = arranged
-        return loss ?? excess
     }
 
     /// Converts trailing backend selections to routes. Earlier ones must stay rules, because routes are evaluated last.

@@ -2,8 +2,9 @@
 //
 // A frontend's rules see the request as the client sent it, and a backend's as the frontend would send it on. In each
 // list, the first matching rule with a response or a backend decides who responds, and the first whose path change
-// applies decides the path. A later guard may still refuse the request (`heldRoutes`). All matching rules apply their
-// header changes.
+// applies decides the path. All matching rules apply their header changes.
+//
+// A request reaches a server only after passing every guard that matches it, wherever the guard stands in the list.
 
 public struct RequestRule: Sendable, Equatable {
     /// All conditions must hold. If there are none, every request matches.
@@ -20,8 +21,6 @@ public struct RequestRule: Sendable, Equatable {
     public var forwardAuth: ForwardAuth?
     /// An index into `ProxySettings.backends`. Mutually exclusive with `answer`.
     public var backend: Int?
-    /// For a guard: the earlier rules with a backend whose requests it applies to. The other ones exempt theirs.
-    public var heldRoutes = RuleIndexes()
     public var path: PathChange?
     public var requestFields: [FieldChange] = []
     /// These also apply to responses that the proxy generates.
@@ -38,6 +37,10 @@ public struct RequestRule: Sendable, Equatable {
         guard case .status(let status) = answer else { return .nothing }
         return RuleEffect(status: status)
     }
+    /// The rule also applies to requests whose backend an earlier rule has chosen, and to rewritten paths.
+    public var isGuard: Bool { effect == .checks || effect.isGuard && !isCommon }
+    /// The rule refuses all requests that no earlier rule takes.
+    public var isDefaultAnswer: Bool { effect.isGuard && answer != nil && isCommon }
     /// The conditions, followed by those of the exceptions.
     public var allConditions: [RuleCondition] { conditions + exceptions.joined() }
     /// The names of the request headers that the rule's conditions and rate limit depend on.
@@ -94,6 +97,13 @@ public enum RuleCondition: Sendable, Equatable {
     case listed([AddressList])
     /// The client came over TLS, here or to a trusted proxy in front.
     case isSecure(Bool)
+
+    public var isOnPath: Bool {
+        switch self {
+        case .text(.path, _), .expression(.path, _): true
+        default: false
+        }
+    }
 }
 
 public enum RequestPart: Sendable, Equatable {

@@ -7,7 +7,8 @@
 //   checks    has a password, login or rate    yes       yes
 //
 // A guard applies if any reading of a request matches it (READINGS.md), and `triad check` examines it. If it controls
-// access, it also covers its paths in any case and with a trailing slash, and weakening it needs consent.
+// access, it also covers its paths in any case and with a trailing slash, and weakening it needs consent. An error without
+// a condition has these effects too, but only on the requests that no earlier rule takes (`RequestRule.isDefaultAnswer`).
 
 public enum RuleEffect: Sendable, BitwiseCopyable {
     case nothing

@@ -15,8 +15,9 @@ extension RuleTable {
             var entry = Rule(backend: Int32(clamping: rule.backend.map(slots) ?? -1))
             entry.conditions = append(rule.conditions, &texts, pool)
             entry.effect = rule.effect
-            entry.heldRoutes = TablePart(heldRoutes.count..<heldRoutes.count + rule.heldRoutes.words.count)
-            heldRoutes += rule.heldRoutes.words
+            entry.isGuard = rule.isGuard
+            entry.isDefaultAnswer = rule.isDefaultAnswer
+            entry.guardsPath = rule.isGuard && rule.conditions.contains(where: \.isOnPath)
             entry.guarded =
                 rule.effect.controlsAccess ? append(rule.conditions, &texts, pool, widensPaths: true) : entry.conditions
             for (index, condition) in zip(entry.guarded, rule.conditions) where rule.effect.isGuard {
@@ -49,7 +50,7 @@ extension RuleTable {
 
             list.attention = max(list.attention, entry.attention)
             if rule.effect.isGuard || rule.answer != nil || entry.replacesHeaders { list.protectsServers = true }
-            if rule.effect.isGuard { list.lastGuard = Int32(clamping: rules.count - 1) }
+            if rule.isDefaultAnswer { list.hasDefaultAnswer = true }
             list.changesRequests = list.changesRequests || !rule.requestFields.isEmpty
             list.changesHost =
                 list.changesHost || rule.requestFields.contains { $0.covers("host") || $0.covers("x-forwarded-host") }
@@ -60,6 +61,7 @@ extension RuleTable {
             list.readsCertificate = list.readsCertificate || headers.contains(where: RequestRule.isCertificateHeader)
         }
         list.rules = TablePart(firstRule..<rules.count)
+        list.guardsRewrites = added.contains { $0.path != nil } && rules[list.rules.range].contains(where: \.guardsPath)
         list.isForFewPaths = isForFewPaths(list)
         addIndex(to: &list, pool)
         return list

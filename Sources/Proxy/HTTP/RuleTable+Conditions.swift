@@ -62,7 +62,15 @@ extension RuleTable {
         for index in readers == .any ? rule.guarded : rule.conditions {
             if !holds(conditions[index], by: readers, request, fields, pool) { return false }
         }
-        if rule.exceptions.isEmpty { return true }
+        return rule.exceptions.isEmpty
+            || !isExcepted(from: rule, by: readers, protects: protects, request, fields, pool)
+    }
+
+    /// Whether the request meets one of the rule's exceptions. The parameters are those of `fits`.
+    func isExcepted(
+        from rule: Rule, by readers: Readers, protects: Bool = false, _ request: RuleRequest, _ fields: FieldTable,
+        _ pool: borrowing BufferPool
+    ) -> Bool {
         var request = request
         if readers != .every { request.withheld = BufferRange() }
         let excepting = protects || rule.answer != nil ? .every : readers.opposite
@@ -71,9 +79,9 @@ extension RuleTable {
             for index in exceptions[index] where isExcepted {
                 isExcepted = holds(conditions[index], by: excepting, request, fields, pool)
             }
-            if isExcepted { return false }
+            if isExcepted { return true }
         }
-        return true
+        return false
     }
 
     func holds(
@@ -126,8 +134,8 @@ extension RuleTable {
             return true
         }
         if condition.guardsEnd, readers == .any, endsBeforeSlash(condition, request.path, pool) { return true }
-        return condition.isExpression && readers == .any && request.path.buffer != request.head.buffer
-            && isChosen(condition, asSent: request.head.part(request.target), pool)
+        return condition.isExpression && readers == .any && request.path.buffer != request.spelledPath.buffer
+            && isChosen(condition, asSent: request.spelledPath, pool)
     }
 
     /// PHP and Node give applications the path undecoded. Others decode it, but keep the parameters of all segments.
@@ -147,7 +155,7 @@ extension RuleTable {
         -> Bool
     {
         guard isChosen(condition, request.path, pool) else { return false }
-        let target = request.head.part(request.target)
+        let target = request.spelledPath
         let hasParameters = pool.bytes(target) { Bytes.find(UInt8(ascii: ";"), $0, 0..<$0.count) != nil }
         return !hasParameters || isChosen(condition, target, pool)
     }

@@ -12,7 +12,7 @@ extension RuleTable {
         _ request: inout RuleRequest, for list: RuleList, _ fields: FieldTable, scratch: Int32,
         _ pool: borrowing BufferPool
     ) -> PathHabits? {
-        let target = request.head.part(request.target)
+        let target = request.spelledPath
         expressions.renewBudget()
         // An absolute target may have no path.
         if target.isEmpty { pool.store(UInt8(ascii: "/"), scratch, 0) }
@@ -28,7 +28,7 @@ extension RuleTable {
     static func ambiguities(of request: RuleRequest, under attention: Attention, _ pool: borrowing BufferPool)
         -> PathHabits?
     {
-        guard var ambiguities = pool.bytes(request.head.part(request.target), RequestPath.ambiguities) else {
+        guard var ambiguities = pool.bytes(request.spelledPath, RequestPath.ambiguities) else {
             return nil
         }
         if attention != .ends { ambiguities.remove(.parameters) }
@@ -125,7 +125,22 @@ extension RuleTable {
     ) -> Verdict? {
         guard let ambiguities = prepare(&request, for: list, fields, scratch: scratch, pool) else { return nil }
         var verdict = evaluate(list, request, fields, admitted: admitted, pool)
-        if ambiguities.isEmpty { return verdict }
+        if !ambiguities.isEmpty {
+            guard mergeReadings(into: &verdict, list, request, ambiguities, fields, admitted: admitted, pool)
+            else { return nil }
+        }
+        if list.guardsRewrites {
+            guard guardRewrittenPath(&verdict, list, request, ambiguities, fields, admitted: admitted, pool)
+            else { return nil }
+        }
+        return verdict
+    }
+
+    /// Adds the results of the other readings to that of the usual one. Returns false if the request must be rejected.
+    private func mergeReadings(
+        into verdict: inout Verdict, _ list: RuleList, _ request: RuleRequest, _ ambiguities: PathHabits,
+        _ fields: FieldTable, admitted: Int, _ pool: borrowing BufferPool
+    ) -> Bool {
         let buffer = pool.acquire()
         defer { pool.release(buffer) }
         var (other, number) = (request, 1)
@@ -133,21 +148,21 @@ extension RuleTable {
         while !verdict.isExhausted, let habits = ambiguities.reading(number) {
             Self.read(&other, habits, buffer, pool)
             let theirs = evaluate(list, other, fields, admitted: admitted, pool)
-            guard verdict.merge(theirs) else { return nil }
+            guard verdict.merge(theirs) else { return false }
             let isForwarded = verdict.asking < 0 && verdict.answer == nil && !verdict.isExhausted
             if isForwarded {
                 // The server would find a path that a rule rewrites, and that it therefore never gets in its plain spelling.
                 let missesRewrite = verdict.path == nil && theirs.path != nil
                 if missesRewrite || missesHeaders(list, request, readAs: other, fields, pool) {
                     // With one slash at its start, `//v1/api` can't be read as `/api` on the host `v1`.
-                    guard habits.contains(.hosts), verdict.path == nil, !expressions.isExhausted else { return nil }
+                    guard habits.contains(.hosts), verdict.path == nil, !expressions.isExhausted else { return false }
                     needsPlainSpelling = true
                 }
             }
             number += 1
         }
         if needsPlainSpelling { verdict.path = .plainSpelling }
-        return verdict
+        return true
     }
 
     /// Whether a rule may change request headers only in the other reading.
@@ -183,7 +198,7 @@ extension RuleTable {
     /// Normalizes the path into `scratch`, as servers with these habits interpret it.
     static func read(_ request: inout RuleRequest, _ habits: PathHabits, _ scratch: Int32, _ pool: borrowing BufferPool)
     {
-        let target = request.head.part(request.target)
+        let target = request.spelledPath
         pool.copy(target.buffer, Int(truncatingIfNeeded: target.start), to: scratch, 0, count: target.count)
         let copy = BufferRange(buffer: scratch, start: 0, end: Int32(truncatingIfNeeded: target.count))
         let (end, nameEnd) = pool.change(copy) { RequestPath.normalize(&$0, habits) }

@@ -9,8 +9,6 @@ struct RuleList: BitwiseCopyable {
     var rules = TablePart()
     /// Changes with the rules, and differs between any two lists of a worker.
     var version: Int32 = 0
-    /// The index of the last rule that is a guard; -1: none is.
-    var lastGuard: Int32 = -1
     /// The number of its `RuleIndex`; -1: it has none.
     var index: Int32 = -1
     var attention = RuleTable.Attention.none
@@ -28,6 +26,9 @@ struct RuleList: BitwiseCopyable {
     var protectsServers = false
     /// Every rule has a `Rule.pathCondition`, and together they have only a few prefixes and exact paths.
     var isForFewPaths = false
+    var hasDefaultAnswer = false
+    /// A rule rewrites the path, and a guard examines it.
+    var guardsRewrites = false
 
     var isEmpty: Bool { rules.count == 0 }
 }
@@ -87,8 +88,11 @@ struct RuleTable {
         var limit: Int32 = -1
         var login: Int32 = -1
         var effect = RuleEffect.nothing
-        /// A range in `heldRoutes`.
-        var heldRoutes = TablePart()
+        /// See `RequestRule`.
+        var isGuard = false
+        var isDefaultAnswer = false
+        /// The rule is a guard with a condition on the path.
+        var guardsPath = false
         /// The rule does more than change headers.
         var steers = false
         /// Ranges in `changes`.
@@ -189,8 +193,6 @@ struct RuleTable {
     var exceptions: ContiguousArray<Range<Int>> = []
     var patterns: ContiguousArray<Pattern> = []
     var networks: ContiguousArray<Network> = []
-    /// The words of each guard's `RequestRule.heldRoutes`.
-    var heldRoutes: ContiguousArray<UInt64> = []
     var lists = AddressSets()
     var index = RuleIndex()
 
@@ -208,7 +210,7 @@ struct RuleTable {
         var backend: Int32 = -1
         var answer: Answer?
         var path: PathEdit?
-        /// The rule whose checkpoints the request must pass first; later rules weren't evaluated. -1: none.
+        /// The rule whose checkpoints the request must pass first; later rules don't count yet. -1: none.
         var asking = -1
         /// The rule that chose the backend or a local response; -1: none did.
         var decider: Int32 = -1
@@ -223,51 +225,42 @@ struct RuleTable {
         _ list: RuleList, _ request: RuleRequest, _ fields: FieldTable, admitted: Int = -1, _ pool: borrowing BufferPool
     ) -> Verdict {
         var verdict = Verdict()
-        // The rule that has taken the request in every reading; -1: none has.
-        var taker: Int32 = -1
+        // A rule has chosen the backend, and in every reading if the list has a default answer.
+        var isTaken = false
+        var isStopped = false
         var candidates = candidates(in: list, request, fields, pool)
         while let index = next(&candidates) {
             guard rules[index].steers else { continue }
-            let isExempt = taker >= 0 && !isHeld(by: rules[index].heldRoutes, in: list, verdict, taker: taker)
+            let mayDecide = !isStopped && (!isTaken || rules[index].isGuard)
+            guard mayDecide || rules[index].path != nil && verdict.path == nil else { continue }
             let rule = rules[index]
-            let isWanted = !isExempt || rule.path != nil && verdict.path == nil
-            guard isWanted else { continue }
             if fits(rule, by: rule.readers, request, fields, pool) {
-                if rule.effect == .checks, index > admitted, !isExempt {
+                if mayDecide, rule.effect == .checks, index > admitted {
                     verdict.asking = index
-                    return verdict
+                    guard list.guardsRewrites else { return verdict }
                 }
                 let acts = rule.effect != .checks || rule.answer != nil || isRouted(by: rule, request, fields, pool)
                 if acts, verdict.path == nil, let edit = rule.path, isConcerned(edit, request, pool) {
                     verdict.path = edit
                 }
-                if acts, !isExempt, rule.answer != nil || rule.backend >= 0 {
-                    if verdict.backend < 0 || rule.effect.isGuard && rule.answer != nil {
-                        (verdict.backend, verdict.answer) = (rule.backend, rule.answer)
+                if acts, mayDecide, verdict.asking < 0, rule.answer != nil || rule.backend >= 0 {
+                    let overrides = rule.isDefaultAnswer ? !isTaken : rule.isGuard && rule.answer != nil
+                    if verdict.backend < 0 || overrides {
+                        verdict.backend = rule.backend
+                        verdict.answer = rule.answer
                         verdict.decider = Int32(truncatingIfNeeded: index)
                     }
-                    if taker < 0,
-                        verdict.answer != nil || index >= list.lastGuard
-                            || fits(rule, by: .every, request, fields, pool)
-                    {
-                        taker = Int32(truncatingIfNeeded: index)
+                    if rule.backend >= 0, !isTaken {
+                        isTaken = !list.hasDefaultAnswer || fits(rule, by: .every, request, fields, pool)
                     }
                 }
+                isStopped = verdict.asking >= 0 || verdict.answer != nil
             }
             if expressions.isExhausted { return Verdict(decider: Int32(truncatingIfNeeded: index), isExhausted: true) }
+            // An earlier guard may match the path to which a later rule rewrites the request.
+            if isStopped, !list.guardsRewrites { break }
         }
         return verdict
-    }
-
-    /// Whether a guard applies to a request that an earlier rule has taken.
-    @inline(__always) private func isHeld(by routes: TablePart, in list: RuleList, _ verdict: Verdict, taker: Int32)
-        -> Bool
-    {
-        guard routes.count > 0, verdict.answer == nil else { return false }
-        // The two differ if the rule that chose the backend matches only some readings.
-        let chooser = Int(truncatingIfNeeded: verdict.decider &- list.rules.first)
-        return RuleIndexes.contains(chooser, heldRoutes, routes.range)
-            || RuleIndexes.contains(Int(truncatingIfNeeded: taker &- list.rules.first), heldRoutes, routes.range)
     }
 
     /// Whether a checkpoint that applies to a request also chooses its backend or path. Those follow the usual reading.
@@ -283,6 +276,13 @@ struct RuleTable {
 
 /// The parts of a request that rules match against and insert into texts.
 struct RuleRequest {
+    enum Spelling {
+        /// See `RequestHead.hasPlainPath`.
+        case plain, unknown
+        /// Stands for the path of `target` while guards examine the result of a rewrite.
+        case rewritten(BufferRange)
+    }
+
     /// The received head; the ranges are offsets in it.
     var head = BufferRange()
     var method = 0..<0
@@ -306,8 +306,7 @@ struct RuleRequest {
     var believesHost = false
     /// The server gets the request's Upgrade.
     var upgrades = false
-    /// See `RequestHead`.
-    var hasPlainPath = false
+    var spelling = Spelling.unknown
     /// What login services and the client's certificate say about the client, as `HeaderEdits`.
     var identity = BufferRange()
     var certificate = BufferRange()
@@ -318,6 +317,9 @@ struct RuleRequest {
 
     /// The address that conditions test, and that rate limits count.
     var source: SocketAddress { peer ?? client }
+    /// The path that a server would get, before any normalization.
+    var spelledPath: BufferRange { if case .rewritten(let path) = spelling { path } else { head.part(target) } }
+    var hasPlainPath: Bool { if case .plain = spelling { true } else { false } }
 }
 
 extension RuleRequest {
@@ -330,7 +332,7 @@ extension RuleRequest {
         (head, method) = (request.from, 0..<parsed.methodEnd)
         authority = parsed.namedHost
         (believesHost, upgrades) = (request.policy.believed.contains(.xHost), parsed.upgrades)
-        hasPlainPath = parsed.hasPlainPath
+        spelling = parsed.hasPlainPath ? .plain : .unknown
         (host, target, query) = pool.bytes(request.from) { bytes in
             let host = RouteTable.name(bytes, parsed.namedHost)
             let end = Bytes.find(UInt8(ascii: "?"), bytes, parsed.path) ?? parsed.path.upperBound
@@ -341,7 +343,7 @@ extension RuleRequest {
 
     /// Whether the path may differ from its usual form.
     @inline(__always) func hasOddPath(_ pool: borrowing BufferPool) -> Bool {
-        !hasPlainPath && pool.bytes(head.part(target), RequestPath.isOdd)
+        !hasPlainPath && pool.bytes(spelledPath, RequestPath.isOdd)
     }
 
     /// The request as a backend's rules see it.

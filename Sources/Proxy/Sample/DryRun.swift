@@ -90,7 +90,7 @@ public final class DryRun {
         bodyBytesMax = settings.limits.bodyBytesMax(ofAny: settings.backends.lazy.map(\.rules))
         fields = FieldTable(max: settings.limits.fieldsMax)
         sentFields = FieldTable(max: settings.limits.sentFieldsMax)
-        pool = BufferPool(smallBytes: max(settings.limits.bufferBytes, 16 << 10), smallMax: RuleTable.buffersMax + 13)
+        pool = BufferPool(smallBytes: max(settings.limits.bufferBytes, 16 << 10), smallMax: RuleTable.buffersMax + 15)
         (input, scratch, output) = (pool.acquire(), pool.acquire(), pool.acquire())
         (sent, verified, withheld) = (pool.acquire(), pool.acquire(), pool.acquire())
         var texts = TextStore()
@@ -357,11 +357,14 @@ public final class DryRun {
             }
             (verdict, admitted) = (evaluated, evaluated.asking)
             if admitted < 0 { break }
+            if checkpoints.contains(admitted - first) { continue }
             checkpoints.append(admitted - first)
             guard configured[admitted - first].users.map(admits) ?? true else { break }
             if let login = configured[admitted - first].forwardAuth {
                 _ = try RuleTable.ambiguities(forLogin: pass.original ?? asked, pool).get()
                 supply(pass.identity, login, at: admitted, &asked)
+                // After a login, a worker starts again from the first rule.
+                admitted = -1
             }
         }
         let decider = (verdict.asking >= 0 ? verdict.asking : Int(verdict.decider)) - first

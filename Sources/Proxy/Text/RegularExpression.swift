@@ -23,6 +23,11 @@ public final class RegularExpression: Equatable, @unchecked Sendable {
     public let text: String
     fileprivate let code: OpaquePointer
 
+    /// The expression that matches this text.
+    public static func escaped(_ text: String) -> String {
+        text.map { #"\^$.|?*+()[]{}"#.contains($0) ? "\\\($0)" : "\($0)" }.joined()
+    }
+
     public init(_ text: String, ignoresCase: Bool = false) throws(CompileError) {
         if let reason = Self.libraryProblem { throw .library(reason) }
         var (message, offset) = ([CChar](repeating: 0, count: 256), 0)

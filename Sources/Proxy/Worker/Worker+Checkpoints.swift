@@ -8,13 +8,31 @@
 struct PassedCheckpoints: BitwiseCopyable {
     /// The `RuleList.version` that the indexes refer to; 0: the rules haven't seen the request.
     var version: Int32 = 0
-    /// The last rule whose rate limit has counted the request, and the last and first whose login service has allowed
-    /// it. All are counted within the list.
-    var counted: Int16 = -1
-    var authenticated: Int16 = -1
+    /// The rules whose rate limits have counted the request, those whose login services have allowed it, and the first of
+    /// the latter. All are counted within the list.
+    var counted = PassedRules()
+    var authenticated = PassedRules()
     var firstLogin = Int16.max
     /// The headers that those services have supplied, as `HeaderEdits`.
     var identity = BufferRange()
+}
+
+/// The rules that a request has passed. They come in ascending order, unless a login's headers change the request's
+/// rewrite, so that an earlier guard matches it only then.
+struct PassedRules: BitwiseCopyable {
+    private var first = InlineArray<4, Int16>(repeating: -1)
+    /// The highest of the rules for which `first` had no room. It stands for all rules before it.
+    private var last: Int16 = -1
+
+    func contains(_ rule: Int16) -> Bool {
+        for index in first.indices where first[index] == rule { return true }
+        return rule <= last
+    }
+
+    mutating func insert(_ rule: Int16) {
+        for index in first.indices where first[index] < 0 { return first[index] = rule }
+        last = rule
+    }
 }
 
 extension Worker {
@@ -28,8 +46,8 @@ extension Worker {
         original: RuleRequest
     ) -> RuleStop? {
         let (rule, number) = (tables.rules.rules[index], Int16(index - Int(list.rules.first)))
-        if rule.limit >= 0, number > exchanges[slot].rules[stage].counted {
-            exchanges[slot].rules[stage].counted = number
+        if rule.limit >= 0, !exchanges[slot].rules[stage].counted.contains(number) {
+            exchanges[slot].rules[stage].counted.insert(number)
             if let waitNs = count(slot, tables.rules.limits[Int(rule.limit)], of: index, stage, asked) {
                 return rateLimited(slot, rule: Int(number), waitNs: waitNs)
             }
@@ -46,9 +64,9 @@ extension Worker {
                 return .answer(.error(.unauthorized, .unauthorized), rule: Int(number), line: line.written())
             }
         }
-        guard rule.login >= 0, number > exchanges[slot].rules[stage].authenticated else { return nil }
+        guard rule.login >= 0, !exchanges[slot].rules[stage].authenticated.contains(number) else { return nil }
         if let stop = nextQuestion(slot, rule: number, of: stage, original) { return stop }
-        exchanges[slot].rules[stage].authenticated = number
+        exchanges[slot].rules[stage].authenticated.insert(number)
         return nil
     }
 

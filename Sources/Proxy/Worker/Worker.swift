@@ -239,7 +239,7 @@ struct Worker: ~Copyable {
         http2 = HTTP2Shared(headBytesMax: settings.limits.headBytesMax)
         let pool = BufferPool(
             smallBytes: max(settings.limits.bufferBytes, 4_096),
-            smallMax: 14 * connections + 12 + ProxyLimits.backendsMax + 2 * FrontendTables.buffersMax,
+            smallMax: 14 * connections + 14 + ProxyLimits.backendsMax + 2 * FrontendTables.buffersMax,
             bodyMemory: shared.bodyMemory.memory)
         scratch = pool.acquire()
         certificateScratch = pool.acquire()

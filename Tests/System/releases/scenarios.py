@@ -20,7 +20,7 @@ from harness import Config, wait
 from harness.manual import manual_keys
 from harness.network import TIMEOUT, run
 from keys import examples
-from releases.corrections import DEFAULTS, GUARD_HOLDS_BELOW_A_ROUTE
+from releases.corrections import DEFAULTS, GUARD_ALWAYS_HOLDS
 from releases.pair import Outcome, Pair, json_values
 from releases.side import REPORT_SECONDS, Response, Side
 
@@ -145,7 +145,10 @@ def requests(pair: Pair, chance: random.Random, sites: int) -> None:
             while not request.is_ordinary:
                 request = generated_requests.request(chance, ["http"])
             path = ordinary_spelling(chance, chance.choice(plain)).partition("?")[0]
-            compare_request(pair, replace(request, path=path), denials)
+            # `triad check` names no guard for a path that has a removed prefix twice.
+            repeats = any(plain_spelling(unquote(path)).startswith(one.old * 2) for one in rewrites if not one.new)
+            refusals = {rule["answer"] for rule in rules if "answer" in rule} if repeats else denials
+            compare_request(pair, replace(request, path=path), refusals)
 
 
 def plain_spelling(path: str) -> str:
@@ -153,14 +156,14 @@ def plain_spelling(path: str) -> str:
 
 
 def compare_request(pair: Pair, request: generated_requests.Request, denials: set[int]) -> None:
-    """`denials` has the statuses of the guards that `triad check` names as applying below a rule with a backend."""
+    """`denials` has the statuses of the guards that `triad check` names as applying below a route or after a rewrite."""
 
     def meaning(response: Response) -> object:
         path, _, query = response.body.partition("?")
         return (plain_spelling(unquote(path)), query) if response.is_served else response.status
 
     old, new = pair.old.send(request.head(0)), pair.new.send(request.head(0))
-    correction = GUARD_HOLDS_BELOW_A_ROUTE if new.status in denials else None
+    correction = GUARD_ALWAYS_HOLDS if new.status in denials else None
     pair.judge(
         f"{request.method} {request.path}",
         Outcome(old.is_served, str(old)),

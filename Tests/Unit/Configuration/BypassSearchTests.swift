@@ -44,7 +44,8 @@ import Testing
         let languages = (0..<200).map { "l\($0)" }.joined(separator: "|")
         let rewrite = "{ pathMatches: '^/(\(languages))/(.*)', replacePath: '/{2}' }"
         var search = try Self.search(sites: 100, frontend: rewrite) { site in
-            "{ path: '/admin', \(Self.allowList) }" + (site == 99 ? ", { stripPath: '/app' }" : "")
+            let exception = site == 99 ? "unless: { path: '/app' }," : ""
+            return "{ path: '/admin', \(exception) \(Self.allowList) }" + (site == 99 ? ", { stripPath: '/app' }" : "")
         }
         #expect(search.detours().map(\.url) == ["http://s99.example/app/admin"])
     }

@@ -1,4 +1,4 @@
-// HeldGuardTests: which guards apply below a rule that chooses a backend, and what `triad check` says about them.
+// HeldGuardTests: guards apply below a rule that chooses a backend and after a rewrite, and what `triad check` says about them.
 
 import NodeSupport
 import Proxy
@@ -39,20 +39,15 @@ import Testing
         ("method: 'OPTIONS'", "path: '/api'", "OPTIONS /api/a"), ("path: '/api'", "path: '/api'", "GET /api"),
         ("path: '/api/'", "path: '/api'", "GET /api/a"), ("path: '/api'", "path: '/api/admin'", "GET /api/admin"),
         ("host: '*.test'", "host: 'a.test'", "GET /"), ("host: ['a.test', 'b.test']", "host: 'a.test'", "GET /"),
-        ("host: 'a.test', path: '/'", "host: 'a.test'", "GET /"), ("path: '/Admin'", "path: '/admin'", "GET /Admin"),
-        ("host: 'a.test', pathMatches: '^/(.*)'", "host: 'a.test'", "GET /a"),
+        ("host: 'a.test'", "host: '*.test'", "GET /"), ("path: '/Admin'", "path: '/admin'", "GET /Admin"),
         (#"hostMatches: '\\.test$'"#, "host: 'a.test'", "GET /"),
         ("host: 'a.test'", #"hostMatches: '^a\\.test$'"#, "GET /"),
-        ("path: '/admin'", "pathMatches: '^/admin'", "GET /admin"),
-        ("path: '/admin/'", "pathMatches: 'admin'", "GET /admin/a"),
+        ("path: '/admin/callback'", "pathMatches: '^/admin'", "GET /admin/callback"),
         ("path: '/admin'", "pathMatches: '^/(staff|admin)'", "GET /admin"),
-        ("path: '/admin'", "pathMatches: '^/(admin.*)?$'", "GET /admin"),
-        ("path: '/api/v1'", "pathMatches: '^/api/.*(?<!health)$'", "GET /api/v1/a"),
-        ("path: '/admin'", "pathMatches: '^(/[a-z]{2})?/admin'", "GET /admin"),
-        ("pathEnds: '.php'", #"pathMatches: '\\.(phar|php)$'"#, "GET /a.php"),
-        ("host: 'a.test'", #"hostMatches: '^(www\\.)?a\\.test$'"#, "GET /"),
-        ("host: 'a.test'", #"hostMatches: '^a\\.'"#, "GET /"),
         ("pathIs: '/admin'", "pathMatches: '(?i)^/Admin/?$'", "GET /admin"),
+        ("from: ['192.0.2.0/24']", "path: '/admin'", "GET /admin"),
+        ("path: '/public'", "notFrom: ['10.0.0.0/8']", "GET /public"),
+        ("pathIs: '/api/callback'", "path: '/api'", "GET /api/callback"),
         ("path: '/app'", #"pathMatches: '\\.php$'"#, "GET /app/a.php"),
         ("pathMatches: '^/api/(.*)'", "path: '/api'", "GET /api/a"),
         ("pathMatches: '^/api/open|x$'", "path: '/api'", "GET /api/x"),
@@ -75,47 +70,76 @@ import Testing
     }
 
     @Test(arguments: [
-        ("from: ['192.0.2.0/24'],", "path: '/admin',", "GET /admin"),
-        ("notFrom: ['10.0.0.0/8'],", "path: '/admin',", "GET /admin"),
-        ("path: '/public',", "host: 'a.test',", "GET /public"), ("host: 'a.test',", "", "GET /"),
-        ("host: 'a.test',", "host: '*.test',", "GET /"),
-        ("path: '/public',", "notFrom: ['10.0.0.0/8'],", "GET /public"),
-        ("pathIs: '/api/callback',", "path: '/api', unless: { path: '/api/health' },", "GET /api/callback"),
-        ("method: 'OPTIONS', path: '/api',", "path: '/api',", "OPTIONS /api"),
-        ("pathMatches: '^/api/v[0-9]/open',", "path: '/api',", "GET /api/v1/open"),
-        ("pathMatches: '^/(?!admin)',", "", "GET /"), ("unless: { path: '/admin' },", "", "GET /"),
-        ("path: '/static',", "pathMatches: '^/admin',", "GET /static"),
-        ("host: 'a.test',", "hostMatches: '^b',", "GET /"), ("host: 'a.test',", #"hostMatches: '\\.test$',"#, "GET /"),
-        ("path: '/.well-known/acme-challenge',", #"pathMatches: '/\\.',"#, "GET /.well-known/acme-challenge/a"),
-        ("pathIs: '/index.php',", #"pathMatches: '\\.php$',"#, "GET /index.php"),
-        ("path: '/admin/callback',", "pathMatches: '^/admin',", "GET /admin/callback"),
-        ("path: '/admin/callback',", "pathMatches: '^/admin/.+',", "GET /admin/callback"),
-        ("path: '/.well-known',", #"pathMatches: '^/\\.',"#, "GET /.well-known/a"),
-        ("pathIs: '/health',", "pathMatches: '^/.+',", "GET /health"),
-        ("path: '/index.php',", #"pathMatches: '\\.php(/|$)',"#, "GET /index.php"),
+        ("path: '/static'", "pathMatches: '^/admin'"), ("path: '/api'", "path: '/apis'"),
+        ("host: 'b.test'", "host: ['a.test', '*.b.test']"), ("method: 'POST'", "method: 'PUT'"),
+        ("unless: { path: '/admin' }", "path: '/admin/users'"), ("from: ['10.0.0.0/8']", "notFrom: ['10.0.0.0/8']"),
     ])
-    func anExemptionStays(route: String, denial: String, head: String) throws {
-        let rules = "{ \(route) backend: 'api' }, { \(denial) answer: 403 }"
-        #expect(try Self.status(rules, head) == 200)
-        #expect(try Self.warnings(rules).isEmpty)
+    func aGuardForOtherRequestsGetsNoWarning(route: String, denial: String) throws {
+        #expect(try Self.warnings("{ \(route), backend: 'api' }, { \(denial), answer: 403 }").isEmpty)
     }
 
-    @Test func onlyTheRuleThatChoosesTheBackendExempts() throws {
+    @Test func responsesWithoutAServerKeepTheirOrder() throws {
         let host = "{ host: 'a.test', backend: 'api' },"
-        let open = "{ path: '/admin/open', backend: 'web' },"
-        let denial = "{ path: '/admin', answer: 403 }"
-        #expect(try Self.status(host + open + denial, "GET /admin/open") == 403)
-        #expect(try Self.status(open + host + denial, "GET /admin/open") == 200)
         #expect(try Self.status(host + "{ path: '/admin', redirect: '/x' }", "GET /admin") == 200)
-        #expect(try Self.status("{ host: 'a.test', answer: 204 }," + denial, "GET /admin") == 204)
+        #expect(try Self.status(host + "{ answer: 403 }", "GET /admin") == 200)
+        #expect(try Self.status(host + "{ path: '/admin', answer: 503 }", "GET /admin") == 503)
+        #expect(
+            try Self.status("{ host: 'a.test', answer: 204 }, { path: '/admin', answer: 403 }", "GET /admin") == 204)
     }
 
-    @Test func theAdviceMovesNoGuardAboveAnExemption() throws {
-        let host = "{ host: 'a.test', backend: 'api' },"
-        let open = "{ path: '/admin/open', backend: 'web' },"
-        let denial = "{ path: '/admin', answer: 403 }"
-        #expect(try Self.warnings(host + open + denial).map { $0.contains("move it") } == [false])
-        #expect(try Self.warnings(open + host + denial).map { $0.contains("move it above rules[1]") } == [true])
+    @Test func aDefaultAnswerBelowARuleForAllPathsIsNamed() throws {
+        let rules = "{ path: '/', backend: 'api' }, { answer: 503 }"
+        #expect(try Self.status(rules, "GET /") == 200)
+        #expect(try Example(text: Self.text(rules)).load().warnings.map(\.path) == ["frontends[0].rules[1]"])
+        #expect(try Self.status("{ path: '/', backend: 'api' }, { path: '/', answer: 503 }", "GET /") == 503)
+    }
+
+    /// With the exception, the guard must still refuse `guarded` as the client sends it.
+    @Test(arguments: [
+        ("stripPath: '/v1'", "path: '/admin'", "/v1/admin", "/admin"),
+        ("stripPath: '/v1'", "pathIs: '/admin'", "/v1/ADMIN/", "/admin/"),
+        ("stripPath: '/v1'", "pathIs: '/'", "/v1", "/"),
+        ("stripPath: '/v1'", "path: ['/admin', '/v1/keys']", "/v1/admin;a=1", "/v1/keys"),
+        ("stripPath: '/v1'", "pathMatches: '^/(admin|staff)'", "/v1/%61dmin", "/staff"),
+        ("path: '/app*', replacePath: '/'", "path: '/admin'", "/appadmin", "/admin"),
+        ("path: '/', replacePath: '/blog'", "path: '/blog/admin'", "/admin", "/Blog/admin/a"),
+        ("pathMatches: '^/(en|de)/(.*)', replacePath: '/{2}'", "path: '/admin'", "/en/admin", "/%61dmin;a=1"),
+        ("pathMatches: '^/w/(.*)', replacePath: '/a.php?t={1}'", "pathEnds: '.php'", "/w/a?b", "/w%0A/a.php/b"),
+    ])
+    func aGuardSeesARewriteUntilItHasAnException(rewrite: String, denial: String, path: String, guarded: String) throws
+    {
+        let rules = "{ \(denial), answer: 403 }, { \(rewrite) }"
+        #expect(try Self.status(rules, "GET \(path)") == 403)
+        #expect(try Self.status("{ \(rewrite) }, { \(denial), answer: 403 }", "GET \(path)") == 403)
+        let advice = try #require(try Self.warnings(rules).first?.split(separator: "; ").last)
+        let exception = advice.contains("add ") ? advice.split(separator: "add ")[1] : "unless: { path: '/v1' }"
+        let exempting = "{ \(denial), \(exception), answer: 403 }, { \(rewrite) }"
+        #expect(try Self.status(exempting, "GET \(path)") == 200)
+        #expect(try Self.status(exempting, "GET \(guarded)") == 403)
+        #expect(try Self.warnings(exempting).isEmpty)
+    }
+
+    @Test(arguments: [
+        ("stripPath: '/v1'", "path: ['/admin', '/v1/admin']"), ("stripPath: '/v1'", "pathEnds: '.php'"),
+        ("stripPath: '/v1'", "path: '/v1'"), ("path: '/a', replacePath: '/b'", "path: '/admin'"),
+        ("host: 'b.test', stripPath: '/v1'", "host: 'a.test', path: '/admin'"),
+    ])
+    func aRewriteThatAddsNothingToAGuardGetsNoWarning(rewrite: String, denial: String) throws {
+        #expect(try Self.warnings("{ \(rewrite) }, { \(denial), answer: 403 }").isEmpty)
+    }
+
+    @Test func eachGuardIsComparedOnlyWithRulesNearIt() {
+        func scope(_ host: String, _ path: String) -> RuleScope {
+            let conditions: [RuleCondition] = [
+                .text(.host, [TextPattern(host: host)]), .text(.path, [TextPattern(path, .segments)]),
+            ]
+            return RuleScope(conditions, exceptions: [])
+        }
+        let routes = (0..<1_000).flatMap { [scope("s\($0).test", "/a"), scope("a.test", "/r\($0)")] }
+        let index = RuleScopeIndex(routes.enumerated().map { ($0, $1.hosts, $1.paths) })
+        #expect(index.rules(near: scope("s7.test", "/a/b"), limit: .max) { _ in true } == [14])
+        #expect(index.rules(near: scope("*.test", "/R7/b"), limit: .max) { _ in true } == [15])
+        #expect(index.rules(near: scope("*.test", "/"), limit: 9) { _ in true }.count == 9)
     }
 
     @Test func aGuardHoldsBelowManyRules() throws {
@@ -151,8 +175,17 @@ import Testing
         #expect(expected.count == 1)
         #expect(try warnings(host + "{ path: '/admin', users: 'missing' }") == expected)
         #expect(try warnings(host + "{ fromFile: 'missing', answer: 403 }") == expected)
-        #expect(try warnings(host + "{ notFromFile: 'missing', answer: 403 }").isEmpty)
         #expect(try warnings(host + "{ path: '/admin', unless: { host: 'a.test' }, users: 'missing' }").isEmpty)
-        #expect(try warnings("{ fromFile: 'missing', backend: 'api' }, { path: '/admin', users: 'missing' }").isEmpty)
+        #expect(try warnings("{ fromFile: 'a', backend: 'api' }, { notFromFile: 'a', answer: 403 }").isEmpty)
+        #expect(try warnings("{ fromFile: 'a', backend: 'api' }, { notFromFile: 'b', answer: 403 }").count == 1)
+        #expect(try warnings("{ path: '/', backend: 'api' }, { answer: 403 }").count == 1)
+    }
+
+    @Test func theWarningsCoverBackendsAndPolicies() throws {
+        let rules = "[{ stripPath: '/v1' }, { path: '/admin', users: 'missing' }]"
+        let text = "{ backends: [{ rules: \(rules) }], docker: { policies: { a: \(rules), b: { x: 1 } } } }"
+        let root = try #require(JSON5.parse(Array(text.utf8)).value)
+        let paths = ConfigurationReader.heldGuards(in: root, file: "a").map(\.path)
+        #expect(paths == ["backends[0].rules[1]", "docker.policies.a[1]"])
     }
 }

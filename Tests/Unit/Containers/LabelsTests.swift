@@ -1,6 +1,7 @@
 // LabelsTests: a label that Triad can't honor is named, and its container gets no request.
 
 import NodeConfiguration
+import Proxy
 import Testing
 
 @testable import NodeContainers
@@ -52,6 +53,14 @@ import Testing
         #expect(given.contains(reason) && !given.contains("secret"), "\(given)")
         let closed = sites.backends.map { $0.servers.isEmpty && $0.requestRules.first?.answer == 503 }
         #expect(closed == (answers503 ? [true] : []))
+    }
+
+    @Test(arguments: [("stripprefix.prefixes=/x", "/x*"), ("addprefix.prefix=/a", "(?i)^(?!/a(/|$))")])
+    func aPolicyDoesntSeeALaterRewrite(middleware: String, exception: String) throws {
+        var bench = try InventoryBench()
+        try bench.report([Container("a", "shop", "routers.web.middlewares=lan@file,m;middlewares.m.\(middleware)")])
+        let denial = try #require(bench.served.discovery.sites.backends.first?.requestRules.first { $0.answer == 403 })
+        #expect(denial.unless.flatMap { $0.paths + $0.pathPatterns.map(\.text) } == [exception])
     }
 
     @Test func aLoginLeavesTheHeadersOfOtherSitesAlone() throws {

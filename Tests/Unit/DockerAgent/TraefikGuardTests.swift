@@ -104,9 +104,14 @@ final class TraefikGuardTests {
         #expect(try losses(host("lan"), frontend: "\(Self.route), rules: [{ \(rule) }]").isEmpty)
     }
 
+    @Test func aGuardCountsBelowARuleWithABackend() throws {
+        let frontend = "rules: [{ host: 'nas.example.com', backend: 'nas' }, { \(Self.lan) }]"
+        #expect(try losses(host("lan"), frontend: frontend).isEmpty)
+    }
+
     @Test(arguments: [
         "\(route), backend: 'nas'", "routes: [{ host: ['nas.example.com', 'b.example.com'], backend: 'nas' }]",
-        "rules: [{ host: '*.example.com', backend: 'nas' }, { \(lan) }]",
+        "rules: [{ host: '*.example.com', backend: 'nas' }, { answer: 403 }]",
         "\(route), rules: [{ setRequestHeaders: { Host: 'inner' } }]", "\(route), rules: [{ stripPath: '/a' }]",
     ])
     func noOtherWayMayLeadPastTheRule(frontend: String) throws {

@@ -141,14 +141,37 @@ import Testing
 
     @Test(arguments: [
         ("{ method POST }", #"unless: { method: "POST" }, answer: 403"#),
-        ("{ method POST } !{ path_beg /x/ }", #"from: ["0.0.0.0/0", "::/0"]"#),
+        ("{ method POST } !{ path_beg /x/ }", #"path: "/a/", unless: { method: "POST" }, answer: 403"#),
+        ("{ method POST } !{ src 10.0.0.1 }", #"path: "/a/", from: ["10.0.0.1"#),
+        ("{ path_beg /a/open/ }", #"unless: { path: "/a/open/" }, answer: 403"#),
     ])
     func aDenialSparesTheRequestsOfEarlierRoutes(condition: String, expected: String) throws {
         let lines = "use_backend b if \(condition)\n  use_backend a if { path_beg /a/ } { path_len gt 9 }"
         let result = try convert(site(lines, a: "http-request del-header X-User"))
         #expect(try rules(result).contains { $0.contains(expected) }, "\(result.text ?? "")")
-        let converted = try load(result).frontends[0].settings.requestRules
-        #expect(converted.count == 2 && converted[1].heldRoutes.isEmpty)
+    }
+
+    @Test func aDenialThatCantSpareARouteHoldsAndSaysSo() throws {
+        let lines =
+            "use_backend b if { method POST } !{ path_beg /a/x/ }\n  use_backend a if { path_beg /a/ } { path_len gt 9 }"
+        let result = try convert(site(lines, a: "http-request del-header X-User"))
+        #expect(try rules(result).last == #"path: "/a/", answer: 403"#)
+        #expect(result.notes.contains { $0.isLost && $0.line == 6 && "\($0)".contains("an earlier use_backend") })
+    }
+
+    @Test(arguments: [
+        ("path_beg /admin/", #"^/v1/(.*) /\1"#, #"path: "/admin/", unless: { path: "/v1" }, answer: 403"#),
+        ("path_beg /admin/", #"^/(en|de)/(.*) /\2"#, #"unless: { pathMatches: "(?i)^(?!/admin/)" }, answer: 403"#),
+        ("path_reg ^/[a-z]+/[0-9]$", #"^/(en|de)/(.*) /\2"#, nil),
+    ])
+    func aDenialDoesntSeeALaterRewrite(test: String, rewrite: String, expected: String?) throws {
+        let lines = "http-request deny if { \(test) }\n  http-request replace-path \(rewrite)"
+        for (result, ofBackends) in [(try convert(site(lines)), false), (try convert(site("", b: lines)), true)] {
+            let isReported = result.notes.contains { $0.differs && "\($0)".contains("the path that a rewrite") }
+            #expect(isReported == (expected == nil))
+            let denial = try rules(result, ofBackends: ofBackends).last { $0.hasSuffix("answer: 403") }
+            #expect(denial?.hasSuffix(expected ?? "") == true, "\(result.text ?? "")")
+        }
     }
 
     @Test("requests that a lost route might take to a guarded backend are denied") func lostRoutes() throws {

@@ -66,7 +66,6 @@ import Testing
         (#"24"], answer: 403"#, #"24"], answer: 200"#, "! frontends[http].rules[2].answer"),
         ("/verify", "/verfy", "! frontends[http].rules[6].forwardAuth.path"),
         ("5/m", "5/s", "! frontends[http].rules[5].rateLimit.rate"),
-        ("/*first*/", #"{ path: "/admin/x", backend: "web" },"#, "chooses the backend before rules[1] applies"),
         ("10.1.0.0/16", "10.0.0.0/8", "! frontends[db].rules[0].from"),
         (#"}], backend: "web""#, #"}], backend: "db""#, "gives all clients a backend"),
         (#"{ clientCA: "blog.pem" }"#, "true", "! frontends[https].tls.clientCA: removed"),

@@ -58,7 +58,7 @@ import Testing
 
     @Test(arguments: [
         (":90", ":91", "the login service sso"),
-        ("/*web*/", #"{ path: "/v", stripPath: "/v" }"#, "backends[web].rules[0]: a new way"),
+        ("/*web*/", #"{ path: "/v", stripPath: "/v" }"#, "frontends[http].rules[0]: a new way"),
         ("/*frontend*/", #"{ name: "n", port: 83, backend: "web" },"#, "frontends[http].rules[0]: a new way"),
         ("10.0.3.1:1", "10.0.0.21:80", "TCP frontend pair would reach"),
         ("10.0.0.22:80", "10.0.0.21:80", "backend open would use servers of backend web"),
@@ -183,11 +183,11 @@ import Testing
     }
 
     @Test(arguments: ["", #"method: "POST","#])
-    func aRewriteMustNotLeadPastARateLimit(method: String) throws {
+    func aRewriteIntoARateLimitNeedsNoConsent(method: String) throws {
         let limit = #"{ path: "/login", \#(method) rateLimit: { rate: "5/m" } }"#
         let base = Self.base.replacing("port: 81,", with: "port: 81, rules: [\(limit), /*open*/ ],")
         let past = try plan("/*open*/", #"{ path: "/p", stripPath: "/p" }"#, in: base)
-        #expect(past.text.contains("! frontends[public].rules[0]: a new way") && past.text.contains("/p/login"))
+        #expect(!past.needsConsent && past.text.contains("also applies") && past.text.contains("/p/login"))
         let apart = try plan("/*open*/", #"{ path: "/p", replacePath: "/q" }"#, in: base)
         #expect(!apart.needsConsent && apart.warnings.isEmpty, "\(apart.text)")
     }
@@ -221,7 +221,18 @@ import Testing
         #expect(routed.text.contains("also applies") && !routed.text.contains("a new way"), "\(routed.text)")
     }
 
-    @Test func aWiderGuardMustNotTurnARuleIntoAnExemption() throws {
+    @Test(arguments: [
+        (#"{ path: "/admin", answer: 403 }"#, #"{ path: "/admin/x", backend: "open" },"#, false),
+        (#"{ path: "/a", backend: "open" }, { answer: 403 }"#, #"{ path: "/b", backend: "open" },"#, true),
+        (#"{ unless: { path: "/static" }, answer: 403 }"#, #"{ stripPath: "/static" },"#, true),
+    ])
+    func aNewRuleNeedsConsentIfItPassesADenial(rules: String, added: String, needsConsent: Bool) throws {
+        let base = Self.base.replacing("port: 81,", with: "port: 81, rules: [/*rule*/ \(rules)],")
+        let plan = try plan("/*rule*/", added, in: base)
+        #expect(plan.needsConsent == needsConsent, "\(plan.text)")
+    }
+
+    @Test func aWiderGuardMustNotBecomeADefaultAnswer() throws {
         let rules = #"rules: [{ host: "a.example", backend: "open" }, { path: "/admin", answer: 403 }],"#
         let base = Self.base.replacing("port: 81,", with: "port: 81, \(rules)")
         let wider = try plan(#"path: "/admin", "#, "", in: base)
@@ -250,7 +261,7 @@ import Testing
         #expect(!known.needsConsent && known.warnings.isEmpty, "\(known.text)")
     }
 
-    /// Both guards of backend `web` have one bypass each.
+    /// A second frontend and a rewrite lead past the first frontend's guard.
     private static let bypassed =
         base
         .replacing("/*frontend*/", with: #"{ name: "side1", port: 83, /*side*/ backend: "web" }, /*frontend*/"#)
@@ -259,7 +270,6 @@ import Testing
     @Test(arguments: [
         ("/*frontend*/", #"{ name: "side2", port: 84, backend: "web" },"#),
         ("port: 81,", #"port: 81, routes: [{ host: "a.example", backend: "web" }],"#),
-        ("403 }]", #"403 }, { stripPath: "/x" }]"#), ("/*web*/", #"{ stripPath: "/v2" }"#),
     ])
     func aKnownBypassHidesNoOther(text: String, replacement: String) throws {
         let plan = try plan(text, replacement, in: Self.bypassed)
@@ -317,7 +327,7 @@ import Testing
         #expect(plan.needsConsent == needsConsent, "\(plan.text)")
     }
 
-    @Test(arguments: [("/{1}", true), ("/wiki/{1}", true), ("/Office{1}", true), ("/users/{1}", false)])
+    @Test(arguments: [("/{1}", true), ("/wiki/{1}", false), ("/Office{1}", true), ("/users/{1}", false)])
     func aRewriteMustNotBuildAGuardedPath(path: String, needsConsent: Bool) throws {
         let plan = try plan("/*web*/", #"{ pathMatches: "^/v[0-9]+/(.*)", replacePath: "\#(path)" }"#)
         #expect(plan.needsConsent == needsConsent, "\(plan.text)")

@@ -162,6 +162,7 @@ enum Readers {
         "Proxy/HTTP/RuleTable": "requests",
         "Proxy/HTTP/RuleTable+Conditions": "hosts, paths, fields and parameters",
         "Proxy/HTTP/RuleTable+Readings": "paths as servers read them",
+        "Proxy/HTTP/RuleTable+Rewritten": "rewritten paths",
         "Proxy/HTTP/RuleTable+Captures": "groups of regular expressions",
         "Proxy/HTTP/RuleTable+Logins": "requests, and responses of login services",
         "Proxy/HTTP/URLPart": "groups of regular expressions",

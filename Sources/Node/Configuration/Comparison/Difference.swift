@@ -261,7 +261,7 @@ package struct ConfigurationDifference {
         }
     }
 
-    /// The new ways to a backend that a frontend's rules protect: a rule before a guard, or a default backend.
+    /// The new ways to a backend that a frontend's rules protect: a rule before one that yields, or a default backend.
     private static func bypasses(from old: KeyValue, to new: KeyValue, at path: String) -> [KeyChange] {
         let (before, after) = (old["rules"].values, new["rules"].values)
         let roles = RuleRole.roles(of: before)
@@ -275,11 +275,12 @@ package struct ConfigurationDifference {
         let guards = origins.enumerated().compactMap { index, origin in
             origin.flatMap { roles[$0] == .denies ? (index: index, origin: $0) : nil }
         }
+        let yielding = guards.filter { RuleRole.yields(after[$0.index]) }
         var changes = after.indices.compactMap { index -> KeyChange? in
             let (rule, backend) = (after[index], after[index]["backend"])
             guard backend.isSet else { return nil }
             let unchanged = origins[index].flatMap { before[$0] == rule ? $0 : nil } ?? .max
-            let passed = guards.first { later in
+            let passed = yielding.first { later in
                 later.index > index && unchanged > later.origin && RuleRole.mayOverlap(rule, after[later.index])
                     && (routed.contains(backend) || restricted.contains(backend)
                         || before[later.origin...].contains { $0["backend"] == backend })

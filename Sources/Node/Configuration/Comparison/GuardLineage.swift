@@ -84,10 +84,6 @@ struct GuardLineage {
         func former(_ rule: Int) -> [Int] { formerIndex(rule, in: finding.owner).map { [$0] } ?? [] }
         switch finding.kind {
         case .shadowed(let rule, let extent): return former(rule).map { .shadowed(by: $0, extent) }
-        case .bypassed(.rewrittenExemption(let rule)):
-            return former(rule).map { .bypassed(.rewrittenExemption(by: $0)) }
-        case .bypassed(.rewrittenPath(let path, let rule)):
-            return former(rule).map { .bypassed(.rewrittenPath(path, by: $0)) }
         case .bypassed(.request(let url, let way)):
             return formerNames(ofBackend: way.backend).map { backend in
                 var way = way

@@ -271,9 +271,7 @@ extension ConfigurationReader {
         }
         let secure = frontends.first { $0.frontend.mode == .http && $0.frontend.tls != nil }?.frontend.port ?? 443
         for index in frontends.indices {
-            var rules = frontends[index].frontend.requestRules.map(\.settings)
-            for (number, held) in RuleScope.heldRoutes(in: rules).enumerated() { rules[number].heldRoutes = held }
-            frontends[index].frontend.settings.requestRules = rules
+            frontends[index].frontend.settings.requestRules = frontends[index].frontend.requestRules.map(\.settings)
             if frontends[index].frontend.redirects {
                 frontends[index].frontend.settings.requestRules.append(.toHTTPS(port: secure))
             }

@@ -138,7 +138,7 @@ struct BypassSearch {
         return found
     }
 
-    /// A rule that matches doesn't apply if an earlier one exempts the request, as for an ACME path on another server.
+    /// A rule that matches doesn't apply if a redirect or a fixed response takes the request first.
     private static func applies(_ number: Int, in trace: DryRun.Trace) -> Bool {
         guard case .forwarded = trace.outcome else { return trace.matchingRules.contains(number) }
         return trace.checkpoints.contains(number)
@@ -235,8 +235,13 @@ extension FileRoute {
 extension RequestRule {
     /// The guards whose bypasses are searched: those that admit only some clients, or deny or limit a path on all hosts.
     var isSearched: Bool {
-        admitsOnlySome || limitsPath
+        admitsOnlySome || limitsPath || admitsOnlyPaths
             || effect.isGuard && answer != nil && conditions.count == 1 && example(of: .path) != nil
+    }
+
+    /// Whether the rule denies all requests, except those for some paths.
+    private var admitsOnlyPaths: Bool {
+        effect == .denies && conditions.isEmpty && !exceptions.isEmpty && exceptions.joined().allSatisfy(\.isOnPath)
     }
 
     /// Whether the rule limits the rate of a path on all hosts, for all methods or some.

@@ -20,7 +20,9 @@ package struct FileRoute: Sendable {
         let backends: [Configuration.Backend]
         let changingRules: [RequestRule]
         let rewritingRules: [RequestRule]
-        let guardIndexes: [Int]
+        /// The rules that control access, and those of them that also apply below a rule with `backend`.
+        let accessRules: [RequestRule]
+        let guards: [RequestRule]
         let discardedFields: [FieldChange]
         let verifiedHeaders: Set<String>
         let isAnswered: Bool
@@ -33,7 +35,8 @@ package struct FileRoute: Sendable {
             let own = frontend.settings.requestRules
             changingRules = own.filter { $0.path != nil || !$0.requestFields.isEmpty || $0.forwardAuth != nil }
             rewritingRules = own.filter { $0.path != nil }
-            guardIndexes = own.indices.filter { own[$0].effect.controlsAccess }
+            accessRules = own.filter(\.effect.controlsAccess)
+            guards = accessRules.filter(\.isGuard)
             discardedFields = own.discardedFields
             isAnswered = frontend.answersAll()
             servesPlainHTTP =
@@ -98,15 +101,10 @@ package struct FileRoute: Sendable {
     package var changingRules: [RequestRule] { shared.changingRules }
     /// The frontend's rules that change the path.
     package var rewritingRules: [RequestRule] { shared.rewritingRules }
-    /// The frontend's guards that the requests meet.
-    package var passedGuards: [RequestRule] {
-        if isTCP { return [] }
-        let rules = shared.frontend.settings.requestRules
-        let passed = shared.guardIndexes.filter { $0 < passedCount || rules[$0].heldRoutes.contains(passedCount - 1) }
-        return passed.map { rules[$0] }
-    }
+    /// The frontend's guards that the requests meet, and its default answer unless a rule takes them first.
+    package var passedGuards: [RequestRule] { isTCP ? [] : ruleIndex == nil ? shared.accessRules : shared.guards }
     /// Whether the frontend has a guard, even one that the requests don't meet.
-    package var hasFrontendGuards: Bool { !shared.guardIndexes.isEmpty }
+    package var hasFrontendGuards: Bool { !shared.accessRules.isEmpty }
     /// The changes of the frontend and the backend that replace or remove a header in every request.
     package var discardedFields: [FieldChange] {
         isTCP ? [] : shared.discardedFields + backend.settings.requestRules.discardedFields

@@ -15,7 +15,7 @@ package struct GuardFinding: Sendable, Equatable {
 
     package enum Kind: Sendable, Hashable {
         case bypassed(Bypass)
-        /// An earlier rule of the list handles the guard's requests.
+        /// An earlier rule of the list responds to the guard's requests.
         case shadowed(by: Int, Extent)
         /// The guard examines something that never arrives.
         case idle(IdleCause)
@@ -24,8 +24,6 @@ package struct GuardFinding: Sendable, Equatable {
     package enum Bypass: Sendable, Hashable {
         case request(url: String, Way)
         case detour(Detour, url: String, backend: String)
-        case rewrittenExemption(by: Int)
-        case rewrittenPath(String, by: Int)
         case forgedClient(header: String)
         case unverifiedUser(header: String)
     }
@@ -81,7 +79,6 @@ package struct GuardFinding: Sendable, Equatable {
 
     private var text: String {
         let frontend = "frontend \"\(entrance ?? "")\""
-        let move = isOfFrontend ? "move the guard to the backend's rules" : "move the rewrite to the frontend"
         switch kind {
         case .bypassed(.request(let url, let way)):
             if let guarded = way.guardedBackend {
@@ -93,11 +90,6 @@ package struct GuardFinding: Sendable, Equatable {
                 + "without it; move the rule to that backend's rules"
         case .bypassed(.detour(let detour, let url, let backend)):
             return "can be bypassed: \(url) \(Self.text(of: detour, through: backend))"
-        case .bypassed(.rewrittenExemption(let rule)):
-            return "can be bypassed, because rules[\(rule)] rewrites the exempt paths to guarded ones; \(move)"
-        case .bypassed(.rewrittenPath(let path, let rule)):
-            return
-                "can be bypassed, because rules[\(rule)] rewrites \(path) to its path; list that path too, or \(move)"
         case .bypassed(.forgedClient(let header)):
             return "can be bypassed, because any client can send \(header); use from or notFrom"
         case .bypassed(.unverifiedUser(let header)):
@@ -144,8 +136,6 @@ extension GuardFinding {
     /// The findings of a guard that have one topic share a warning, because they have one remedy.
     private enum Topic: Hashable {
         case routing(Owner)
-        case rewrittenExemption
-        case rewrittenPath
         case other(Kind)
     }
 
@@ -153,8 +143,6 @@ extension GuardFinding {
         switch kind {
         case .shadowed: .routing(owner)
         case .bypassed(.request): .routing(entrance.map(Owner.frontend) ?? owner)
-        case .bypassed(.rewrittenExemption): .rewrittenExemption
-        case .bypassed(.rewrittenPath): .rewrittenPath
         case .bypassed(.detour), .bypassed(.forgedClient), .bypassed(.unverifiedUser), .idle: .other(kind)
         }
     }

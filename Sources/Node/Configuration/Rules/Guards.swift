@@ -23,7 +23,6 @@ extension ConfigurationReader {
         for (index, list) in backendLists.enumerated() where !list.rules.isEmpty {
             checkArrival(list, through: routesByBackend[index] ?? [])
             checkRules(list)
-            checkRewrites(list)
         }
         var lists: [RuleList] = []
         for file in served {
@@ -32,7 +31,6 @@ extension ConfigurationReader {
                 origins: elements(file.element.member("rules")))
             checkRules(list)
             checkHeaders(of: file.frontend, list, settings)
-            checkRewrites(list, ofFrontend: true)
             checkHTTPS(file, list.origins, among: frontends.map(\.frontend))
             lists.append(list)
         }
@@ -63,61 +61,34 @@ extension ConfigurationReader {
         let start = report.guardFindings.count
         let list = RuleList(owner: .policy(key: setting.path), rules: rules, origins: elements(setting))
         checkRules(list)
-        checkRewrites(list)
         report.warnOfGuardFindings(from: start)
     }
 
     mutating func elements(_ list: Setting?) -> [Setting] { list?.elements("a list", &report) ?? [] }
 
     private mutating func checkRules(_ list: RuleList) {
-        var deciding: [Int] = []
+        warnOfHeldGuards(list.rules, list.origins)
+        var responding: [Int] = []
         for (index, (rule, origin)) in zip(list.rules, list.origins).enumerated() {
             checkVariables(origin)
             if rule.effect.isGuard {
                 checkSyntax(origin)
-                if !deciding.isEmpty { checkShadows(of: index, in: list, after: deciding) }
-                warn(ofGuard: index, holding: rule.heldRoutes, list.origins)
-            }
-            // A request that an earlier rule denies needs no further guard.
-            if rule.backend != nil || rule.answer != nil && !rule.effect.isGuard, rule.exceptions.isEmpty {
-                deciding.append(index)
+                if !responding.isEmpty { checkShadows(of: index, in: list, after: responding) }
+            } else if rule.answer != nil, rule.exceptions.isEmpty {
+                responding.append(index)
             }
         }
     }
 
-    /// Finds the earlier rules that handle requests of a guard.
-    private mutating func checkShadows(of index: Int, in list: RuleList, after deciding: [Int]) {
+    /// Finds the earlier redirects and fixed responses that take requests of a guard.
+    private mutating func checkShadows(of index: Int, in list: RuleList, after responding: [Int]) {
         let cases = list.rules[index].cases
-        for earlier in deciding where !list.rules[index].heldRoutes.contains(earlier) {
+        for earlier in responding {
             let rule = list.rules[earlier]
             guard cases.contains(where: rule.covers) else { continue }
             let isWhole = cases.allSatisfy(rule.covers)
             report.record(.shadowed(by: earlier, isWhole ? .whole : .part), of: index, in: list)
             if isWhole { return }
-        }
-    }
-
-    /// Finds the guards whose path another rule of their list produces. A guard sees the path before that.
-    /// - Parameter ofFrontend: `BypassSearch` finds a frontend's rewrites, except those with regular expressions.
-    private mutating func checkRewrites(_ list: RuleList, ofFrontend: Bool = false) {
-        let rules = list.rules
-        let rewrites = rules.indices.filter {
-            rules[$0].prefixChange != nil
-                && !(ofFrontend && (rules[$0].path?.template == nil || rules[$0].backend != nil))
-        }.prefix(64)
-        for (index, rule) in zip(list.indices, rules) where rule.effect.isGuard && rule.path == nil {
-            for rewrite in rewrites {
-                if rule.exemptsSource(of: rules[rewrite]) {
-                    report.record(.bypassed(.rewrittenExemption(by: rewrite)), of: index, in: list)
-                }
-                for case .text(.path, let patterns) in rule.conditions.prefix(2) {
-                    let unguarded = patterns.lazy.compactMap(rules[rewrite].source).first {
-                        !RuleCondition.text(.path, [$0]).implies(.text(.path, patterns))
-                    }
-                    guard let unguarded else { continue }
-                    report.record(.bypassed(.rewrittenPath(unguarded.text, by: rewrite)), of: index, in: list)
-                }
-            }
         }
     }
 
@@ -202,7 +173,7 @@ extension ConfigurationReader {
     }
 
     /// The strings of a value that is one string or a list.
-    private mutating func texts(_ setting: Setting?) -> [(Setting, String)] {
+    mutating func texts(_ setting: Setting?) -> [(Setting, String)] {
         guard let setting else { return [] }
         if case .string(let text) = setting.value.content { return [(setting, text)] }
         guard case .array = setting.value.content else { return [] }
@@ -282,12 +253,8 @@ extension ConfigurationReader {
 extension GuardFinding.Detour {
     /// Whether the warning of a guard's finding already describes such a detour.
     fileprivate func repeats(_ finding: GuardFinding.Kind) -> Bool {
-        switch finding {
-        case .shadowed: self == .suffix
-        case .bypassed(.rewrittenPath), .bypassed(.rewrittenExemption): self == .rewrite
-        case .bypassed(.request(_, let way)): self == .rewrite && !way.prefix.isEmpty
-        case .bypassed(.detour), .bypassed(.forgedClient), .bypassed(.unverifiedUser), .idle: false
-        }
+        guard case .bypassed(.request(_, let way)) = finding else { return false }
+        return self == .rewrite && !way.prefix.isEmpty
     }
 }
 
@@ -304,47 +271,6 @@ extension RequestRule {
         let name = folded(header)
         return name == "x-forwarded-for"
             || ["-real-ip", "-client-ip", "-connecting-ip"].contains(where: name.hasSuffix)
-    }
-
-    /// `/admin` for `^/admin(/|$)`.
-    private static func literalStart(of pattern: String) -> Substring? {
-        pattern.hasPrefix("^/") ? pattern.dropFirst().prefix { $0.isLetter || $0.isNumber || "/-_".contains($0) } : nil
-    }
-
-    /// The rule's rewrite, if it replaces one prefix with another. That includes `^/old/(.*)` to `/new/{1}`.
-    fileprivate var prefixChange: PathChange? {
-        guard let template = path?.template else { return path }
-        guard template.pieces.count == 2, case .text(let to) = template.pieces[0], template.pieces[1] == .capture("1")
-        else { return nil }
-        for case .expression(.path, let expressions) in conditions {
-            guard let pattern = expressions.first?.text, let from = Self.literalStart(of: pattern) else { continue }
-            guard ["(.*)", "(.+)", "(/.*)"].contains(where: pattern[from.endIndex...].hasPrefix) else { continue }
-            let prefixes = [from, to[...]].map { String($0.dropLast($0.hasSuffix("/") ? 1 : 0)) }
-            return PathChange(from: prefixes[0], to: prefixes[1])
-        }
-        return nil
-    }
-
-    /// Whether this guard of all paths exempts a prefix that the other rule rewrites to one that isn't exempt.
-    fileprivate func exemptsSource(of rewrite: RequestRule) -> Bool {
-        guard let path = rewrite.prefixChange, !path.replacesAll, !path.from.isEmpty, conditions.isEmpty else {
-            return false
-        }
-        func isExempt(_ prefix: String) -> Bool {
-            let below = RuleCondition.text(.path, [TextPattern(prefix.isEmpty ? "/" : prefix, .segments)])
-            return exceptions.contains { exception in exception.allSatisfy { below.implies($0) } }
-        }
-        return isExempt(path.from) && !isExempt(path.to)
-    }
-
-    /// The paths that this rule rewrites to those of the pattern; nil if there are none, or the pattern names them itself.
-    fileprivate func source(of pattern: TextPattern) -> TextPattern? {
-        guard let path = prefixChange, ![.end, .within].contains(pattern.fit), !pattern.text.hasPrefix(path.from),
-            pattern.text != "/",
-            "\(pattern.text)/".hasPrefix("\(path.to)/")
-        else { return nil }
-        let prefix = path.from.hasSuffix("/") ? path.from.dropLast() : path.from[...]
-        return TextPattern("\(prefix)\(pattern.text.dropFirst(path.to.count))", pattern.fit)
     }
 
     /// The rule's conditions once for each of its hosts and paths, or only once if there are many.

@@ -1,45 +1,109 @@
-// HeldGuards: names the guards that apply to requests which an earlier rule sends to a backend, with the `unless` that
-// would exempt them. `RuleScope` decides which those are.
+// HeldGuards: warns where the order of a list suggests something that doesn't happen. A guard also applies to the requests
+// of an earlier rule with `backend`, and to those that a rewrite leads into it. A default answer applies to neither.
 
 package import NodeSupport
 import Proxy
 
 extension ConfigurationReader {
     /// The most rules that one warning names.
-    private static let namedRoutesMax = 8
+    private static let namedRulesMax = 8
 
-    /// The warnings that `triad check` gives about such guards, for a valid text whose files needn't be on this machine.
+    /// The warnings that `triad check` gives about such rules, for a valid text whose files needn't be on this machine.
     package static func heldGuards(in root: JSON5, file: String) -> [ConfigurationError] {
         var reader = ConfigurationReader(file: file) { _ in nil }
-        for frontend in reader.elements(Setting(value: root, path: "").member("frontends"))
-        where frontend.value["mode"].text ?? "http" == "http" {
-            let origins = reader.elements(frontend.member("rules"))
-            let held = RuleScope.heldRoutes(in: origins.map { reader.outline($0) })
-            for index in origins.indices { reader.warn(ofGuard: index, holding: held[index], origins) }
+        let root = Setting(value: root, path: "")
+        let frontends = reader.elements(root.member("frontends")).filter { $0.value["mode"].text ?? "http" == "http" }
+        var lists = (frontends + reader.elements(root.member("backends"))).compactMap { $0.member("rules") }
+        if let policies = root.member("docker")?.member("policies"), case .object(let members) = policies.value.content
+        {
+            lists += members.compactMap { policies.member($0.key) }
+        }
+        for list in lists {
+            guard case .array = list.value.content else { continue }
+            let origins = reader.elements(list)
+            reader.warnOfHeldGuards(origins.map { reader.outline($0) }, origins)
         }
         return reader.report.warnings
     }
 
-    mutating func warn(ofGuard index: Int, holding held: RuleIndexes, _ origins: [Setting]) {
-        if held.isEmpty { return }
-        let routes = (0..<index).filter(held.contains)
-        let names = routes.map { "rules[\($0)]" }.listed(atMost: Self.namedRoutesMax)
-        let exceptions = routes.prefix(Self.namedRoutesMax).compactMap { Self.exception(for: origins[$0]) }
-        let list = exceptions.count == 1 ? exceptions[0] : "[\(exceptions.joined(separator: ", "))]"
-        let exemption =
-            exceptions.count == min(routes.count, Self.namedRoutesMax)
-            ? "add unless: \(list)" : "describe them in unless"
-        // Above an exemption, the guard would apply to that rule's requests too.
-        let hasExemption = (routes[0]..<index).contains { !held.contains($0) && Self.serves(origins[$0]) }
-        let move = hasExemption ? "" : "if that is intended, move it above rules[\(routes[0])]; "
+    /// - Parameter origins: those of the first rules. The file doesn't spell out the others.
+    mutating func warnOfHeldGuards(_ rules: [RequestRule], _ origins: [Setting]) {
+        let rules = Array(rules.prefix(origins.count))
+        warnOfGuardsBelowRoutes(rules, origins)
+        warnOfRewritesIntoGuards(rules, origins)
+        guard let answer = rules.firstIndex(where: \.isDefaultAnswer),
+            let route = rules[..<answer].firstIndex(where: \.routesAllPaths)
+        else { return }
         report.warn(
-            origins[index],
-            "also applies to requests whose backend is chosen by \(names); \(move)to exempt them, \(exemption)")
+            origins[answer],
+            "responds to no request, because rules[\(route)] sends them all to a backend; "
+                + "to refuse them, give it path: \"/\"; otherwise remove it")
     }
 
-    private static func serves(_ rule: Setting) -> Bool {
-        rule.member("backend") != nil || rule.member("redirect") != nil
-            || 200..<400 ~= rule.value["answer"].integer
+    private mutating func warnOfGuardsBelowRoutes(_ rules: [RequestRule], _ origins: [Setting]) {
+        guard let first = rules.firstIndex(where: { $0.backend != nil }), let last = rules.lastIndex(where: \.isGuard),
+            first < last
+        else { return }
+        let routes = rules[..<last].map { $0.backend == nil ? nil : RuleScope($0) }
+        let index = RuleScopeIndex(
+            routes.indices.compactMap { rule in routes[rule].map { (rule, $0.hosts, $0.paths) } })
+        for number in first + 1...last where rules[number].isGuard {
+            let scope = RuleScope(rules[number])
+            let held = index.rules(near: scope, limit: Self.namedRulesMax + 1) {
+                $0 < number && routes[$0].map(scope.mayMatch) == true
+            }
+            guard let top = held.count > Self.namedRulesMax ? first : held.first else { continue }
+            report.warn(
+                origins[number],
+                "also applies to requests whose backend is chosen by \(Self.names(held)); if that is intended, "
+                    + "move it above rules[\(top)]; \(Self.exempting(held) { Self.exception(for: origins[$0]) })")
+        }
+    }
+
+    private mutating func warnOfRewritesIntoGuards(_ rules: [RequestRule], _ origins: [Setting]) {
+        let guards = rules.indices.filter { rules[$0].isGuard && rules[$0].conditions.contains(where: \.isOnPath) }
+        if guards.isEmpty { return }
+        let rewrites = rules.map { rule in rule.path.map { RewriteScope(RuleScope(rule), $0) } }
+        let filed = rewrites.indices.compactMap { rule in
+            rewrites[rule].map { (rule: rule, hosts: $0.source.hosts, paths: PrefixSet(paths: [$0.result])) }
+        }
+        if filed.isEmpty { return }
+        let all = RuleScopeIndex(filed)
+        let lengthening = RuleScopeIndex(filed.filter { rewrites[$0.rule]?.onlyShortens == false })
+        for number in guards {
+            let scope = RuleScope(rules[number])
+            // WHY not a repeated prefix: a guard for `/app/admin` would lead to the advice to list `/app/app/admin`, and so on.
+            func entrance(_ rewrite: RewriteScope) -> TextPattern? {
+                rewrite.entrances(into: scope).first { !rewrite.repeatsPrefix(in: $0) }
+            }
+            let index = scope.guardedPaths.allSatisfy(\.isUnanchored) ? lengthening : all
+            let held = index.rules(near: scope, limit: Self.namedRulesMax + 1) { rewrites[$0].flatMap(entrance) != nil }
+            guard let first = held.first, let rewrite = rewrites[first] else { continue }
+            let isListable = rewrite.isReversible && rules[number].pathPattern == nil
+            let listed =
+                isListable ? entrance(rewrite).map { "list \(quoted($0.text)) in it too" } : nil
+            let intended = listed ?? "put the rewrite on the frontend and the guard on the backend"
+            report.warn(
+                origins[number],
+                "also applies to requests whose path is rewritten by \(Self.names(held)); if that is intended, \(intended); "
+                    + Self.exempting(held) { rewrites[$0]?.exemption(from: scope)?.pathsInOneLine })
+        }
+    }
+
+    private static func names(_ rules: [Int]) -> String {
+        let names = rules.prefix(namedRulesMax).map { "rules[\($0)]" }
+        return (rules.count > namedRulesMax ? names + ["others"] : names).listed
+    }
+
+    /// The advice for exempting the requests of these rules.
+    private static func exempting(_ rules: [Int], by exception: (Int) -> String?) -> String {
+        var exceptions: [String] = []
+        for rule in rules.prefix(namedRulesMax) {
+            guard let text = exception(rule) else { return "to exempt them, describe them in unless" }
+            if !exceptions.contains(text) { exceptions.append(text) }
+        }
+        let list = exceptions.count == 1 ? exceptions[0] : "[\(exceptions.joined(separator: ", "))]"
+        return "to exempt them, add unless: \(list)"
     }
 
     /// A rule's conditions as an object for `unless`; nil if that can't express them.
@@ -49,7 +113,7 @@ extension ConfigurationReader {
         return conditions.content == .object([]) ? nil : conditions.oneLine
     }
 
-    /// As much of a rule as `RuleScope` needs.
+    /// As much of a rule as these warnings need.
     private mutating func outline(_ element: Setting) -> RequestRule {
         var rule = Configuration.RequestRule()
         rule.conditions = outline(conditions: element)
@@ -59,24 +123,46 @@ extension ConfigurationReader {
         }
         if element.member("backend") != nil { rule.backend = 0 }
         if element.member("answer") != nil { rule.answer = element.value["answer"].integer }
-        if ["users", "forwardAuth", "rateLimit"].contains(where: { element.member($0) != nil }) { rule.answer = 403 }
-        return rule.settings
+        rule.strippedPath = element.value["stripPath"].text
+        rule.newPath = element.value["replacePath"].text
+        var settings = rule.settings
+        if ["users", "forwardAuth", "rateLimit"].contains(where: { element.member($0) != nil }) {
+            settings.users = UserList(realm: "", hashes: [:])
+        }
+        return settings
     }
 
-    /// Address lists aren't read: it only matters that the rule has one.
+    /// Address lists aren't read: only their names matter.
     private mutating func outline(conditions element: Setting) -> Configuration.Conditions {
         let plain = element.value.keeping { Configuration.Conditions.keyNames.contains($0) && !$0.hasSuffix("File") }
         let found = object(Setting(value: plain, path: element.path), Configuration.Conditions.keyTable)
         var conditions = found?.value ?? Configuration.Conditions()
-        let standIn = [Network("192.0.2.0/24")].compactMap(\.self)
-        if element.member("fromFile") != nil { conditions.from += standIn }
-        if element.member("notFromFile") != nil { conditions.notFrom += standIn }
+        conditions.fromFiles = texts(element.member("fromFile")).map { AddressList(name: $1, .empty) }
+        conditions.notFromFiles = texts(element.member("notFromFile")).map { AddressList(name: $1, .empty) }
         return conditions
+    }
+}
+
+extension RequestRule {
+    fileprivate var routesAllPaths: Bool {
+        backend != nil && exceptions.isEmpty
+            && conditions.allSatisfy { RuleCondition.text(.path, [RequestSet.anyPath]).implies($0) }
     }
 }
 
 extension Configuration.Conditions {
     fileprivate static let keyNames = Set(keyTable.names)
+
+    /// The result of `RewriteScope.exemption`, as an object for `unless`.
+    fileprivate var pathsInOneLine: String {
+        let values = (paths + pathPatterns.map(\.text)).map(quoted)
+        let value = values.count == 1 ? values[0] : "[\(values.joined(separator: ", "))]"
+        return "{ \(paths.isEmpty ? "pathMatches" : "path"): \(value) }"
+    }
+}
+
+private func quoted(_ text: String) -> String {
+    "\"\(text.replacing("\\", with: "\\\\").replacing("\"", with: "\\\"").printable)\""
 }
 
 extension JSON5 {
@@ -89,9 +175,6 @@ extension JSON5 {
     }
 
     fileprivate var oneLine: String {
-        func quoted(_ text: String) -> String {
-            "\"\(text.replacing("\\", with: "\\\\").replacing("\"", with: "\\\"").printable)\""
-        }
         func member(_ member: Member) -> String {
             "\(member.key.allSatisfy(\.isLetter) ? member.key : quoted(member.key)): \(member.value.oneLine)"
         }

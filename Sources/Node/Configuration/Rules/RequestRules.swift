@@ -51,7 +51,7 @@ extension Configuration {
             """
             A rule applies to requests that match all of its conditions, or to every request if it has none. A list
             matches if any element does. The first matching rule with `answer`, `redirect` or `backend` handles the
-            request, but guards below a rule with `backend` still apply unless that rule is plainly an exemption. Every
+            request, but it reaches a server only after passing every guard that matches it. Every
             matching rule applies its header changes. `backends[].rules` has the same keys.
             """,
             RequestRule()
@@ -177,8 +177,6 @@ extension Configuration {
         var isCommon: Bool { conditions.isEmpty && unless.isEmpty }
         /// The rule leaves no request to later rules, routes or the default backend.
         package var decidesAll: Bool { isCommon && isDecision }
-        /// The rule is a guard that leaves some requests to a backend.
-        var deniesSome: Bool { settings.effect.isGuard && !isCommon }
         var changesPath: Bool { strippedPath != nil || newPath != nil }
 
         /// The rule for the data plane.

@@ -25,7 +25,7 @@ extension ConfigurationReader {
             guard let rule = requestRule(element, backends, ofPolicy: ofPolicy) else { continue }
             // The target of a backend's redirect may belong to another backend.
             if !ofBackend { checkCircle(rule, element) }
-            if let catchAll, rule.isDecision, catchAll.backend == nil || !rule.deniesSome {
+            if let catchAll, rule.isDecision, catchAll.backend == nil || rule.isCommon || !rule.settings.isGuard {
                 report.add(
                     element, "is unreachable, because an earlier rule handles every request; move it before that rule")
             }

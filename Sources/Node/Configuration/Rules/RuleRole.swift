@@ -5,11 +5,11 @@ import Proxy
 enum RuleRole: Sendable {
     /// The rule's `RuleEffect` controls access. So do a TCP rule with `reject`, and a redirect of some clients.
     case denies
-    /// The rule gives a backend only to clients with certain addresses, or with a header that the next guard lacks.
+    /// The rule gives a backend only to clients with certain addresses, or with a header that spares them a denial.
     case admits
     case other
 
-    /// - Parameter precedesGuard: a later rule of the list is a guard.
+    /// - Parameter precedesGuard: a later rule of the list denies, and yields to this one.
     init(of rule: KeyValue, precedesGuard: Bool = false) {
         func has(_ keys: String...) -> Bool { keys.contains { rule[$0].isSet } }
         let isBySource = has("from", "notFrom", "fromFile", "notFromFile")
@@ -24,8 +24,16 @@ enum RuleRole: Sendable {
     }
 
     static func roles(of rules: [KeyValue]) -> [RuleRole] {
-        let lastGuard = rules.lastIndex { RuleRole(of: $0) == .denies } ?? 0
+        let lastGuard = rules.lastIndex { RuleRole(of: $0) == .denies && yields($0) } ?? 0
         return rules.enumerated().map { RuleRole(of: $1, precedesGuard: $0 < lastGuard) }
+    }
+
+    /// Whether an earlier rule with `backend` can take requests from this one. It can't take them from a guard, but it
+    /// overrides the backend of one.
+    static func yields(_ rule: KeyValue) -> Bool {
+        if ["reject", "redirect", "backend"].contains(where: { rule[$0].isSet }) { return true }
+        let conditions = Configuration.Conditions.keyTable.names + ["unless"]
+        return rule["answer"].isSet && !conditions.contains { rule[$0].isSet }
     }
 
     static func isDenial(_ status: KeyValue) -> Bool {

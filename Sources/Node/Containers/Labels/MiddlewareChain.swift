@@ -1,7 +1,8 @@
 // MiddlewareChain: translates a router's middlewares into the rules of its backend. Pure.
 //
 // A middleware sees the request as the earlier ones have changed it, but all rules of a list see the same request. So a
-// chain is refused if one of its middlewares depends on such a change.
+// chain is refused if one of its middlewares depends on such a change. A guard also sees the path that a later middleware
+// produces, so it gets an exception for that.
 
 import NodeConfiguration
 import NodeSupport
@@ -13,7 +14,7 @@ struct MiddlewareChain {
     /// A middleware that restricts access.
     struct Guard {
         let name: String
-        let rules: [Rule]
+        var rules: [Rule]
 
         var checksPassword: Bool { rules.map(\.settings).filter(\.effect.isGuard).allSatisfy { $0.users != nil } }
     }
@@ -128,11 +129,35 @@ struct MiddlewareChain {
                     "middlewares", "\(name) wouldn't see the changes of \(earlier); put it first, or merge them")
             }
         }
+        for rule in settings {
+            if let change = rule.path { exempt(RewriteScope(RuleScope(rule), change), of: name) }
+        }
         if settings.contains(where: \.effect.isGuard) { guards.append(Guard(name: name, rules: rules)) }
         if settings.contains(where: { $0.path != nil }) { pathChanger = name }
         for change in settings.flatMap(\.requestFields) { headerChangers[RequestRule.folded(change.name)] = name }
         requestRules += zip(rules, settings).filter { !$1.changesOnlyResponses }.map(\.0)
         responseRules.insert(contentsOf: zip(rules, settings).filter { $1.changesOnlyResponses }.map(\.0), at: 0)
+    }
+
+    /// Keeps the guards of earlier middlewares from matching the result of a rewrite.
+    private mutating func exempt(_ rewrite: RewriteScope, of name: String) {
+        /// Returns false if the rule needs an exception that can't be expressed.
+        func exempt(from rule: inout Rule) -> Bool {
+            let scope = RuleScope(rule.settings)
+            guard rule.settings.isGuard, !rewrite.entrances(into: scope).isEmpty else { return true }
+            guard let exemption = rewrite.exemption(from: scope) else { return false }
+            rule.unless.append(exemption)
+            return true
+        }
+        for index in requestRules.indices { _ = exempt(from: &requestRules[index]) }
+        for index in guards.indices {
+            for number in guards[index].rules.indices where !exempt(from: &guards[index].rules[number]) {
+                let text =
+                    "\(guards[index].name) also applies to the path that \(name) produces; exempt those requests with unless"
+                let omission = router.error("middlewares", text).text
+                if !omissions.contains(omission) { omissions.append(omission) }
+            }
+        }
     }
 }
 

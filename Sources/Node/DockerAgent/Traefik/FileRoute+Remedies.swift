@@ -14,7 +14,8 @@ extension FileRoute {
     /// - Returns: what to add; nil if this part of the route's requests passes a counterpart of the guard.
     func remedy(for wanted: TraefikGuard, on part: RequestSet, isExempt: (RequestSet) -> Bool) -> String? {
         if isTCP { return guardsConnections(like: wanted) ? nil : wanted.remedy(onTCPFrontend: frontend) }
-        let passed = Array(entrance.requestRules.prefix(passedCount))
+        let later = entrance.requestRules.dropFirst(passedCount).filter { $0.backend == nil && $0.settings.isGuard }
+        let passed = Array(entrance.requestRules.prefix(passedCount)) + later
         if wanted.hasCounterpart(in: passed, for: part, isExempt: isExempt) { return nil }
         let matching = entrance.requestRules.filter {
             $0.conditions.possibleRequests.contains(where: requests.overlaps)

@@ -77,7 +77,7 @@ extension HAProxyReader {
                 var backend = plain
                 (backend.rules, backend.compression) = (use.behaviour.rules, use.behaviour.compression)
                 backend.questions += uses.flatMap(\.questions).unique
-                if let loss = backend.rules.arrange() { notes.add(line, loss) }
+                backend.rules.arrange(&notes, section: line)
                 if variants.isEmpty {
                     draft.backends[index] = backend
                 } else {

@@ -122,7 +122,7 @@ extension HAProxyReader {
         } else {
             clients(proxy, reached, source: rules.sourceLine, &frontend, &uses)
         }
-        if let loss = frontend.arrange() { notes.add(proxy.line, loss) }
+        frontend.arrange(&notes, section: proxy.line)
         if uses.contains(where: { $0.backend.name == nobody }) { addNobody() }
         notes.add(bind.line, .converted("frontends[]: \(frontend.name)"))
         if let line = proxy.defaultBackend {

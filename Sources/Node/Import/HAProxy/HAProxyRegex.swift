@@ -39,12 +39,8 @@ struct HAProxyRegex {
         }
     }
 
-    private static let special = #"\^$.|?*+()[]{}"#
-
     /// Whether the expression matches only itself.
-    static func isLiteral(_ expression: String) -> Bool { !expression.contains(where: special.contains) }
-
-    static func escaped(_ text: String) -> String { text.map { special.contains($0) ? "\\\($0)" : "\($0)" }.joined() }
+    static func isLiteral(_ expression: String) -> Bool { RegularExpression.escaped(expression) == expression }
 
     /// The expression without `\d`, `\.` and the like.
     static func withoutEscapes(_ expression: String) -> String {

@@ -99,6 +99,7 @@ struct HAProxyRewrite {
         let conditions = rule.match.conditions
         if let (old, new) = prefixes {
             let (others, slips) = remainder(of: plain, outside: old)
+            rule.pathChange = PathChange(from: old.isEmpty ? "/" : old, to: new)
             if new.isEmpty {
                 rule.members = ["stripPath: \(old.json5)"]
                 return ([rule] + others, slips)
@@ -121,6 +122,8 @@ struct HAProxyRewrite {
         var rule = plain
         rule.match.conditions.pathPatterns = [pattern]
         rule.members = ["replacePath: \(template.json5)"]
+        rule.pathChange = PathChange(from: "/", to: template)
+        rule.pathChange?.replacesAll = true
         return rule
     }
 

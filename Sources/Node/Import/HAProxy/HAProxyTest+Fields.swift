@@ -55,7 +55,7 @@ extension HAProxyTest {
             let plain = patterns.filter { !$0.text.contains(",") }
             above =
                 plain.map { $0.expression(start: start, end: end) }
-                + patterns.filter { $0.text.contains(",") }.map { #"^(?=.*").*"# + HAProxyRegex.escaped($0.text) }
+                + patterns.filter { $0.text.contains(",") }.map { #"^(?=.*").*"# + RegularExpression.escaped($0.text) }
             below = plain.map {
                 ($0.fit == .end ? #"^[^"]*"# : "") + $0.expression(start: #"^(?:[^"]*,)?\s*"#, end: end)
             }
@@ -71,7 +71,7 @@ extension HAProxyTest {
 
     static func cookie(_ name: String, _ texts: HAProxyTexts) -> HAProxyTest? {
         guard token(name[...]) != nil else { return nil }
-        let anyStart = #"(?:^|[;,])\s*"# + HAProxyRegex.escaped(name) + #"\s*=\s*"#
+        let anyStart = #"(?:^|[;,])\s*"# + RegularExpression.escaped(name) + #"\s*=\s*"#
         let earlierCookies = #"^(?:[^=;,]*+(?:=(?:[^";,]++|"(?:\\.|[^"\\])*+")*+)?+[;,])*?\s*"#
         func expressions(_ start: String, gap: String, found: String) -> [RegularExpression]? {
             let values = texts.patterns?.map { pattern in
@@ -81,7 +81,7 @@ extension HAProxyTest {
             return try? (texts.isFound ? [found] : values)?.map { try RegularExpression(start + $0) }
         }
         let above = expressions(anyStart, gap: #"[^;,"]*(?:".*)?"#, found: "")
-        let below = expressions(earlierCookies + HAProxyRegex.escaped(name) + "=", gap: #"[^;,"]*"#, found: ".")
+        let below = expressions(earlierCookies + RegularExpression.escaped(name) + "=", gap: #"[^;,"]*"#, found: ".")
         let isPlain = !texts.values.contains { $0.contains { ";,\"".contains($0) } }
         if isPlain, let test = between("Cookie", above, below) { return test }
         guard let anyValue = try? RegularExpression(anyStart) else { return nil }

@@ -64,7 +64,7 @@ struct HAProxyTexts {
         if let patterns { return patterns.map { $0.expression() } }
         guard method == "dir" || method == "dom" else { return [] }
         return values.map {
-            "(?:^|[\(delimiters)])\(HAProxyRegex.escaped($0.trimmed(delimiters)))(?:[\(delimiters)]|$)"
+            "(?:^|[\(delimiters)])\(RegularExpression.escaped($0.trimmed(delimiters)))(?:[\(delimiters)]|$)"
         }
     }
 
@@ -142,7 +142,7 @@ extension TextPattern {
     }
 
     func expression(start: String = "^", end: String = "$") -> String {
-        (fit == .end || fit == .within ? "" : start) + HAProxyRegex.escaped(text)
+        (fit == .end || fit == .within ? "" : start) + RegularExpression.escaped(text)
             + (fit == .exact || fit == .end ? end : "")
     }
 }

@@ -71,12 +71,12 @@ extension Comparison {
         return Set(texts).sorted()
     }
 
-    /// The rules with a backend that would meet fewer guards. Even a wider guard can turn such a rule into an exemption.
+    /// The rules with a backend that would meet fewer guards, because one loses its conditions and becomes a default answer.
     private var newExemptions: [String] {
-        let holding = old.configuration.frontends.filter {
-            $0.settings.requestRules.contains { !$0.heldRoutes.isEmpty }
+        let answering = new.configuration.frontends.filter {
+            $0.settings.requestRules.contains(where: \.isDefaultAnswer)
         }
-        let names = Set(holding.map(\.name))
+        let names = Set(answering.map(\.name))
         func isConcerned(_ way: FileRoute) -> Bool { way.choosingRule != nil && names.contains(way.frontend) }
         let before = Dictionary(
             old.routes.filter(isConcerned).map { ($0.identity, $0.passedGuards.count) }, uniquingKeysWith: min)
@@ -167,16 +167,18 @@ extension FileRoute {
         ]
     }
 
-    /// A frontend's guards see the path before all rewrites, and a backend's guards before that backend's rewrites.
+    /// A frontend's guards don't see a backend's rewrites. Those of their own list pass them only through an exempt path.
     fileprivate var rewritesToGuardedPaths: [String] {
         guard isGuarded else { return [] }
         let own = backend[dynamicMember: \.requestRules].filter(\.buildsPath)
         let earlier = rewritingRules.filter { $0.buildsPath && meetsHost(of: $0) }
         if own.isEmpty, earlier.isEmpty { return [] }
         let passed = passedGuards.filter(meetsHost)
+        let exempting = passed.filter(\.exemptsPaths)
+        let ownExempting = backend.guards.filter(\.exemptsPaths)
         let risky =
-            earlier.filter { passed.contains(where: $0.mayProducePath) }
-            + own.filter { (passed + backend.guards).contains(where: $0.mayProducePath) }
+            earlier.filter { exempting.contains(where: $0.mayProducePath) }
+            + own.filter { (passed + ownExempting).contains(where: $0.mayProducePath) }
         return risky.map {
             "a rewrite to \($0.fixedPathStart)… could produce a guarded path of backend \(backend.name)"
         }
@@ -232,16 +234,12 @@ extension RequestRule {
         if case .text(let text) = path?.template?.pieces.first { text } else { "/" }
     }
 
+    fileprivate var exemptsPaths: Bool { exceptions.joined().contains(where: \.isOnPath) }
+
     /// Whether the guard examines the path, and could match one that this rule builds.
     fileprivate func mayProducePath(of guarding: RequestRule) -> Bool {
-        let examinesPath = guarding.conditions.contains {
-            switch $0 {
-            case .text(.path, _), .expression(.path, _): true
-            default: false
-            }
-        }
         let built = TextPattern(fixedPathStart.lowercased(), .beginning)
-        return examinesPath && guarding != self
+        return guarding.conditions.contains(where: \.isOnPath) && guarding != self
             && guarding.patterns(for: .path, relateTo: built) { TextPattern($0.text.lowercased(), $0.fit).overlaps }
     }
 
@@ -250,7 +248,6 @@ extension RequestRule {
         var rule = self
         rule.conditions.removeAll { if case .text(.host, _) = $0 { true } else { false } }
         rule.backend = nil
-        rule.heldRoutes = RuleIndexes()
         return rule
     }
 
