@@ -200,6 +200,7 @@ extension Form where Value == [Configuration.Conditions.Choices] {
                         member.keyPosition, value.path, "isn't a valid name; write it as in \(example)")
                     return nil
                 }
+                reader.refuseVariables(in: value, of: name)
                 return reader.choices(value).map { .init(name: name, texts: $0) }
             }
         }
@@ -236,6 +237,24 @@ extension ConfigurationReader {
     private mutating func choice(_ setting: Setting) -> String? {
         guard let text = setting.string("a string, or true for any value", &report) else { return nil }
         return isShort(setting, text) ? text : nil
+    }
+
+    /// Rejects a value such as `${KEY}`. That text would be the secret, and everyone who can read the template knows it.
+    /// - Parameter name: of the header or query parameter.
+    mutating func refuseVariables(in setting: Setting, of name: String) {
+        func isVariable(_ text: Substring) -> Bool {
+            let inner = text.dropFirst(2).dropLast()
+            return text.hasPrefix("${") && text.hasSuffix("}") && inner.first?.isNumber == false
+                && inner.allSatisfy { $0.isASCII && ($0.isLetter || $0.isNumber || $0 == "_") }
+        }
+        let isCookie = name.lowercased() == "cookie"
+        for (origin, text) in texts(setting) {
+            let values = isCookie ? text.split { "=;*".contains($0) } : [text[...]]
+            guard let variable = values.first(where: isVariable), let advice = Setting.variableAdvice(text) else {
+                continue
+            }
+            report.add(origin, "\"\(variable)\" would be compared as it stands; \(advice)")
+        }
     }
 
     /// Whether the text is short enough for a rule. Reports an error if not.
