@@ -90,6 +90,21 @@ def test_an_upgrade_failovers_and_a_downgrade(cluster, ownership, previous):
         expect_shared_state(cluster, leader=n1)
 
 
+def test_an_upgrade_that_makes_a_guard_hold_needs_consent_once(cluster, previous):
+    cluster.start_api()
+    (node,) = cluster.add_nodes(1)
+    node.install(previous)
+    node.write("staff", "ann:{PLAIN}a\n")
+    rules = [{"path": "/api", "backend": "api"}, {"users": "staff"}]
+    cluster.start(frontends=[{"name": "http", "port": 80, "backend": "api", "rules": rules}])
+    node.install(cluster.binary)
+    node.triad("restart").expect("frontends[0].rules[1]", 'unless: { path: "/api" }', "nothing was restarted", code=1)
+    assert node.status()["version"] == version(previous)
+    node.triad("restart", "--yes").expect("frontends[0].rules[1]")
+    wait("the version", lambda: node.status()["version"] == version(cluster.binary))
+    assert "rules[1]" not in node.triad("restart").expect()
+
+
 def test_an_upgrade_that_ends_failing_open_needs_consent_once(cluster, previous):
     cluster.start_api()
     (node,) = cluster.add_nodes(1)

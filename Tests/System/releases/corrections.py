@@ -29,7 +29,6 @@ class Trade(Correction):
     where: dict[str, tuple[object, ...]] = field(default_factory=dict)
 
 
-GUARD_HOLDS_BELOW_A_ROUTE = Correction("0.2.1964", "A rule with a backend silently disabled the guards below it.")
 GUARD_ALWAYS_HOLDS = Correction("0.2.2059", "A rule with a backend, or a rewrite in the same list, led past a guard.")
 # By the key whose default has changed.
 DEFAULTS: dict[str, Correction] = {}

@@ -21,7 +21,8 @@ package enum RestartCommand {
             "The first one is a canary: it serves one client in twenty for up to a minute. If it has more errors or is slower than",
             "the leader, no other node is restarted.",
             "Connections that outlast timeouts.drain on a restarting node are cut. The command first says how many are open.",
-            "Before an upgrade from 0.2.2059, it shows the backends that would stop serving. If there are any, it needs consent.",
+            "Before an upgrade from 0.2.2059, it shows the guards that may apply to more requests, and the backends that would stop",
+            "serving. If there are any, it needs consent.",
         ],
         run: run)
 
@@ -45,7 +46,7 @@ package enum RestartCommand {
         // The node that receives the request waits for the others to return.
         func turn(_ node: String) -> Int { node == before.leader ? 2 : node == before.node ? 1 : 0 }
         let order = known.filter(wanted.contains).sorted { (turn($0), $0) < (turn($1), $1) }
-        let review = UpgradeReview(report: before, arguments: arguments)
+        let review = UpgradeReview(cluster: cluster, report: before, arguments: arguments)
         guard review.accepts(restartOf: order) else { return 1 }
         announceCuts(before.nodes.filter { order.contains($0.id) })
         for (position, node) in order.enumerated() {

@@ -1,7 +1,9 @@
 // UpgradeReview: what `triad restart` shows before it replaces a version that has laxer defaults for the same file.
 //
-// The nodes still run that version, so this command's own binary examines their status.
+// The nodes still run that version, so this command's own binary examines their file and their status.
 
+import NodeAdminAPI
+import NodeConfiguration
 import NodeStatus
 import NodeSupport
 
@@ -11,6 +13,7 @@ struct UpgradeReview {
     /// The reasons of the failed checks after which that version still fails open, and this one doesn't.
     private static let newRefusals = ["HTTP 404", "gRPC: status 14"]
 
+    let cluster: ClusterClient
     let report: StatusReport
     let arguments: Arguments
 
@@ -27,7 +30,12 @@ struct UpgradeReview {
             $0.id == report.node ? report.version : $0.version
         }
         guard versions.contains(where: { Self.isUpgrade(from: $0) }) else { return true }
-        return hasConsent(to: report.backends.compactMap(Self.outage))
+        guard let shown = ChangeCommands.fetch(nil, "restart", cluster) else { return false }
+        guard let file = JSON5.parse(Array(shown.text.utf8)).value else {
+            return hasConsent(to: ["this version can't parse the cluster's file; see `triad show` and `triad check`"])
+        }
+        let guards = ConfigurationReader.heldGuards(in: file, file: "triad.json5").map(\.description)
+        return hasConsent(to: guards + report.backends.compactMap(Self.outage))
     }
 
     /// Says that the backend would stop serving; nil if it wouldn't. A quiet backend isn't reported as failing open.
