@@ -105,6 +105,17 @@ def test_an_upgrade_that_makes_a_guard_hold_needs_consent_once(cluster, previous
     assert "rules[1]" not in node.triad("restart").expect()
 
 
+def test_no_node_restarts_with_a_placeholder_that_this_version_refuses(cluster, previous):
+    cluster.start_api()
+    (node,) = cluster.add_nodes(1)
+    node.install(previous)
+    rules = [{"path": "/origin", "unless": {"header": {"X-Origin-Key": "${ORIGIN_KEY}"}}, "answer": 403}]
+    cluster.start(frontends=[{"name": "http", "port": 80, "backend": "api", "rules": rules}])
+    node.install(cluster.binary)
+    node.triad("restart", "--yes").expect("${ORIGIN_KEY}", "can't read the configuration", code=1)
+    assert node.status()["version"] == version(previous)
+
+
 def test_an_upgrade_that_ends_failing_open_needs_consent_once(cluster, previous):
     cluster.start_api()
     (node,) = cluster.add_nodes(1)

@@ -253,7 +253,8 @@ extension ConfigurationReader {
             guard let variable = values.first(where: isVariable), let advice = Setting.variableAdvice(text) else {
                 continue
             }
-            report.add(origin, "\"\(variable)\" would be compared as it stands; \(advice)")
+            // With this beginning, a running node refuses to restart with a binary that can't read its file.
+            report.add(origin, "\(WirePhrase.expected) the value itself, not \"\(variable)\"; \(advice)")
         }
     }
 
