@@ -142,6 +142,28 @@ def test_a_wildcard_takes_over_from_an_expired_certificate_without_an_alarm(clus
     assert not node.reports("old.pem") and f'certificate_due{{name="{host}"}} 0' in node.get(f"{node.url}/metrics")
 
 
+def test_a_script_sends_a_newer_revocation_list_but_no_further_ca(cluster, issuer):
+    def send(content):
+        file = cluster.save()
+        (file.parent / "clients.pem").write_text(content)
+        (file.parent / "shop.pem").write_text(site)
+        return node.triad("apply", file, "--with-files", "--at-once")
+
+    issuer.issue("lost", "root", "lost.example")
+    (node,) = cluster.add_nodes(1)
+    site = issuer.site("shop")
+    node.write("shop.pem", site)
+    node.write("clients.pem", issuer.root)
+    cluster.start(vip=None, frontends=[HTTPS | {"tls": {"clientCA": "clients.pem"}}], certificates=[{"file": "shop.pem"}])
+    client = ["--cert", issuer.folder / "lost.crt", "--key", issuer.folder / "lost.key"]
+    assert "API #1" in get(cluster, issuer, node, *client)
+    issuer.ca("-revoke lost.crt")
+    revoking = issuer.root + issuer.revocation_list("-crl_lastupdate 20190101000000Z -crl_nextupdate 20990101000000Z")
+    send(revoking).expect()
+    assert "API #1" not in get(cluster, issuer, node, *client)
+    send(revoking + issuer.issue("branch", "root")).expect("clientCA", "--yes", code=1)
+
+
 def test_revoked_clients_are_locked_out(cluster, issuer, tmp_path):
     def is_admitted(name):
         files = ["--cert", issuer.folder / f"{name}.crt", "--key", issuer.folder / f"{name}.key"]

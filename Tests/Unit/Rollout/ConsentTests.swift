@@ -178,7 +178,8 @@ import Testing
         (#"{ path: "/staff", users: "users" },"#, "", true), ("10.0.0.0/8", "0.0.0.0/0", true),
         (#"{ clientCA: "blog.pem" }"#, "true", true), ("/*http*/", #"trustedProxies: ["0.0.0.0/0"],"#, true),
         (#"balance: "single", "#, "", false), ("/*top*/", #"timeouts: { tunnel: "5s" },"#, false),
-        ("port: 5432,", "port: 5432, maxConnections: 1,", false),
+        ("port: 5432,", "port: 5432, maxConnections: 1,", false), ("10.0.0.0/8", "10.1.0.0/16", false),
+        ("5/m", "2/m", false),
     ])
     func onlyWeakerAccessControlIsCritical(text: String, replacement: String, isCritical: Bool) throws {
         let plan = plan(try load(), try load(Example(text: Self.base).with(text, replacement)))

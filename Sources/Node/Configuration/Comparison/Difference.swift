@@ -307,7 +307,8 @@ extension Configuration {
                 ?? KeyValue.File(
                     name: named.name, entries: entries(of: named, beside: other, replaced, side),
                     content: renamedCABundle(named, beside: other),
-                    networks: source.addressFiles.first { $0.list.name == named.name }?.list.set)
+                    networks: source.addressFiles.first { $0.list.name == named.name }?.list.set,
+                    clientCAs: clientCABundle(named)?.fingerprints)
             known[named.name] = file
             files[named.position.line, default: []].append((named.position.column, file))
         }
@@ -317,10 +318,15 @@ extension Configuration {
 
     /// A hash of the certificates of a `clientCA` file that `other` doesn't name; 0 for any other file.
     private func renamedCABundle(_ named: NamedFile, beside other: Configuration) -> Int {
-        guard named.key.hasSuffix(".clientCA"), !other.source.namedFiles.contains(where: { $0.name == named.name }),
+        if other.source.namedFiles.contains(where: { $0.name == named.name }) { return 0 }
+        return clientCABundle(named)?.clientFingerprints.hashValue ?? 0
+    }
+
+    private func clientCABundle(_ named: NamedFile) -> CABundle? {
+        guard named.key.hasSuffix(".clientCA"),
             let index = frontends.indices.first(where: { named.key.hasPrefix("frontends[\($0)]") })
-        else { return 0 }
-        return frontends[index].tlsOptions?.clientCABundle?.clientFingerprints.hashValue ?? 0
+        else { return nil }
+        return frontends[index].tlsOptions?.clientCABundle
     }
 
     private func entries(of named: NamedFile, beside other: Configuration, _ replaced: [String], _ side: Int) -> Set<

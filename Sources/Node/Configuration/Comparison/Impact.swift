@@ -72,6 +72,8 @@ package struct Impact: Sendable {
 extension Impact {
     package static let weakensGuard = Harm(weakening: "let clients past a guard")
     package static let altersGuard = Harm(weakening: "let clients past a guard, or lock them out")
+    /// For a guard that stays, and whose change mostly tightens it, as a newer revocation list does.
+    static let adjustsGuard = Harm(stringLiteral: altersGuard.text)
     static let trustsClients = Harm(weakening: "let clients forge their address")
     package static let locksOut: Harm = "lock clients out"
     package static let addsWriter: Harm = "send writes to a second server"
@@ -86,7 +88,8 @@ extension Impact {
 
     /// A condition that exempts requests from a rule, such as an allow list.
     static let exception = sample.consent(
-        if: Trigger { old, new, role in role != .other && !(old.covers(new) && new.covers(old)) }, altersGuard)
+        if: Trigger { old, new, role in role == .denies && old.covers(new) && !new.covers(old) }, locksOut
+    ).consent(if: Trigger { old, new, role in role != .other && !(old.covers(new) && new.covers(old)) }, altersGuard)
 }
 
 extension Impact.Trigger {
@@ -99,8 +102,11 @@ extension Impact.Trigger {
     static let gainsEntry = Self { old, new, _ in !new.elements.isSubset(of: old.elements) }
     /// The list, or the file, lacks a former entry.
     static let losesEntry = Self { old, new, _ in !old.elements.isSubset(of: new.elements) }
-    /// The list, or the file, keeps only some of its entries, and has no new one.
-    static let shrinks = Self { old, new, _ in new.isSet && new.elements.isStrictSubset(of: old.elements) }
+    /// The key had a file of CAs, and loses it, or gets another file or other CAs. A node keeps lost revocation lists by itself.
+    static let changesCAs = Self { old, new, _ in
+        guard case .file(let before) = old, case .file(let after) = new else { return old.isSet }
+        return before.name != after.name || before.clientCAs == nil || before.clientCAs != after.clientCAs
+    }
 
     /// The rule refused requests with this status, and no longer does.
     static let denialEnded = Self { old, new, _ in RuleRole.isDenial(old) && !RuleRole.isDenial(new) }

@@ -12,6 +12,8 @@ enum KeyValue: Sendable, Hashable {
         var content = 0
         /// The content of an address list.
         var networks: AddressSet?
+        /// The fingerprints of the CAs in a `clientCA` file.
+        var clientCAs: [String]?
 
         static func == (left: File, right: File) -> Bool {
             (left.name, left.entries, left.content) == (right.name, right.entries, right.content)

@@ -88,14 +88,14 @@ extension Configuration {
             Key(
                 "rateLimit", optionalObject: \.rateLimit, RateLimit.keyTable,
                 "Responds with 429 and `Retry-After` to requests beyond a rate. The others continue to the next rules.",
-                onChange: .sample.consent(if: .altered, Impact.altersGuard))
+                onChange: .sample.consent(if: .removed, Impact.altersGuard).consent(if: .altered, Impact.adjustsGuard))
             Key(
                 "users", \.users, .userFile,
                 """
                 Requires HTTP basic authentication against this htpasswd file (`htpasswd -B`). Requests without valid
                 credentials get 401. The others continue to the next rules.
                 """,
-                onChange: .sample.consent(if: .shrinks, Impact.locksOut).consent(if: .losesEntry, Impact.altersGuard))
+                onChange: .sample.consent(if: .removed, Impact.weakensGuard).consent(if: .losesEntry, Impact.locksOut))
             Key(
                 "realm", optional: \.realm, .realm,
                 "The basic authentication realm for `users`, which browsers show in the password prompt. By default `restricted`.",

@@ -76,7 +76,9 @@ extension Configuration {
                 """
                 Mutual TLS (mTLS): clients must present a certificate from one of the CAs in this PEM file. Revocation
                 lists (CRLs) in the file lock out the certificates that they name.
-                """, onChange: .sample.consent(if: .altered, Impact.altersGuard))
+                """,
+                onChange: .sample.consent(if: .changesCAs, Impact.altersGuard).consent(
+                    if: .altered, Impact.adjustsGuard))
             Key(
                 "clientCertificate", \.isClientCertificateOptional,
                 .words("required", "optional", "value of clientCertificate"),

@@ -24,15 +24,16 @@ extension NodeSnapshot {
         // An edit began with the current content, so the operator has typed every difference.
         if order.editedFrom != nil { return users }
         let history = revisionFiles()
-        let guards = paths(in: new, where: \.isGuard)
         let losses = sent.compactMap { file -> Plan.Change? in
-            let isGuard = guards.contains(file.path)
+            let isList = lists.contains(file.path)
             let lastSent = history.compactMap { $0.sent[file.path] }.last
             // The first sending is the usual way to replace a file that was installed by hand. But a user whom it adds may
             // have been deleted there.
-            let isProtected = lastSent != nil || lists.contains(file.path) && Self.addsUsers(file, to: present)
+            let isProtected = lastSent != nil || isList && Self.addsUsers(file, to: present)
             let text = outdatedCopy(file, history) ?? (isProtected ? lostEdit(of: file.path, replaced, lastSent) : nil)
-            return text.map { Plan.Change(kind: .fileReplaced, text: $0, isDisruptive: true, isCritical: isGuard) }
+            // The other files of guards are judged with their keys.
+            let readmits = isList && Self.addsLogins(file, to: present)
+            return text.map { Plan.Change(kind: .fileReplaced, text: $0, isDisruptive: true, isCritical: readmits) }
         }
         return losses + users
     }
@@ -118,6 +119,13 @@ extension NodeSnapshot {
 
     private static func addsUsers(_ list: CarriedFile, to present: [CarriedFile]) -> Bool {
         !added(users(in: list.bytes), to: userLists(at: list.path, among: present)).isEmpty
+    }
+
+    /// Whether the list has a user or a password that some node lacks today.
+    private static func addsLogins(_ list: CarriedFile, to present: [CarriedFile]) -> Bool {
+        let versions = userLists(at: list.path, among: present)
+        return users(in: list.bytes).contains { name, hash in versions.isEmpty || versions.contains { $0[name] != hash }
+        }
     }
 
     /// The hashes of those who can log in, by name.

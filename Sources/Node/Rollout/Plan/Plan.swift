@@ -123,7 +123,7 @@ package struct Plan: Sendable {
         part.servers = []
         part.keys = keys.filter { $0.harm?.weakensAccessControl == true }
         part.changes = changes.filter(\.isCritical)
-        for key in keys where isRollback && key.admitsOtherUsers && key.harm == nil {
+        for key in keys where isRollback && key.admitsOtherUsers && key.harm?.weakensAccessControl != true {
             part.changes.append(Change("\(key.path): \(key.text)", can: .init(weakening: "readmit a deleted user")))
         }
         return part.changes.isEmpty ? nil : part

@@ -66,6 +66,9 @@ import Testing
         try succeed(Self.apply(files: ["staff": Self.users("ann", "bob")], "atOnce"))
         try succeed(Self.apply(files: ["staff": Self.users("ann")], "atOnce"))
         try succeed(Self.apply(files: ["staff": Self.users("ann", "eve")], "atOnce"))
+        try succeed(Self.apply(files: ["staff": Self.users("ann", "joe")], "atOnce"))
+        // The content of an earlier revision, which lets nobody in.
+        try succeed(Self.apply(files: ["staff": Self.users("ann")], "atOnce"))
         try succeed(Self.apply(Self.text(Self.guards + ", {path: '/shop', answer: 403}"), "atOnce"))
     }
 
