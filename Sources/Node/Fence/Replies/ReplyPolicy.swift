@@ -117,13 +117,12 @@ package final class ReplyPolicy: Sendable {
         return isFenced ? vip.routes : nil
     }
 
-    /// Only the owner has IPv6 routes. So a standby can't test those that win against a rejecting route of the main table.
+    /// Only the owner has IPv6 routes. So a standby tests just the destinations for which a route of its own would win.
     private static func testableRoutes(of vip: FenceAddress, main: [KernelRoute]?) -> [FenceRoute]? {
-        guard let rejecting = main?.filter({ $0.action == .reject }) else { return nil }
+        guard let main else { return nil }
         return vip.routes.filter { route in
-            let same = rejecting.first { $0.destination == route.destination }
-            if let same { return same.metric < route.metric ?? FenceLines.subnetMetric }
-            return !rejecting.contains { $0.destination.covers(route.destination) }
+            guard let same = main.first(where: { $0.destination == route.destination }) else { return false }
+            return same.action != .reject || same.metric < route.metric ?? FenceLines.subnetMetric
         }
     }
 

@@ -1,8 +1,8 @@
 // RouteOverride: a routing table in which the most specific route wins, among an IPv4 VIP's `vip.routes` and the main table. Pure.
 //
 // The table has the VIP's routes, and a `throw` route for each more specific destination of the main table, which passes the
-// lookup on to that table. For the same destination the lower metric wins, and then the VIP's route. A default route of
-// the main table never wins.
+// lookup on to that table. For the same destination the lower metric wins, then a rejecting route, and then the
+// VIP's. A default route of the main table never wins.
 
 import NodeNetlink
 import ProxySystem
@@ -17,7 +17,11 @@ struct RouteOverride: Equatable {
     init(for vip: FenceAddress, main: [KernelRoute]) {
         let main = main.filter { $0.action != .skipTable }
         routes = vip.routes.filter { route in
-            !main.contains { route.prefix > 0 && $0.destination == route.destination && $0.metric < route.metric ?? 0 }
+            guard route.prefix > 0, let same = main.first(where: { $0.destination == route.destination }) else {
+                return true
+            }
+            let metric = route.metric ?? 0
+            return metric < same.metric || metric == same.metric && same.action != .reject
         }
         let destinations = routes.map(\.destination)
         // The route to the VIP's subnet may come only with the VIP.
