@@ -271,6 +271,40 @@ def test_requests_wait_for_the_first_check_of_a_backend_that_a_reload_adds(shop)
 # Clients that leave
 
 
+def test_the_request_of_a_client_that_has_left_is_not_repeated(shop):
+    seen, has_left = [], threading.Event()
+
+    def application(request):
+        seen.append(request.path)
+        has_left.wait(TIMEOUT)
+        request.hang_up()
+
+    shop.start(application, count=3)
+    with shop.send(path="/vote") as client:
+        time.sleep(AFTER_THE_REQUEST)
+        client.shutdown(socket.SHUT_WR)
+        wait("the EOF", lambda: shop.node.status()["backends"][0]["outcomes"]["abandoned"])
+        has_left.set()
+        assert client.recv(12) == b"HTTP/1.1 502"
+    assert seen == ["/vote"]
+
+
+def test_a_quiet_stream_whose_client_has_left_is_no_error_of_its_server(shop):
+    def application(request):
+        request.wfile.write(b"HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\n")
+        request.sees_eof()
+        request.hang_up()
+
+    shop.start(application, timeouts={"server": "2s"})
+    with shop.send(path="/events") as client:
+        assert client.recv(4096).startswith(b"HTTP/1.1 200")
+        client.shutdown(socket.SHUT_WR)
+        with pytest.raises(ConnectionResetError):
+            client.recv(1)
+    wait("the request to be counted", lambda: [(one["requests"], one["sessions"]) for one in shop.node.servers()] == [(1, 0)])
+    assert shop.node.servers()[0]["errors"] == 0
+
+
 def test_a_half_closed_client_gets_the_whole_of_a_response_that_ends_with_its_connection(shop):
     def application(request):
         request.wfile.write(b"HTTP/1.1 200 OK\r\n\r\npart")

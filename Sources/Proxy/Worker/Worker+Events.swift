@@ -212,6 +212,11 @@ extension Worker {
 
     private mutating func serverTimedOut(_ slot: ExchangeSlot) {
         if leaveDownServer(slot) { return }
+        // A quiet stream ends this way after its client has left, which is no fault of the server.
+        if exchanges[slot].responseStarted, hasClientLeft(slot) {
+            connections[exchanges[slot].connection].channel.resetOnClose()
+            return abort(slot, .clientClosed)
+        }
         let link = exchanges[slot].link
         let server = Int(links[link].server)
         notice(slot, .timeout(.server), server: server)

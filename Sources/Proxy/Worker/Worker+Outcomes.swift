@@ -86,6 +86,11 @@ extension Worker {
         }
     }
 
+    /// Whether an HTTP client has closed its connection well after its request, so that probably nobody reads the response.
+    func hasClientLeft(_ slot: ExchangeSlot) -> Bool {
+        connections[exchanges[slot].connection].channel.peerClosed && exchanges[slot].outcomeStage == .none
+    }
+
     /// Counts the outcome of a request that ends without a failure.
     @inline(__always) mutating func settleAtEnd(_ slot: ExchangeSlot) {
         if exchanges[slot].outcomeStage.isWaiting { settleAbandoned(slot) } else { settle(slot, as: .served) }

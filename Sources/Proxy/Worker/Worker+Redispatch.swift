@@ -117,7 +117,7 @@ extension Worker {
     /// Whether the request is still in its buffer, and its client is waiting and has got nothing from the server.
     private mutating func canResend(_ slot: ExchangeSlot) -> Bool {
         let isUnanswered = !exchanges[slot].hasResponseHead && exchanges[slot].interims == 0
-        return isUnanswered && exchanges[slot].request.hasBuffer
+        return isUnanswered && exchanges[slot].request.hasBuffer && !hasClientLeft(slot)
     }
 
     /// Whether the client may have a session on its server that no other server knows.
