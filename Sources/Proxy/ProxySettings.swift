@@ -218,6 +218,8 @@ public struct BackendRules: Sendable, Equatable, BitwiseCopyable {
     public var abortsOnClose = false
     /// Repair redirects to the server's own address, and those that leave HTTPS: see Worker+Redirects.
     public var repairsRedirects = true
+    /// A `forwardAuth` names the backend. Users may reach it at its servers' own addresses, so redirects there stay.
+    public var isLoginService = false
     /// While no server accepts connections, requests wait for `ProxyTimeouts.queueMs` instead of failing.
     public var waitsForServers = false
     /// Above 0, they wait this long, in milliseconds.

@@ -414,8 +414,8 @@ def test_a_redirect_to_another_frontend_stays_unless_a_rule_repairs_it(shop, rul
     assert shop.ask(To=f"{OWN}/login").getheader("Location") == "/login"
 
 
-def test_the_redirects_of_a_login_service_stay(shop):
-    shop.start(redirecting)
+def test_the_redirects_of_a_login_service_stay_but_keep_https(shop):
+    shop.start(redirecting, frontend={"clientScheme": "https"})
     login = {"name": "login", "servers": [shop.serve(lambda request: request.respond(302, Location=url), PORTS[1])]}
     url = f"http://{login['servers'][0]}/sign-in"
     rules = [{"path": "/wiki", "forwardAuth": {"backend": "login", "path": "/check"}}, {"path": "/sso", "backend": "login"}]
@@ -423,6 +423,8 @@ def test_the_redirects_of_a_login_service_stay(shop):
     for method, path, body in ("GET", "/sso/sign-out", None), ("GET", "/wiki", None), ("POST", "/wiki", b"text"):
         assert shop.ask(method, path, body).getheader("Location") == url
     assert shop.ask(To=f"{OWN}/login").getheader("Location") == "/login"
+    url = "http://shop.example/sso/form"
+    assert shop.ask(path="/sso/start").getheader("Location") == "/sso/form"
 
 
 def test_the_location_of_a_new_item_or_of_a_repeated_write_stays(shop):

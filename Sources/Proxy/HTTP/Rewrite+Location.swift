@@ -14,6 +14,8 @@ struct RedirectOrigin {
     var serverName = BufferRange()
     /// The server's port is also that of another frontend, to which the server may be sending its client.
     var sharesPortWithFrontend = false
+    /// See `BackendRules.isLoginService`.
+    var isLoginService = false
 }
 
 extension Rewrite {
@@ -51,6 +53,7 @@ extension Rewrite {
             return origin.isClientSecure && (Bytes.equal(bytes, url.prefix(5), "http:") || named == 80)
         }
         let sentHost = origin.hosts.text(in: KeptTexts.sentHost, pool)
+        if origin.isLoginService, sentHost.isEmpty { return false }
         if isSite(sentHost, bytes, authority, pool) { return true }
         let isHTTPS = Bytes.equal(bytes, url.prefix(6), "https:")
         // Without a port, the client's host names another of its sites. The server's port may have HTTPS or a frontend,

@@ -4,10 +4,9 @@ import Proxy
 
 extension Configuration {
     func spareDeliberateRedirects(in settings: inout ProxySettings) {
-        // Users may reach a login service at its server's own address.
         let lists = settings.frontends.map(\.requestRules) + settings.backends.map(\.requestRules)
         for login in lists.joined().compactMap(\.forwardAuth?.backend) where settings.backends.indices.contains(login) {
-            settings.backends[login].rules.repairsRedirects = false
+            settings.backends[login].rules.isLoginService = true
         }
         let ports = frontends.filter { !$0.isUDP && $0.port != 80 && $0.port != 443 }.map(\.port)
         for index in settings.frontends.indices {
