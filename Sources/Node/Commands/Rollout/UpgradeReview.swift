@@ -45,7 +45,7 @@ struct UpgradeReview {
             let refusing = candidates.first(where: { newRefusals.contains(where: $0.reason.hasPrefix) })
         else { return nil }
         return
-            "all servers of backend \(backend.name) fail their check (\(refusing.reason)), and clients would get 503; "
+            "all servers of backend \(backend.name) fail their check (\(refusing.reason)), and clients may get 503; "
             + "if the servers work, check a path that they serve"
     }
 
