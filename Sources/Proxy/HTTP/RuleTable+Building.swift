@@ -17,6 +17,7 @@ extension RuleTable {
             entry.effect = rule.effect
             entry.isGuard = rule.isGuard
             entry.isDefaultAnswer = rule.isDefaultAnswer
+            if case .status(400...) = rule.answer { entry.refuses = true }
             entry.guardsPath = rule.isGuard && rule.conditions.contains(where: \.isOnPath)
             entry.guarded =
                 rule.effect.controlsAccess ? append(rule.conditions, &texts, pool, widensPaths: true) : entry.conditions

@@ -12,6 +12,8 @@ extension RuleTable {
         _ fields: FieldTable, admitted: Int, _ pool: borrowing BufferPool
     ) -> Bool {
         guard let edit = verdict.path, !verdict.isExhausted else { return true }
+        // A redirect or a fixed response reaches no server, so the path isn't rewritten.
+        if verdict.asking < 0, verdict.answer != nil, !rules[verdict.stoppingRule].refuses { return true }
         let scratch = pool.acquire()
         defer { pool.release(scratch) }
         // The caller's own rewrite fails in the same way, and it refuses the request with that reason.
@@ -30,7 +32,7 @@ extension RuleTable {
             var candidates = candidates(in: list, rewritten, fields, pool)
             while let index = next(&candidates), index < verdict.stoppingRule {
                 let asks = rules[index].effect == .checks && index > admitted
-                guard rules[index].guardsPath, asks || rules[index].answer != nil else { continue }
+                guard rules[index].guardsPath, asks || rules[index].refuses else { continue }
                 let applies =
                     fits(rules[index], by: .any, rewritten, fields, pool)
                     && !isExempt(request, ambiguities, from: rules[index], fields, pool)

@@ -91,6 +91,8 @@ struct RuleTable {
         /// See `RequestRule`.
         var isGuard = false
         var isDefaultAnswer = false
+        /// The rule responds with an error.
+        var refuses = false
         /// The rule is a guard with a condition on the path.
         var guardsPath = false
         /// The rule does more than change headers.
@@ -244,7 +246,7 @@ struct RuleTable {
                     verdict.path = edit
                 }
                 if acts, mayDecide, verdict.asking < 0, rule.answer != nil || rule.backend >= 0 {
-                    let overrides = rule.isDefaultAnswer ? !isTaken : rule.isGuard && rule.answer != nil
+                    let overrides = rule.isDefaultAnswer ? !isTaken : rule.refuses
                     if verdict.backend < 0 || overrides {
                         verdict.backend = rule.backend
                         verdict.answer = rule.answer

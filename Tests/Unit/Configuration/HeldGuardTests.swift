@@ -82,6 +82,10 @@ import Testing
         let host = "{ host: 'a.test', backend: 'api' },"
         #expect(try Self.status(host + "{ path: '/admin', redirect: '/x' }", "GET /admin") == 200)
         #expect(try Self.status(host + "{ answer: 403 }", "GET /admin") == 200)
+        let limited = "{ path: '/go', rateLimit: { rate: '5/s' }, redirect: '/x' }"
+        #expect(try Self.status(host + limited, "GET /go") == 200)
+        let rewriting = "{ stripPath: '/en' }, { path: '/admin', answer: 403 }, { pathIs: '/en/admin', answer: 204 }"
+        #expect(try Self.status(rewriting, "GET /en/admin") == 204)
         #expect(try Self.status(host + "{ path: '/admin', answer: 503 }", "GET /admin") == 503)
         #expect(
             try Self.status("{ host: 'a.test', answer: 204 }, { path: '/admin', answer: 403 }", "GET /admin") == 204)
