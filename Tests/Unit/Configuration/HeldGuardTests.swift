@@ -35,7 +35,6 @@ import Testing
 
     @Test(arguments: [
         ("host: 'a.test'", "path: '/admin'", "GET /admin"),
-        ("header: { 'X-Beta': '1' }", "path: '/admin'", "GET /admin"),
         ("method: 'OPTIONS'", "path: '/api'", "OPTIONS /api/a"), ("path: '/api'", "path: '/api'", "GET /api"),
         ("path: '/api/'", "path: '/api'", "GET /api/a"), ("path: '/api'", "path: '/api/admin'", "GET /api/admin"),
         ("host: '*.test'", "host: 'a.test'", "GET /"), ("host: ['a.test', 'b.test']", "host: 'a.test'", "GET /"),
@@ -76,6 +75,24 @@ import Testing
     ])
     func aGuardForOtherRequestsGetsNoWarning(route: String, denial: String) throws {
         #expect(try Self.warnings("{ \(route), backend: 'api' }, { \(denial), answer: 403 }").isEmpty)
+    }
+
+    @Test(arguments: ["header: { 'X-Beta': ['1', 's3cret'] }", "headerMatches: { 'X-Beta': '1|s3cret' }"])
+    func aWarningShowsNoSecret(route: String) throws {
+        let rules = "{ \(route), backend: 'api' }, { path: '/admin', answer: 403 }"
+        #expect(try Self.status(rules, "GET /admin") == 403)
+        #expect(try Self.warnings(rules).map { $0.contains("s3cret") } == [false])
+    }
+
+    @Test func everyGuardIsNamedHoweverManyThereAre() throws {
+        let guards = (0..<150).map { "{ pathIs: '/gone\($0)', answer: 410 }," }.joined()
+        #expect(try Self.warnings("{ host: 'a.test', backend: 'api' }," + guards).count == 150)
+    }
+
+    @Test(arguments: [("pathMatches: '^/'", 1), ("pathMatches: '^/(.*)$'", 1), ("pathMatches: '^/$'", 0)])
+    func aDefaultAnswerBelowAPatternForAllPathsIsNamed(route: String, count: Int) throws {
+        let file = try Example(text: Self.text("{ \(route), backend: 'api' }, { answer: 403 }")).load()
+        #expect(file.warnings.count { $0.text.hasPrefix("responds to no request") } == count)
     }
 
     @Test func responsesWithoutAServerKeepTheirOrder() throws {

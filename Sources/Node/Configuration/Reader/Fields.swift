@@ -11,17 +11,24 @@ import Proxy
 struct ConfigurationReport {
     /// A file can have an error on every line, and the first hundred are enough to act on.
     static let shownMax = 100
+    private static let end = JSON5.Position(line: .max, column: .max)
 
     let file: String
     /// The total number of errors. `problems` holds the first `shownMax`.
     private(set) var count = 0
     /// In file order; errors without a position come last.
     private(set) var problems: [ConfigurationError] = []
-    private(set) var warnings: [ConfigurationError] = []
+    private var firstWarnings: [ConfigurationError] = []
+    private var unlimitedWarnings: [ConfigurationError] = []
     var guardFindings: [GuardFinding] = []
     var isBypassSearchComplete = true
 
     init(file: String) { self.file = file }
+
+    /// In file order.
+    var warnings: [ConfigurationError] {
+        (firstWarnings + unlimitedWarnings).sorted { $0.position ?? Self.end < $1.position ?? Self.end }
+    }
 
     /// - Parameter text: evaluated only if the error will be shown.
     mutating func add(
@@ -54,17 +61,22 @@ struct ConfigurationReport {
 
     mutating func warn(_ position: JSON5.Position, _ path: String, _ text: @autoclosure () -> String) {
         let file = file
-        insert(into: \.warnings, position) {
+        insert(into: \.firstWarnings, position) {
             ConfigurationError(file: file, position: position, path: path, text: text())
         }
+    }
+
+    /// For a warning that must be shown however many there are, and that must crowd out no other.
+    mutating func warnWithoutLimit(_ setting: Setting, _ text: String) {
+        unlimitedWarnings.append(
+            ConfigurationError(file: file, position: setting.value.position, path: setting.path, text: text))
     }
 
     private mutating func insert(
         into list: WritableKeyPath<Self, [ConfigurationError]>, _ position: JSON5.Position?,
         _ problem: () -> ConfigurationError
     ) {
-        let end = JSON5.Position(line: .max, column: .max)
-        func precedes(_ other: ConfigurationError) -> Bool { (other.position ?? end) <= (position ?? end) }
+        func precedes(_ other: ConfigurationError) -> Bool { (other.position ?? Self.end) <= (position ?? Self.end) }
         let index = (self[keyPath: list].lastIndex(where: precedes) ?? -1) + 1
         if index == Self.shownMax { return }
         let problem = problem()

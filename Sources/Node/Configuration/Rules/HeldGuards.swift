@@ -34,7 +34,7 @@ extension ConfigurationReader {
         guard let answer = rules.firstIndex(where: \.isDefaultAnswer),
             let route = rules[..<answer].firstIndex(where: \.routesAllPaths)
         else { return }
-        report.warn(
+        report.warnWithoutLimit(
             origins[answer],
             "responds to no request, because rules[\(route)] sends them all to a backend; "
                 + "to refuse them, give it path: \"/\"; otherwise remove it")
@@ -53,10 +53,11 @@ extension ConfigurationReader {
                 $0 < number && routes[$0].map(scope.mayMatch) == true
             }
             guard let top = held.count > Self.namedRulesMax ? first : held.first else { continue }
-            report.warn(
+            report.warnWithoutLimit(
                 origins[number],
                 "also applies to requests whose backend is chosen by \(Self.names(held)); if that is intended, "
-                    + "move it above rules[\(top)]; \(Self.exempting(held) { Self.exception(for: origins[$0]) })")
+                    + "move it above rules[\(top)]; "
+                    + Self.exempting(held, from: origins[number]) { Self.exception(for: origins[$0]) })
         }
     }
 
@@ -70,23 +71,32 @@ extension ConfigurationReader {
         if filed.isEmpty { return }
         let all = RuleScopeIndex(filed)
         let lengthening = RuleScopeIndex(filed.filter { rewrites[$0.rule]?.onlyShortens == false })
+        let irreversible = RuleScopeIndex(filed.filter { rewrites[$0.rule]?.isReversible == false })
+        let newPrefixes = Set(filed.compactMap { rewrites[$0.rule]?.result.text }).map { "\($0)/\n" }.joined()
         for number in guards {
             let scope = RuleScope(rules[number])
             // WHY not a repeated prefix: a guard for `/app/admin` would lead to the advice to list `/app/app/admin`, and so on.
             func entrance(_ rewrite: RewriteScope) -> TextPattern? {
                 rewrite.entrances(into: scope).first { !rewrite.repeatsPrefix(in: $0) }
             }
-            let index = scope.guardedPaths.allSatisfy(\.isUnanchored) ? lengthening : all
+            // The index can't narrow the rewrites down for a suffix or a part, so one search tells whether any prefix has it.
+            let paths = scope.guardedPaths
+            let index =
+                !paths.allSatisfy(\.isUnanchored)
+                ? all
+                : paths.contains { TextPattern($0.text, .within).matches(newPrefixes) } ? lengthening : irreversible
             let held = index.rules(near: scope, limit: Self.namedRulesMax + 1) { rewrites[$0].flatMap(entrance) != nil }
             guard let first = held.first, let rewrite = rewrites[first] else { continue }
             let isListable = rewrite.isReversible && rules[number].pathPattern == nil
             let listed =
                 isListable ? entrance(rewrite).map { "list \(quoted($0.text)) in it too" } : nil
             let intended = listed ?? "put the rewrite on the frontend and the guard on the backend"
-            report.warn(
+            report.warnWithoutLimit(
                 origins[number],
                 "also applies to requests whose path is rewritten by \(Self.names(held)); if that is intended, \(intended); "
-                    + Self.exempting(held) { rewrites[$0]?.exemption(from: scope)?.pathsInOneLine })
+                    + Self.exempting(held, from: origins[number]) {
+                        rewrites[$0]?.exemption(from: scope)?.pathsInOneLine
+                    })
         }
     }
 
@@ -96,19 +106,22 @@ extension ConfigurationReader {
     }
 
     /// The advice for exempting the requests of these rules.
-    private static func exempting(_ rules: [Int], by exception: (Int) -> String?) -> String {
+    private static func exempting(_ rules: [Int], from guarding: Setting, by exception: (Int) -> String?) -> String {
         var exceptions: [String] = []
-        for rule in rules.prefix(namedRulesMax) {
-            guard let text = exception(rule) else { return "to exempt them, describe them in unless" }
+        for rule in rules {
+            guard rules.count <= namedRulesMax, let text = exception(rule) else {
+                return "to exempt them, describe them in unless"
+            }
             if !exceptions.contains(text) { exceptions.append(text) }
         }
         let list = exceptions.count == 1 ? exceptions[0] : "[\(exceptions.joined(separator: ", "))]"
-        return "to exempt them, add unless: \(list)"
+        return "to exempt them, \(guarding.member("unless") == nil ? "add unless:" : "add to its unless:") \(list)"
     }
 
-    /// A rule's conditions as an object for `unless`; nil if that can't express them.
+    /// A rule's conditions as an object for `unless`; nil if that can't express them, or if they may hold a secret.
     private static func exception(for rule: Setting) -> String? {
-        guard ["unless", "notFrom", "notFromFile"].allSatisfy({ rule.member($0) == nil }) else { return nil }
+        let unprintable = ["unless", "notFrom", "notFromFile", "header", "headerMatches", "query"]
+        guard unprintable.allSatisfy({ rule.member($0) == nil }) else { return nil }
         let conditions = rule.value.keeping(Configuration.Conditions.keyNames.contains)
         return conditions.content == .object([]) ? nil : conditions.oneLine
     }
@@ -145,9 +158,17 @@ extension ConfigurationReader {
 
 extension RequestRule {
     fileprivate var routesAllPaths: Bool {
-        backend != nil && exceptions.isEmpty
-            && conditions.allSatisfy { RuleCondition.text(.path, [RequestSet.anyPath]).implies($0) }
+        guard backend != nil, exceptions.isEmpty else { return false }
+        return conditions.allSatisfy { condition in
+            guard case .expression(_, let expressions) = condition else {
+                return RuleCondition.text(.path, [RequestSet.anyPath]).implies(condition)
+            }
+            return expressions.contains { Self.catchAlls.contains($0.text.filter { !"^()".contains($0) }) }
+        }
     }
+
+    /// The usual regular expressions for any path or host, without `^` and parentheses.
+    private static let catchAlls: Set = ["", "/", ".", ".*", ".+", "/.*", ".*$", ".+$", "/.*$"]
 }
 
 extension Configuration.Conditions {
