@@ -36,6 +36,9 @@ package enum DockerCommand {
             if arguments.has("print") { return try SwitchCheck(engine).print() ? 0 : 1 }
             try cluster.client.loadToken()
             if arguments.has("check") { return try SwitchCheck(engine).check(cluster, arguments) ? 0 : 1 }
+            if let problem = TLSLibrary.problem {
+                Console.error("triad docker: reports to a leader on another machine need OpenSSL here: \(problem)")
+            }
             try Agent(engine, cluster).run()
             return 0
         } catch {

@@ -20,7 +20,7 @@ package struct KeyChange: Sendable, Equatable {
     package var check: Impact.Check
     /// nil if the change needs no consent.
     package var harm: Impact.Harm?
-    /// The key names another list of users, which has somebody whom the former list lacks.
+    /// The key names another list of users, which has a user or a password that the former list lacks.
     package fileprivate(set) var admitsOtherUsers = false
 }
 
@@ -160,7 +160,7 @@ package struct ConfigurationDifference {
         let kind: KeyChange.Kind = if old == .absent { .added } else if new == .absent { .removed } else { .changed }
         let whole = KeyChange(
             path: site.path, kind: kind, text: describe(old, new, site.key), check: site.key.impact.check, harm: harm,
-            admitsOtherUsers: site.key.name == "users" && new.isOtherFileWithNewEntries(than: old))
+            admitsOtherUsers: site.key.name == "users" && new.isOtherFileWithNewLogins(than: old))
         guard let table = site.table else { return [whole] }
         var inner: [KeyChange]
         if old.isList || new.isList || identities[table.path] != nil {

@@ -12,6 +12,8 @@ enum KeyValue: Sendable, Hashable {
         var content = 0
         /// The content of an address list.
         var networks: AddressSet?
+        /// Hashes of the users with their passwords.
+        var logins: Set<Int> = []
         /// The fingerprints of the CAs in a `clientCA` file.
         var clientCAs: [String]?
 
@@ -79,9 +81,9 @@ enum KeyValue: Sendable, Hashable {
         }
     }
 
-    func isOtherFileWithNewEntries(than other: KeyValue) -> Bool {
+    func isOtherFileWithNewLogins(than other: KeyValue) -> Bool {
         guard case .file(let own) = self, case .file(let former) = other else { return false }
-        return own.name != former.name && !own.entries.isSubset(of: former.entries)
+        return own.name != former.name && !own.logins.isSubset(of: former.logins)
     }
 
     /// The files that it names, at any depth.

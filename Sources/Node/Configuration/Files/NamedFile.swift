@@ -93,7 +93,8 @@ extension ConfigurationReader {
         // The entries of a list of users are those who can log in, so a new password isn't the loss of an entry.
         if let hashes = userFiles[path]?.hashes {
             return KeyValue.File(
-                name: named.name, entries: Set(hashes.keys.map(\.hashValue)), content: hashes.hashValue)
+                name: named.name, entries: Set(hashes.keys.map(\.hashValue)), content: hashes.hashValue,
+                logins: Set(hashes.map { [$0, $1].hashValue }))
         }
         guard !addressFiles.contains(where: { $0.list.name == named.name }), Disk.isRegularFile(path),
             let bytes = try? disk.read(path, limit: JSON5.Limit.bytes)

@@ -124,7 +124,9 @@ package struct Plan: Sendable {
         part.keys = keys.filter { $0.harm?.weakensAccessControl == true }
         part.changes = changes.filter(\.isCritical)
         for key in keys where isRollback && key.admitsOtherUsers && key.harm?.weakensAccessControl != true {
-            part.changes.append(Change("\(key.path): \(key.text)", can: .init(weakening: "readmit a deleted user")))
+            part.changes.append(
+                Change("\(key.path): \(key.text)", can: .init(weakening: "readmit a deleted user or a former password"))
+            )
         }
         return part.changes.isEmpty ? nil : part
     }

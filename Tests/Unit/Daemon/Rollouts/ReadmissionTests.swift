@@ -11,7 +11,10 @@ import Testing
     private let cluster: SimulatedCluster
 
     init() throws {
-        let files = ["staff": Self.users("ann", "bob"), "few": Self.users("ann"), "busy.html": "busy"]
+        let files = [
+            "staff": Self.users("ann", "bob"), "few": Self.users("ann"), "busy.html": "busy",
+            "changed": Self.users("ann") + "bob:{PLAIN}changed\n",
+        ]
         cluster = try SimulatedCluster(Self.text(), files: files)
         try cluster.settle()
     }
@@ -105,8 +108,8 @@ import Testing
         #expect(cluster["n2"].read("staff") == Self.users("ann", "bob"))
     }
 
-    @Test func aRollbackAsksBeforeItNamesALongerListOfUsers() throws {
-        let rules = Self.guards.replacing("'staff'", with: "'few'")
+    @Test(arguments: ["few", "changed"]) func aRollbackAsksBeforeItNamesAListWithOtherLogins(file: String) throws {
+        let rules = Self.guards.replacing("'staff'", with: "'\(file)'")
         try succeed(Self.apply(Self.text(rules), "yes"))
         try succeed(Self.apply(Self.text(rules, seconds: 21)))
         try expectQuestion(.change(.rollback, ["revision": 1]), "readmit a deleted user")
