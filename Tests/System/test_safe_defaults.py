@@ -7,7 +7,7 @@ import socket
 import struct
 import threading
 import time
-from contextlib import closing, suppress
+from contextlib import closing
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 
 import pytest
