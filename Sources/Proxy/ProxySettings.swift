@@ -188,6 +188,15 @@ public enum BackendCompression: Sendable, Equatable {
     case on(CompressionSettings)
 }
 
+/// Which redirects of a backend's servers are repaired: see Worker+Redirects.
+public enum RedirectRepair: Sendable, BitwiseCopyable {
+    case off
+    /// Only those that leave HTTPS. Users may reach a login service at its servers' own addresses.
+    case onlyScheme
+    /// Also those to the server's own address or port.
+    case all
+}
+
 /// The backend settings that are plain values, which a worker copies unchanged.
 public struct BackendRules: Sendable, Equatable, BitwiseCopyable {
     public var balance = Balance.roundRobin
@@ -216,10 +225,7 @@ public struct BackendRules: Sendable, Equatable, BitwiseCopyable {
     public var resetsWhenDown = false
     /// Abort a request by closing its server connection when the client disconnects.
     public var abortsOnClose = false
-    /// Repair redirects to the server's own address, and those that leave HTTPS: see Worker+Redirects.
-    public var repairsRedirects = true
-    /// A `forwardAuth` names the backend. Users may reach it at its servers' own addresses, so redirects there stay.
-    public var isLoginService = false
+    public var redirectRepair = RedirectRepair.all
     /// While no server accepts connections, requests wait for `ProxyTimeouts.queueMs` instead of failing.
     public var waitsForServers = false
     /// Above 0, they wait this long, in milliseconds.
@@ -234,6 +240,11 @@ public struct BackendRules: Sendable, Equatable, BitwiseCopyable {
     public var serversHash: UInt64?
     /// nil unless another backend reaches one of this backend's servers through guards that this one lacks, or the reverse.
     public var sharedServers: SharedServers?
+
+    public var repairsRedirects: Bool {
+        get { redirectRepair != .off }
+        set { redirectRepair = newValue ? .all : .off }
+    }
 
     /// Several such bodies fit into the part of `ProxyLimits.bodyMemoryBytes` that is kept for completing bodies.
     public static let bufferedBytesLimit = 16 << 20

@@ -14,8 +14,7 @@ struct RedirectOrigin {
     var serverName = BufferRange()
     /// The server's port is also that of another frontend, to which the server may be sending its client.
     var sharesPortWithFrontend = false
-    /// See `BackendRules.isLoginService`.
-    var isLoginService = false
+    var repair = RedirectRepair.all
 }
 
 extension Rewrite {
@@ -53,7 +52,7 @@ extension Rewrite {
             return origin.isClientSecure && (Bytes.equal(bytes, url.prefix(5), "http:") || named == 80)
         }
         let sentHost = origin.hosts.text(in: KeptTexts.sentHost, pool)
-        if origin.isLoginService, sentHost.isEmpty { return false }
+        if origin.repair == .onlyScheme, sentHost.isEmpty { return false }
         if isSite(sentHost, bytes, authority, pool) { return true }
         let isHTTPS = Bytes.equal(bytes, url.prefix(6), "https:")
         // Without a port, the client's host names another of its sites. The server's port may have HTTPS or a frontend,

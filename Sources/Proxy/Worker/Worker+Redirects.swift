@@ -77,7 +77,7 @@ extension Worker {
             hosts: exchanges[slot].rules.hosts, isClientSecure: exchanges[slot].rules.isClientSecure,
             server: address, serverName: name.written(),
             sharesPortWithFrontend: tables.hasFrontend(on: address.port, besides: Int(exchanges[slot].frontend)),
-            isLoginService: backends[Int(exchanges[slot].backend)].rules.isLoginService)
+            repair: backends[Int(exchanges[slot].backend)].rules.redirectRepair)
         guard Rewrite.origin(head.written(), in: header, origin, buffers, into: &changed), !changed.overflowed
         else { return false }
         restorePrefixes(slot, &changed, in: header)

@@ -27,7 +27,7 @@ struct ConfigurationReport {
 
     /// In file order.
     var warnings: [ConfigurationError] {
-        (firstWarnings + unlimitedWarnings).sorted { $0.position ?? Self.end < $1.position ?? Self.end }
+        [firstWarnings, unlimitedWarnings].joined().sorted { $0.position ?? Self.end < $1.position ?? Self.end }
     }
 
     /// - Parameter text: evaluated only if the error will be shown.
