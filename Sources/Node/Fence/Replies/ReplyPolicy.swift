@@ -117,12 +117,17 @@ package final class ReplyPolicy: Sendable {
         return isFenced ? vip.routes : nil
     }
 
-    /// Only the owner has IPv6 routes. So a standby tests just the destinations for which a route of its own would win.
+    /// Only the owner has IPv6 routes. So a standby can't test a destination for which it has no route of its own, or a rejecting
+    /// one that would lose.
     private static func testableRoutes(of vip: FenceAddress, main: [KernelRoute]?) -> [FenceRoute]? {
         guard let main else { return nil }
         return vip.routes.filter { route in
-            guard let same = main.first(where: { $0.destination == route.destination }) else { return false }
-            return same.action != .reject || same.metric < route.metric ?? FenceLines.subnetMetric
+            let covering = main.filter { $0.destination.covers(route.destination) }
+            let rejecting = covering.filter { $0.action == .reject }
+            guard let same = rejecting.first(where: { $0.destination == route.destination }) else {
+                return !covering.isEmpty && rejecting.isEmpty
+            }
+            return same.metric < route.metric ?? FenceLines.subnetMetric
         }
     }
 
