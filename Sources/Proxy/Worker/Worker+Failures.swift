@@ -101,9 +101,8 @@ extension Worker {
 
     /// Whether a request that may have reached its server is sent again.
     private mutating func isRepeated(_ slot: ExchangeSlot, after cause: ErrorCause) -> Bool {
-        if hasClientLeft(slot) { return false }
         let method = exchanges[slot].method
-        if method.isSafe { return true }
+        if method.isSafe { return !hasClientLeft(slot) }
         // With `serverDown` this node has cut the connection, so the server may still execute the request.
         guard method.isIdempotent, cause != .serverDown else { return false }
         let policy = retryPolicy(Int(exchanges[slot].backend))
