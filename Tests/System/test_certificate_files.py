@@ -161,6 +161,7 @@ def test_a_script_sends_a_newer_revocation_list_but_no_further_ca(cluster, issue
     revoking = issuer.root + issuer.revocation_list("-crl_lastupdate 20190101000000Z -crl_nextupdate 20990101000000Z")
     send(revoking).expect()
     assert "API #1" not in get(cluster, issuer, node, *client)
+    send(issuer.root).expect("outdated", "--yes", code=1)
     send(revoking + issuer.issue("branch", "root")).expect("clientCA", "--yes", code=1)
 
 

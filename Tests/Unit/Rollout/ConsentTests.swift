@@ -179,11 +179,11 @@ import Testing
         (#"{ clientCA: "blog.pem" }"#, "true", true), ("/*http*/", #"trustedProxies: ["0.0.0.0/0"],"#, true),
         (#"balance: "single", "#, "", false), ("/*top*/", #"timeouts: { tunnel: "5s" },"#, false),
         ("port: 5432,", "port: 5432, maxConnections: 1,", false), ("10.0.0.0/8", "10.1.0.0/16", false),
-        ("5/m", "2/m", false),
+        ("5/m", "2/m", false), ("5/m", "5/s", true),
     ])
     func onlyWeakerAccessControlIsCritical(text: String, replacement: String, isCritical: Bool) throws {
         let plan = plan(try load(), try load(Example(text: Self.base).with(text, replacement)))
-        #expect(plan.needsConsent && (plan.criticalPart(isRollback: false) != nil) == isCritical, "\(plan.text)")
+        #expect(plan.needsConsent && (plan.criticalPart != nil) == isCritical, "\(plan.text)")
     }
 
     @Test func aListOfUsersThatWasEditedInPlaceCounts() throws {

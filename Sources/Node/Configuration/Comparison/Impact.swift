@@ -108,6 +108,14 @@ extension Impact.Trigger {
         return before.name != after.name || before.clientCAs == nil || before.clientCAs != after.clientCAs
     }
 
+    /// Only the limit's `rate` changes, and allows fewer requests.
+    static let slowed = Self { old, new, _ in
+        guard let before = old["rate"].text.flatMap(Quantity.spelledRate),
+            let after = new["rate"].text.flatMap(Quantity.spelledRate)
+        else { return false }
+        let isRestEqual = old.members?.filter { $0.key != "rate" } == new.members?.filter { $0.key != "rate" }
+        return isRestEqual && after.events <= before.events && after.unit.seconds >= before.unit.seconds
+    }
     /// The rule refused requests with this status, and no longer does.
     static let denialEnded = Self { old, new, _ in RuleRole.isDenial(old) && !RuleRole.isDenial(new) }
     /// The cookie had a name, given alone or in an object, and loses it.

@@ -88,7 +88,7 @@ extension Configuration {
             Key(
                 "rateLimit", optionalObject: \.rateLimit, RateLimit.keyTable,
                 "Responds with 429 and `Retry-After` to requests beyond a rate. The others continue to the next rules.",
-                onChange: .sample.consent(if: .removed, Impact.altersGuard).consent(if: .altered, Impact.adjustsGuard))
+                onChange: .sample.consent(if: .slowed, Impact.adjustsGuard).consent(if: .altered, Impact.altersGuard))
             Key(
                 "users", \.users, .userFile,
                 """

@@ -13,7 +13,7 @@ extension NodeSnapshot {
     ) throws -> Plan? {
         let undoesLatestRevision = order.isRollback && proposal.rollbackTarget == log.previous?.number
         if order.acceptsPlan || undoesLatestRevision { return nil }
-        return try plan(order, proposal, findings, [:], table, owner: owner).criticalPart(isRollback: order.isRollback)
+        return try plan(order, proposal, findings, [:], table, owner: owner).criticalPart
     }
 
     /// Runs the traffic samples of all nodes that examined the proposal through both configurations.

@@ -24,15 +24,17 @@ extension NodeSnapshot {
         // An edit began with the current content, so the operator has typed every difference.
         if order.editedFrom != nil { return users }
         let history = revisionFiles()
+        let cas = paths(in: new) { $0.key.hasSuffix(".clientCA") }
         let losses = sent.compactMap { file -> Plan.Change? in
             let isList = lists.contains(file.path)
             let lastSent = history.compactMap { $0.sent[file.path] }.last
             // The first sending is the usual way to replace a file that was installed by hand. But a user whom it adds may
             // have been deleted there.
             let isProtected = lastSent != nil || isList && Self.addsUsers(file, to: present)
-            let text = outdatedCopy(file, history) ?? (isProtected ? lostEdit(of: file.path, replaced, lastSent) : nil)
-            // The other files of guards are judged with their keys.
-            let readmits = isList && Self.addsLogins(file, to: present)
+            let outdated = outdatedCopy(file, history)
+            let text = outdated ?? (isProtected ? lostEdit(of: file.path, replaced, lastSent) : nil)
+            // The other files of guards are judged with their keys. A new node has no revocation list to keep.
+            let readmits = isList ? Self.addsLogins(file, to: present) : outdated != nil && cas.contains(file.path)
             return text.map { Plan.Change(kind: .fileReplaced, text: $0, isDisruptive: true, isCritical: readmits) }
         }
         return losses + users

@@ -116,14 +116,13 @@ package struct Plan: Sendable {
     var needsConsent: Bool { changes.contains(where: \.isDisruptive) }
 
     /// What a rollback or a change with `--at-once` needs consent for; nil if there is nothing.
-    /// - Parameter isRollback: an operator who adds a user means to, but a rollback does so by accident.
-    func criticalPart(isRollback: Bool) -> Plan? {
+    var criticalPart: Plan? {
         var part = self
         part.hasOnlyCriticalChanges = true
         part.servers = []
         part.keys = keys.filter { $0.harm?.weakensAccessControl == true }
         part.changes = changes.filter(\.isCritical)
-        for key in keys where isRollback && key.admitsOtherUsers && key.harm?.weakensAccessControl != true {
+        for key in keys where key.admitsOtherUsers && key.harm?.weakensAccessControl != true {
             part.changes.append(
                 Change("\(key.path): \(key.text)", can: .init(weakening: "readmit a deleted user or a former password"))
             )

@@ -113,6 +113,7 @@ import Testing
         try succeed(Self.apply(Self.text(rules), "yes"))
         try succeed(Self.apply(Self.text(rules, seconds: 21)))
         try expectQuestion(.change(.rollback, ["revision": 1]), "readmit a deleted user")
+        try expectQuestion(Self.apply(Self.text(), "atOnce"), "readmit a deleted user")
     }
 
     @Test func aRollbackAsksAboutUsersThatOnlyOtherNodesGetBack() throws {
