@@ -163,7 +163,8 @@ private let ok = "HTTP/1.1 200 OK\r\nContent-Length: 2\r\n\r\nok"
             [ProbeTarget(id: "api/a", address: address, settings: settings)], now: System.bootNanoseconds())
         #expect(stage.run { !$0.changes.isEmpty })
         let view = try #require(stage.prober.views["api/a"])
-        #expect(FailureCause(agreedReason: view.reason) == view.cause, "other nodes read the cause from the reason")
+        let agreed = view.verdict == .up ? .other : FailureCause(agreedReason: view.reason)
+        #expect(agreed == view.cause, "other nodes read the cause of a failure from the reason")
         return try #require(stage.changes.first)
     }
 

@@ -16,6 +16,7 @@ import Testing
             open.backend = 0
             var asks = RequestRule()
             asks.users = UserList(realm: "staff", hashes: ["ann": Self.hash])
+            asks.exceptions = [open.conditions]
             var marks = RequestRule()
             marks.requestFields = [FieldChange(.set, "X-Seen", RuleText([.text("yes")]))]
             $0.frontends[0].requestRules = [open, asks, marks]
