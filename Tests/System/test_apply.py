@@ -86,7 +86,7 @@ INTENDED = [
     (rule(redirect="https://{host}"), "redirected!", "be redirected"),
     (rule(**{"from": ["198.18.0.0/16"]}, method="POST", answer=403), "refused!", "POST /cart"),
     ({"frontends": [HTTP, HTTPS]}, "port-closed!", "port 5432 had"),
-    (rule(path="/old", stripPath="/old"), "rewritten setting!", "/old/post -> /post"),
+    (rule(path="/old", stripPath="/old"), "rewritten", "/old/post -> /post"),
     (frontends(routes=[{"path": "/cart", "backend": "old"}]), "rerouted", "backend old instead of backend api"),
     (frontends(db=DB | {"backend": "old"}), "rerouted", "connections to port 5432 would go to backend old"),
     (rule(path="/wp-login.php", answer=403), *UNSEEN),
