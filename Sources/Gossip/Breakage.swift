@@ -42,6 +42,10 @@
         case leftBehindGivesUp = "left-behind-gives-up"
         case loneOwnerKeepsSessions = "lone-owner-keeps-sessions"
         case loneOwnerStays = "lone-owner-stays"
+        case carriesOnAfterLapse = "carries-on-after-lapse"
+        case bothOwnersGiveWay = "both-owners-give-way"
+        case forgetDropsEntries = "forget-drops-entries"
+        case forgottenNodeIsHeard = "forgotten-node-is-heard"
         /// Injected into the simulator's model of the fence, not the core: the gate's timeout exceeds the lease.
         case gateOutlivesLease = "gate-outlives-lease"
     }
@@ -54,6 +58,7 @@
         case leaderNeedsDisk, fileDecides, ownTimingBinds, foundsByMajority, switchesAtOnce, forgetsSessionLeases
         case forceEndsAtMajority, forcedOwnerIgnored, servesUntested, loneOwnerStays
         case leftBehindHurries, leftBehindGivesUp, loneOwnerKeepsSessions
+        case carriesOnAfterLapse, bothOwnersGiveWay, forgetDropsEntries, forgottenNodeIsHeard
     }
 #endif
 

@@ -118,12 +118,12 @@ public struct ClusterConfiguration: Sendable {
     #endif
 
     /// The configuration of a new cluster whose log has no roster yet.
-    /// - Parameter members: sorted; 1, 3, 5 or 7.
+    /// - Parameter members: sorted.
     public init(
         members: [String], me: MemberID, timing: Timing, fencing: Fencing, hasVIP: Bool, digest: UInt64,
         sections: [UInt32] = [], leadership: LeadershipRules = LeadershipRules(), servers: [ServerID]
     ) {
-        precondition(members == members.sorted() && members.count % 2 == 1 && members.count <= Limits.membersMax)
+        precondition(members == members.sorted() && Limits.isClusterSize(members.count))
         self.init(
             roster: Roster(founding: members.map { Roster.Node(name: $0) }, leaseTerms: timing.leaseTerms), me: me,
             timing: timing,

@@ -97,6 +97,8 @@ public enum Event: Sendable {
     case drained
     /// An operator forces this last survivor to own the VIP without a majority; see `forceProblem`.
     case forceLeader
+    /// An operator lets this survivor of a pair continue as a cluster of one; see `forgetObstacle`.
+    case forgetPartner
     /// Whether the last node may serve alone (Member+Survivor).
     case withoutQuorum(serves: Bool)
     /// What the previous run has stored. It must come before any message.

@@ -3,6 +3,8 @@
 public enum Limits {
     /// Nodes that vote.
     public static let membersMax = 7
+    /// A cluster is a pair, or has an odd number of nodes.
+    public static func isClusterSize(_ count: Int) -> Bool { count == 2 || count % 2 == 1 && count <= membersMax }
     /// Member indices: enough to replace the largest cluster's nodes all at once, plus one for a local non-member.
     public static let memberSlotsMax = 2 * membersMax + 1
     /// Bytes of a backend's, server's or node's name.

@@ -31,6 +31,10 @@
             .servesUntested, .leftBehindHurries, .leftBehindGivesUp, .loneOwnerKeepsSessions, .loneOwnerStays,
         ]
 
+        private static let ofPairs: [Breakage] = [
+            .carriesOnAfterLapse, .bothOwnersGiveWay, .forgetDropsEntries, .forgottenNodeIsHeard,
+        ]
+
         /// Tries seeds from 0 until one violates an invariant; nil if none does.
         package func run(runsMax: Int) -> Found? {
             for seed in 0..<UInt64(runsMax) {
@@ -45,6 +49,7 @@
             if [.forceEndsAtMajority, .forcedOwnerIgnored].contains(breakage) {
                 return ForcedRun(seed: seed, members: members) { $0.breakage = breakage }.run()
             }
+            if Self.ofPairs.contains(breakage) { return PairRun(seed: seed) { $0.breakage = breakage }.run() }
             if Self.ofSurvivors.contains(breakage) {
                 return SurvivorRun(seed: seed, members: members) { $0.breakage = breakage }.run()
             }

@@ -131,7 +131,7 @@ struct ClusterChecks {
 
 extension ClusterWorld {
     func checkStep(_ node: Int) {
-        guard let role = nodes[node].member?.role, let term = nodes[node].member?.term,
+        guard node != rival, let role = nodes[node].member?.role, let term = nodes[node].member?.term,
             let commit = nodes[node].member?.commitIndex, let applied = nodes[node].member?.appliedIndex
         else { return }
         if let invariant = nodes[node].member?.violatedInvariant { checks.fail("n\(node) violates: \(invariant)") }
@@ -210,7 +210,7 @@ extension ClusterWorld {
 
     /// Records and checks a member's writes.
     func recordPersist(_ node: Int, _ operations: [StorageOperation]) {
-        for operation in operations {
+        for operation in operations where node != rival {
             switch operation {
             case .append(let entries):
                 for entry in entries {

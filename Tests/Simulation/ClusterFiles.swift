@@ -172,7 +172,8 @@ extension ClusterWorld {
         guard voters.count >= kept else { return nil }
         var chosen: [Int] = []
         while chosen.count < kept { chosen.append(voters.remove(at: Int(random.below(UInt64(voters.count))))) }
-        let size = random.pick([1, 3, 3, 5, 5, 7].filter { $0 >= kept && $0 <= nodes.count }) ?? nodes.count
+        let sizes = settings.members == 2 ? [2, 2, 2, 3, 5] : [1, 3, 3, 5, 5, 7]
+        let size = random.pick(sizes.filter { $0 >= kept && $0 <= nodes.count }) ?? nodes.count
         var rest = nodes.indices.filter { !chosen.contains($0) }
         while chosen.count < size { chosen.append(rest.remove(at: Int(random.below(UInt64(rest.count))))) }
         let moved = random.happens(300) ? chosen.first : nil

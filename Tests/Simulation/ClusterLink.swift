@@ -18,7 +18,11 @@ struct LinkModel {
     var hasInnerCarrier: [Bool]?
     /// The content of each node's file.
     var records: [SurvivorRecord]
-    /// The node's last hold was forced.
+    /// A node of a pair has forgotten the other, which may still carry on.
+    var hasForgotten = false
+    /// Added to the wall clock, for the time in which all machines were off.
+    var offlineMs: Int64 = 0
+    /// The node's last hold was forced, and doesn't continue a lease.
     var wasForced: [Bool]
     /// Grows when a node begins to answer for the VIP, which ends the announcements of its earlier tenure.
     fileprivate var tenures: [Int]
@@ -52,9 +56,12 @@ extension ClusterWorld {
     /// The pauses between an owner's announcements, as in the fence. The last one repeats.
     private static let announcementPausesMs = [50, 150, 800, 10_000]
 
+    var wallClockMs: Int64 { 1_000_000 + Int64(now / 1_000_000) + (link?.offlineMs ?? 0) }
+
     /// What the runtime tells a new member.
     func startSurvivor(_ node: Int) {
-        guard let record = link?.records[node] else { return }
+        // Without a link, a pair's owner still carries on, which must never give the VIP two owners.
+        guard let record = link?.records[node] ?? (settings.members == 2 ? SurvivorRecord() : nil) else { return }
         step(node, .survivorRecord(SurvivorRecord(record.bytes)))
         step(node, .withoutQuorum(serves: true))
         if link?.hasInnerCarrier?[node] == false { step(node, .link(isUp: false)) }
@@ -70,7 +77,7 @@ extension ClusterWorld {
     /// What each runtime does once a second: it reads the clock, sends its test with its metrics, and stores its record.
     func tendSurvivors() {
         for node in nodes.indices where !nodes[node].isFrozen {
-            step(node, .wallClock(1_000_000 + Int64(now / 1_000_000)))
+            step(node, .wallClock(wallClockMs))
             guard let record = nodes[node].member?.survivorRecord, let stored = link?.records[node] else { continue }
             if record.needsWrite(over: stored) { link?.records[node] = record }
             for peer in nodes.indices where peer != node && !isCut(from: node, to: peer) {

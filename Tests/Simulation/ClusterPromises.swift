@@ -160,15 +160,21 @@ extension ClusterWorld {
 
     /// A hold must not outlast the lease that a majority acknowledged.
     func checkHold(_ node: Int, until: Instant) {
+        // The same step may order a hold by a lease first, which is shorter.
+        let carriesOn =
+            nodes[node].member?.carriesOn == true && until == local(node).advanced(by: nodes[node].timing.lease)
+        if carriesOn, checks.promises.heldUntil[node].map({ $0 <= local(node) }) ?? true {
+            checks.fail("n\(node) carries on although its hold has lapsed")
+        }
         checks.promises.heldUntil[node] = until
         checks.promises.heldGrace[node] = nodes[node].timing.lineGrace
-        if settings.hasLink { link?.wasForced[node] = nodes[node].member?.isForced == true }
+        let isForced = nodes[node].member?.isForced == true
+        let mayOverlap = carriesOn ? link?.hasForgotten == true : isForced
+        link?.wasForced[node] = mayOverlap
         if settings.leadership.votesOnly(MemberID(node)) { checks.fail("n\(node) takes the VIP, and is to vote only") }
         // A sole voter is its own majority, with no messages to check. A forced leader needs no majority.
         let rosters = [rosterBefore, nodes[node].roster].compactMap { $0 }
-        if rosters.contains(where: { $0.voters == [member(node, of: node)] }) || nodes[node].member?.isForced == true {
-            return
-        }
+        if rosters.contains(where: { $0.voters == [member(node, of: node)] }) || isForced || carriesOn { return }
         guard let answered = rosters.compactMap({ checks.promises.majorityAnswered(node, of: $0) }).max() else {
             return checks.fail("n\(node) takes the VIP although no majority has answered a round of it")
         }
@@ -184,7 +190,7 @@ extension ClusterWorld {
         var owner: Int?
         if nodes.contains(where: \.isWaking) { return }
         // SurvivorRun limits the time in which a lone owner answers beside another.
-        for node in nodes.indices where isOwner(node) && link?.wasForced[node] != true {
+        for node in nodes.indices where isOwner(node) && link?.wasForced[node] != true && node != rival {
             if let owner { checks.fail("two owners: n\(owner) and n\(node)") }
             owner = node
         }

@@ -99,7 +99,8 @@ struct ClusterRun {
     private var electionTime: Duration {
         timing.electionTimeoutMax * 2 + .milliseconds(20) + writingTime * 2
             // A witness may be the leader or the only possible candidate, and it defers to others.
-            + (settings.leadership.votesOnly.isEmpty ? .zero : .seconds(2))
+            // A pair lets an owner that has carried on campaign first.
+            + (settings.leadership.votesOnly.isEmpty && settings.members != 2 ? .zero : .seconds(2))
     }
 
     private var writingTime: Duration { settings.diskTime * 2 }

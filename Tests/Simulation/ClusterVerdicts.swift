@@ -1,5 +1,5 @@
 // ClusterVerdicts: a server's agreed health must match real observations by a majority of the reachable members. A
-// witness whose check fails abstains.
+// witness whose check fails abstains, and so does the standby of a pair.
 
 import Gossip
 
@@ -37,6 +37,8 @@ extension ClusterWorld {
         }
         let clock = local(node)
         let live = member.configuration.roster.voters.filter { voter in
+            let isStandby = member.configuration.roster.isPair && voter != member.me
+            if isStandby, member.view(of: server, by: voter)?.health == .down { return false }
             let passes = [.up, .drain].contains(member.view(of: server, by: voter)?.health)
             return member.isAlive(voter, now: clock) && (passes || !member.configuration.leadership.votesOnly(voter))
         }

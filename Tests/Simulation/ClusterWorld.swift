@@ -109,6 +109,8 @@ final class ClusterWorld {
     var services: ServiceModel?
     /// nil unless `settings.hasLink`.
     var link: LinkModel?
+    /// A node that has become a cluster of its own, whose log and VIP the checks leave out.
+    var rival: Int?
     /// What arrives must be something that the node's version reads.
     var checksVersions = false
     /// The current node's roster before its step.
@@ -345,7 +347,7 @@ final class ClusterWorld {
         }
         nodes[node].asked.remove(at: position)
         answers.append((request, outcome))
-        if outcome == .done { checks.acknowledge(request) }
+        if outcome == .done, node != rival { checks.acknowledge(request) }
     }
 
     /// Adds an event to the trace.
@@ -422,7 +424,7 @@ final class ClusterWorld {
         startCheck(node)
         startFence(node)
         startSurvivor(node)
-        step(node, .wallClock(1_000_000 + Int64(now / 1_000_000)))
+        step(node, .wallClock(wallClockMs))
     }
 
     /// Ends the main process without warning; unsynced writes are lost, in part or whole.

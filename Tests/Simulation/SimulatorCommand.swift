@@ -4,7 +4,7 @@
 
 package struct SimulatorCommand {
     private static let usage = """
-        usage: simulator [--seeds N] [--seed S] [--nodes 1|3|5|7] [--seconds T] [--trace] [--fixed] [--mixed] [--slow-disks] [--bad-disks] [--witness] [--single] [--checks] [--network] [--forced] [--survivor] [--messages] [--shrink] [--keep I,J,…]
+        usage: simulator [--seeds N] [--seed S] [--nodes 1|2|3|5|7] [--seconds T] [--trace] [--fixed] [--mixed] [--slow-disks] [--bad-disks] [--witness] [--single] [--checks] [--network] [--forced] [--survivor] [--pair] [--messages] [--shrink] [--keep I,J,…]
           --seeds N     lives to run, from the first seed on (1)
           --seed S      the first seed (0)
           --nodes N     members of the cluster at first (3)
@@ -15,6 +15,7 @@ package struct SimulatorCommand {
           --network     another kind of life: nodes lose packets and miss backends, some only while they own the VIP
           --forced      another kind of life: a majority is lost, a survivor is forced, and the machines return, some with empty disks
           --survivor    another kind of life: the last node serves by itself, under faults of machines, gossip and the VIP's link
+          --pair        another kind of life: two nodes under one fault at a time, and then one forgets the other
           --mixed       nodes of two wire versions: some begin with the former one and are upgraded when they restart
           --slow-disks  some disks, or all, take 50 to 600 ms for each write, all the time
           --bad-disks   disks are full, fail or stand still, some or all of them, also while all else is well
@@ -66,6 +67,7 @@ package struct SimulatorCommand {
             case "--checks": hasChecks = true
             case "--network": hasNetworkFaults = true
             case "--forced", "--survivor": withoutQuorum = option
+            case "--pair": (withoutQuorum, nodes) = (option, 2)
             case "--slow-disks": hasSlowDisks = true
             case "--bad-disks": hasBadDisks = true
             case "--witness": hasWitness = true
@@ -88,7 +90,11 @@ package struct SimulatorCommand {
         case "--seeds": count = value
         case "--seed": first = value
         case "--nodes":
-            if [1, 3, 5, 7].contains(value) { nodes = Int(value) } else { problem = "--nodes takes 1, 3, 5 or 7" }
+            if [1, 2, 3, 5, 7].contains(value) {
+                nodes = Int(value)
+            } else {
+                problem = "--nodes takes 1, 2, 3, 5 or 7"
+            }
         case "--seconds": seconds = Int(value)
         default: problem = "\(option) is not an option"
         }
@@ -145,16 +151,18 @@ package struct SimulatorCommand {
     }
 
     private func runWithoutQuorum(_ option: String, _ print: @escaping (String) -> Void) -> Int32 {
-        guard nodes > 1 else {
-            print("simulator: \(option) needs 3, 5 or 7 nodes")
+        guard nodes > (option == "--forced" ? 2 : 1) else {
+            print("simulator: \(option) needs more nodes")
             return 2
         }
         for seed in first..<first + count {
             let logging: EventLogging = logsEvents ? .streamed(print) : .silent
             let result =
-                option == "--forced"
-                ? ForcedRun(seed: seed, members: nodes, logging: logging).run()
-                : SurvivorRun(seed: seed, members: nodes, logging: logging).run()
+                switch option {
+                case "--forced": ForcedRun(seed: seed, members: nodes, logging: logging).run()
+                case "--pair": PairRun(seed: seed, logging: logging).run()
+                default: SurvivorRun(seed: seed, members: nodes, logging: logging).run()
+                }
             guard let violation = result else { continue }
             print("seed \(seed): \(violation)")
             print("again: swift run -c release simulator \(option) --seed \(seed) --nodes \(nodes) --trace")

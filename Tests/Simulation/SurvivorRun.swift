@@ -61,7 +61,7 @@ final class SurvivorRun {
         isCalm = random.happens(750)
         if isCalm { settings.noise = Noise() } else if random.happens(400) { settings.slowDisks(seed) }
         if random.happens(200) { settings.timing = .slow }
-        settings.hasSingleServer = random.happens(500)
+        settings.hasSingleServer = random.happens(500) && members != 2
         adjust(&settings)
         world = ClusterWorld(seed: seed, settings, logging: logging)
         // The model of the data plane would inject faults of its own.
@@ -219,7 +219,9 @@ final class SurvivorRun {
         }
         if isAwake, meetsOwner { account.metOwnerAt = world.now }
         account.servesAlone = servesAlone
-        if servesAlone, isHidden { fail("n\(node) serves alone on a link that hides the owner") }
+        if servesAlone, isHidden, member?.carriesOn != true {
+            fail("n\(node) serves alone on a link that hides the owner")
+        }
         if account.takeovers > 3 { fail("n\(node) takes the VIP again and again") }
     }
 
@@ -278,7 +280,7 @@ final class SurvivorRun {
 
     private func isFitSurvivor(_ node: Int) -> Bool {
         let heard = running.count { $0 == node || !world.isCut(from: $0, to: node) }
-        return heard * 2 < all.count && world.link?.isUnplugged[node] == false && hasAllLinks(node)
+        return heard * 2 <= all.count && world.link?.isUnplugged[node] == false && hasAllLinks(node)
     }
 
     /// A node that was hidden from the leader may leave its address in the cache until the leader's regular announcement.

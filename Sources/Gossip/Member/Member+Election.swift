@@ -365,7 +365,8 @@ extension Member {
         if now >= quorumDeadline, let end = firstLeaseAwaitedUntil, now < end { lease.giveGrace(until: end) }
         if now >= quorumDeadline, !breaks(.noCheckQuorum) {
             // The leader was frozen and couldn't receive replies. It sends one more round before it steps down.
-            if aloneSince == nil, !hadGrace, now >= nextHeartbeat.advanced(by: timing.heartbeat) {
+            let wasFrozen = now >= nextHeartbeat.advanced(by: timing.heartbeat)
+            if aloneSince == nil, !hadGrace, wasFrozen, !mayBeReplaced(now: now) {
                 hadGrace = true
                 lease.giveGrace(until: now.advanced(by: timing.electionTimeoutMin))
             } else if !lacksDisks {

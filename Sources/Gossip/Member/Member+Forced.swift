@@ -20,7 +20,7 @@ extension Member {
         return takeoverProblem(now: now) ?? forcedPeer(now: now).map(ownerProblem)
     }
 
-    private func ownerProblem(_ owner: MemberID) -> String {
+    func ownerProblem(_ owner: MemberID) -> String {
         "\(configuration.name(owner)) reports that it has the VIP"
     }
 
@@ -36,6 +36,9 @@ extension Member {
         if configuration.fencing == .gate, !hasGate { return "fencing is \"gate\", and this node has no gate" }
         return move.hasResigned ? "\(configuration.name(me)) is stopping" : nil
     }
+
+    /// This member isn't stopping, and has the gate if it needs one.
+    var canHoldVIP: Bool { !move.hasResigned && (hasGate || configuration.fencing != .gate) }
 
     /// A majority of the members is alive, whether or not they can vote.
     public func hasMajority(now: Instant) -> Bool {
@@ -70,7 +73,8 @@ extension Member {
 
     /// Another member that leads now, as this member or a peer hears from its heartbeats.
     private func otherLeader(now: Instant) -> MemberID? {
-        let reported = freshSummaries(now: now).filter { $0.term >= term }.map(\.leader)
+        // In a pair, the last summary of a dead leader would be all the evidence.
+        let reported = isPair ? [] : freshSummaries(now: now).filter { $0.term >= term }.map(\.leader)
         return ([leaderInContact(now: now)] + reported).compactMap(\.self).first { $0 != me }
     }
 
@@ -102,9 +106,14 @@ extension Member {
         forcedHoldAt = now.advanced(by: timing.heartbeat)
         // A node that starts must hear the claim before it may vote, even if some datagrams are lost.
         nextSummary = now
-        // A candidate of an older version ignores the claim. With this member's vote, it waits for the release.
-        lastLedTerm = max(lastLedTerm, term)
-        answers.record(leader: me, term: term, isGated: hasGate, leaseTerms: timing.leaseTerms, at: now)
+        holdByForce(now: now)
+    }
+
+    /// A candidate that has this member's vote waits for the release, as for a leader's.
+    mutating func holdByForce(now: Instant) {
+        // An owner that carries on keeps the term by which its successor finds its connections.
+        if !survivor.tenure.carriesOn { lastLedTerm = max(lastLedTerm, term) }
+        answers.record(leader: me, term: lastLedTerm, isGated: hasGate, leaseTerms: timing.leaseTerms, at: now)
         let end = now.advanced(by: timing.lease)
         emit(.hold(until: end, term: term, order: fence.hold(until: end, isForced: true)))
     }
@@ -125,7 +134,8 @@ extension Member {
     /// owner, so a deposed leader doesn't name itself for the rest of its lease. A lone owner that can send but not
     /// receive would keep a majority from its lease for good, so it makes its claim only to the peers that it hears.
     func advertisedOwner(to peer: MemberID, now: Instant) -> MemberID? {
-        if claimsVIPByForce { return survivor.beganForcedMode && !hasRecentContact(peer, now: now) ? nil : me }
+        let isAutomatic = survivor.beganForcedMode || !isForced && carriesOn
+        if claimsVIPByForce { return isAutomatic && !hasRecentContact(peer, now: now) ? nil : me }
         let owner = owner(now: now)
         return owner == me && role != .leader ? nil : owner
     }
@@ -137,6 +147,7 @@ extension Member {
             peers[peer.index].forcedAt = nil
         } else if summary.role != .leader, !breaks(.forcedOwnerIgnored) {
             peers[peer.index].forcedAt = now
+            if isPair, servesAlone { meetRival(ownerProblem(peer), now: now) }
         }
     }
 

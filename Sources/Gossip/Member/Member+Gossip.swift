@@ -123,6 +123,7 @@ extension Member {
         }
         checkIsolation(now: now)
         advertiseWanted(now: now)
+        notifyForgotten(now: now)
         if begins { begin() }
         let known = views.indices.prefix(configuration.roster.count).map { index in
             Summary.Known(
@@ -273,12 +274,14 @@ extension Member {
     /// The health (up, down or drain) that a majority of the live members reports, with its reason. For a server with
     /// no agreed health, only members that have checked it count. After that, a member that hasn't checked yet (it has
     /// just started) counts as disagreeing. A witness may have no route to the server, so it abstains unless its check
-    /// passes.
+    /// passes. So does the standby of a pair when its check fails, or it would outvote the owner.
     func majorityView(of server: ServerID, live: [MemberID]) -> (Health, String)? {
         let record = table[server]
         if record?.admin == .maint { return nil }
-        let live = live.filter {
-            !configuration.leadership.votesOnly($0) || views[$0.index][server]?.health.answers == true
+        let live = live.filter { member in
+            let health = views[member.index][server]?.health
+            if isPair, member != me, health == .down { return false }
+            return !configuration.leadership.votesOnly(member) || health?.answers == true
         }
         let seen = live.compactMap { member -> ViewEntry? in
             guard let entry = views[member.index][server], entry.health != .unknown else { return nil }

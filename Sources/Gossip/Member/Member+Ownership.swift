@@ -41,7 +41,7 @@ extension Member {
         // Clear an expired barrier even without a lease. Otherwise its end would remain the earliest deadline.
         barrier.lift()
         guard configuration.hasVIP, let leaseEnd, now < leaseEnd, leaseEnd != fence.heldUntil,
-            leaseEnd != fence.refusedEnd
+            leaseEnd != fence.refusedEnd, leaseEnd != survivor.tenure.outlastedLease
         else { return }
         if configuration.fencing == .gate, !hasGate { return }
         if configuration.isAside(me), fence.heldUntil == nil || successors(to: nil, now: now).isEmpty {
@@ -49,6 +49,7 @@ extension Member {
         }
         if fence.heldUntil == nil, forcedPeer(now: now) != nil { return }
         endForcedOwnership()
+        survivor.tenure = PairTenure()
         move.own(until: leaseEnd)
         emit(.hold(until: leaseEnd, term: term, order: fence.hold(until: leaseEnd)))
     }
@@ -101,6 +102,7 @@ extension Member {
             if fence.isHeldByForce { nextSummary = now }
             if holdsAddress { holdLapsed() }
             guard fence.dropped(order: order, trustsStale: breaks(.oldDropReleases)) else { return }
+            survivor.tenure = PairTenure()
             // A forced hold counts for the current term, in which a member must not lead once it has released it.
             if role == .candidate, lastLedTerm == term { becomeFollower(term: term, leader: nil, now: now) }
             if role != .leader, lastLedTerm > 0 { release() }

@@ -30,6 +30,10 @@ extension Member {
                 + "free disk space or repair the disks"
             return emit(.answer(request, .unacknowledged("\(problem), so \(remedy)")))
         }
+        if let partner = absentPartner(now: now) {
+            let problem = Self.pairProblem(without: configuration.name(partner))
+            return emit(.answer(request, .unacknowledged("nothing was changed: \(problem)")))
+        }
         if isForced || forcedPeer(now: now) != nil, !canElect(now: now) {
             let reason = "nothing was changed: a majority of the nodes must store each change, and there is no quorum"
             return emit(.answer(request, .unacknowledged("\(reason); bring the missing nodes back")))

@@ -97,7 +97,7 @@ extension Member {
     }
 
     mutating func receive(wanted nodes: [Roster.Node], from peer: MemberID, now: Instant) {
-        guard nodes.count % 2 == 1, nodes.count <= Limits.membersMax else { return }
+        guard Limits.isClusterSize(nodes.count) else { return }
         peers[peer.index].wanted = (nodes, now)
     }
 
@@ -123,7 +123,7 @@ extension Member {
         let lacking = members.filter { _, member in
             member.map { !isReady($0, now: now) || isEvacuated($0) || self.wanted(by: $0, now: now) != wanted } ?? true
         }
-        if lacking.count * 2 > wanted.count { return lacking.map(\.0) }
+        if lacking.count * 2 >= wanted.count { return lacking.map(\.0) }
         return members.filter { _, member in
             member.map { !roster.votes($0) && !isReady($0, now: now) } ?? true
         }.map(\.0)
@@ -153,6 +153,11 @@ extension Member {
         let wanted = wantedByMajority(now: now)
         if let wanted {
             let before = roster
+            if let node = roster.forgotten, mayReturn(node, now: now),
+                wanted.contains(where: { $0.name == roster.name(node) })
+            {
+                roster.readmit(node)
+            }
             roster.addLearners(wanted)
             if roster != before { return }
             if awaitedNodes(now: now).isEmpty, roster.nodes != wanted { return roster.beginChange(to: wanted) }
@@ -196,6 +201,9 @@ extension Member {
         let fresh = roster.members.filter { former.member(named: roster.name($0)) == nil }
         if !fresh.isEmpty {
             logEntry(.members, "\(names(fresh)) \(fresh.count == 1 ? "is" : "are") syncing state before joining")
+        }
+        if let node = roster.forgotten, former.votes(node) {
+            logEntry(.members, "\(names(roster.voters)) continues alone: \(roster.name(node)) was forgotten")
         }
         guard former.isChanging, !roster.isChanging else { return }
         let gone = roster.members.filter { !roster.votes($0) }

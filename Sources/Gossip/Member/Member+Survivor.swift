@@ -9,6 +9,7 @@
 //      └───────────────────────────── a leader is elected, as in Member+Forced ──────────────┘
 //
 // A node that has met an owner three times is *left behind*. It needs two vacant rounds, with a long silence between.
+// Member+Pair has the differences for a cluster of two.
 
 struct Survivor: Sendable {
     static let testInterval = Duration.seconds(10)
@@ -44,6 +45,7 @@ struct Survivor: Sendable {
     var quorumAt = Instant(nanoseconds: 0)
     /// The beginning of the latest check that a server is known to have accepted or answered.
     var answeredCheckAt = Instant(nanoseconds: 0)
+    var tenure = PairTenure()
 
     /// One more vacant round lets this node serve.
     var isNextRoundDecisive: Bool { !record.isLeftBehind || vacantAt != nil }
@@ -54,14 +56,18 @@ extension Member {
     public var servesAlone: Bool { isForced && survivor.beganForcedMode }
 
     /// This member serves alone, and the fault that ended its quorum may have cut it off from the servers too.
-    public var awaitsServerResponse: Bool { servesAlone && survivor.answeredCheckAt <= survivor.quorumAt }
+    public var awaitsServerResponse: Bool { isLastOfMany && survivor.answeredCheckAt <= survivor.quorumAt }
+
+    /// This member serves alone, and a majority may exist without it.
+    private var isLastOfMany: Bool { servesAlone && !isPair && configuration.roster.voters != [me] }
 
     public var survivorRecord: SurvivorRecord { survivor.record }
 
     /// Why this member wouldn't serve alone if it lost the quorum now; nil if it would try.
     public func loneObstacle(now: Instant) -> LoneObstacle? {
         guard survivor.isEnabled else { return .keyIsMissing }
-        if !survivor.record.isRecent(wallMs: wallClockMs) { return .outdated }
+        // A pair commits nothing without this member.
+        if !isPair, !survivor.record.isRecent(wallMs: wallClockMs) { return .outdated }
         if let doubt = linkDoubt { return doubt }
         return isFitAlone(now: now) ? nil : .unfit
     }
@@ -70,6 +76,7 @@ extension Member {
         let hasLinks = survivor.hasRoutedLinks && (fitness.hasLink || mayLackLink(now: now))
         var condition = condition
         condition.answersClients = hasLinks && fitness.answersClients(with: fence)
+        if isPair { condition.reach = max(condition.reach, 1) }
         return couldOwn && condition.serves && !condition.lacksRevision
     }
 
@@ -134,7 +141,7 @@ extension Member {
         guard report == .claim else { return }
         if survivor.round?.purpose == .search { survivor.vacantAt = nil }
         if servesAlone {
-            giveWay(to: "another machine has the VIP", now: now)
+            meetRival("another machine has the VIP", now: now)
         } else if role == .leader {
             survivor.owesAnnouncement = true
         }
@@ -144,7 +151,11 @@ extension Member {
     mutating func linksChanged(areRoutedUp: Bool) {
         survivor.hasRoutedLinks = areRoutedUp
         guard servesAlone else { return }
-        guard areRoutedUp else { return stopServingAlone("the interface to its router has no link") }
+        if !areRoutedUp {
+            survivor.tenure.wasUnplugged = true
+            if isLastOfMany { stopServingAlone("the interface to its router has no link") }
+            return
+        }
         survivor.lastProbe += 1
         emit(.link(.probe(LinkOrder.Probe(number: survivor.lastProbe, resolvesRouters: false, isTest: false))))
     }
@@ -173,7 +184,9 @@ extension Member {
     mutating func tendSurvivor(now: Instant) {
         guard survivor.isEnabled else { return }
         if hasQuorum(now: now), !servesAlone { survivor.quorumAt = now }
+        carryOn(now: now)
         if servesAlone { checkLoneOwnership(now: now) }
+        tendContest(now: now)
         announceIfDue(now: now)
         let purpose = roundPurpose(now: now)
         if purpose != survivor.round?.purpose {
@@ -204,7 +217,9 @@ extension Member {
         }
         // A node that has just started has yet to hear its peers.
         guard startedAt.duration(to: now) >= timing.summary.times(3) else { return nil }
-        return loneObstacle(now: now) == nil && takeoverProblem(now: now) == nil ? .search : nil
+        // An election cancels the search, so a pair needn't wait until it is sure that there will be none.
+        let mayTakeOver = isPair ? canHoldVIP && !carriesOn : takeoverProblem(now: now) == nil
+        return mayTakeOver && loneObstacle(now: now) == nil ? .search : nil
     }
 
     private mutating func schedule(_ purpose: LinkRound.Purpose?, after pause: Duration, now: Instant) {
@@ -220,7 +235,7 @@ extension Member {
 
     /// The last owner goes first. If it lacks a link, it goes well after all others.
     private var searchPlace: Int {
-        let place = wasLastOwner ? 0 : 1 + possibleOwners.count { $0 < configuration.name(me) }
+        let place = wasLastOwner || isPair ? 0 : 1 + possibleOwners.count { $0 < configuration.name(me) }
         return fitness.hasLink ? place : place + possibleOwners.count + 2
     }
 
@@ -249,11 +264,14 @@ extension Member {
             return
         }
         survivor.record.isLeftBehind = false
+        survivor.tenure = PairTenure()
+        beginServingAlone("it has no quorum, and no other machine answers for the VIP", now: now)
+    }
+
+    mutating func beginServingAlone(_ reason: String, now: Instant) {
         survivor.beganForcedMode = true
         survivor.announceAt = now.advanced(by: Survivor.announceInterval)
-        beginForcedOwnership(
-            "\(configuration.name(me)) serves alone: it has no quorum, and no other machine answers for the VIP",
-            now: now)
+        beginForcedOwnership("\(configuration.name(me)) serves alone: \(reason)", now: now)
     }
 
     private mutating func meetOwner(now: Instant) {
@@ -267,11 +285,13 @@ extension Member {
 
     /// After a lapse, another node may have found the VIP vacant.
     private mutating func checkLoneOwnership(now: Instant) {
-        if let peer = forcedPeer(now: now) {
-            giveWay(to: "\(configuration.name(peer)) reports that it has the VIP", now: now)
+        if isLastOfMany, let peer = forcedPeer(now: now) {
+            meetRival(ownerProblem(peer), now: now)
         } else if fence.heldUntil.map({ now >= $0 }) ?? true {
             holdLapsed()
-        } else if !fitness.hasLink, !isFitAlone(now: now) {
+        } else if wasForgotten {
+            stopServingAlone("the cluster has continued without it")
+        } else if isLastOfMany, !fitness.hasLink, !isFitAlone(now: now) {
             stopServingAlone("a VIP's interface has no link")
         } else if condition.reach == 0, awaitsServerResponse {
             stopServingAlone("it has reached no server since it lost the quorum")
@@ -282,8 +302,8 @@ extension Member {
         if servesAlone { stopServingAlone("it didn't renew the VIP in time, and checks for another owner again") }
     }
 
-    private mutating func giveWay(to reason: String, now: Instant) {
-        if breaks(.loneOwnerStays) { return }
+    mutating func meetRival(_ reason: String, now: Instant) {
+        if breaks(.loneOwnerStays) || contestsClaim(now: now) { return }
         meetOwner(now: now)
         stopServingAlone(reason)
     }

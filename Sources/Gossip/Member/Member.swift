@@ -15,6 +15,8 @@
 //   Member+Ownership.swift    the lease, the fence, released terms                               Ownership, FenceOrders
 //   Member+Forced.swift       owning the VIP without a quorum
 //   Member+Survivor.swift     serving alone when the link shows no other owner                   LinkRound, SurvivorRecord
+//   Member+Pair.swift         carrying on without the other of two members                       PairTenure
+//   Member+Forgetting.swift   continuing without it for good                                     ForgottenPeer
 //   Member+Flows.swift        connections that outlive a VIP move                                PlannedMove, PeerFlows
 //   Member+Fitness.swift      handing over to a fitter or preferred member                       Fitness, Preemption
 //   Member+Network.swift      missed backends, missing abilities and packet loss                 ReachSurvey, Gaps, MovePause
@@ -62,6 +64,7 @@ struct Peer: Sendable {
     var forcedAt: Instant?
     /// How often the peer became unreachable or restarted.
     var losses = Losses(memory: .seconds(3600))
+    var forgotten = ForgottenPeer()
 }
 
 /// The leader of the current term, as a follower knows it.
@@ -255,6 +258,7 @@ public struct Member: Sendable {
         case .forgotten(let boot): forget(boot: boot, now: now)
         case .drained: drained(now: now)
         case .forceLeader: forceLeader(now: now)
+        case .forgetPartner: forgetPartner(now: now)
         case .withoutQuorum(let serves): setWithoutQuorum(serves: serves)
         case .survivorRecord(let stored): survivor.record = stored
         case .linksChanged(let areRoutedUp): linksChanged(areRoutedUp: areRoutedUp)
@@ -298,6 +302,7 @@ public struct Member: Sendable {
         }
         if let forcedHoldAt { earliest = min(earliest, forcedHoldAt) }
         if let survivorDeadline { earliest = min(earliest, survivorDeadline) }
+        if let pairDeadline { earliest = min(earliest, pairDeadline) }
         if let selectionDeadline { earliest = min(earliest, selectionDeadline) }
         if let moveDeadline = move.deadline { earliest = min(earliest, moveDeadline) }
         return earliest
@@ -384,8 +389,13 @@ public struct Member: Sendable {
 
     private mutating func receive(_ message: Message, from sender: MemberID, boot: UInt64, now: Instant) {
         guard sender != me, peers.indices.contains(sender.index) else { return }
+        if sender == configuration.roster.forgotten, !breaks(.forgottenNodeIsHeard) {
+            return receive(message, fromForgotten: sender, now: now)
+        }
+        if case .forgotten = message { return }
         recordContact(from: sender, boot: boot, now: now)
         switch message {
+        case .forgotten: break
         case .append(let body): receive(body, from: sender, now: now)
         case .appendReply(let body): receive(body, from: sender, now: now)
         case .voteRequest(let body): receive(body, from: sender, now: now)

@@ -3,7 +3,7 @@
 // Each member occupies a slot, whose index is its `MemberID`. The voters change in two entries (joint consensus;
 // Ongaro's dissertation, 4.3). After the first, every decision needs a majority of both the old and the new voters.
 // After the second, only the new voters count. So any two majorities intersect, however many nodes change at once, and
-// an even number of voters never decides alone.
+// no step in between has an even number of voters of its own.
 //
 //               gets a slot           all new nodes have the log           both sets agreed
 //   non-member ────────────▶ learner ───────────────────────────▶ joint ──────────────────▶ voter
@@ -54,13 +54,15 @@ public struct Roster: Equatable, Sendable {
         /// Whether the node votes now, and whether it will once the current change completes.
         var votes = false
         var willVote = false
+        /// The node is no member, but may not know that (Member+Forgetting). Earlier versions free such a slot.
+        var isForgotten = false
     }
 
     /// The longest lease terms that a member may accept. A restarted member assumes that it promised this much.
     public internal(set) var leaseTerms: LeaseTerms
     /// By `MemberID`.
     private var slots: [Slot] = []
-    /// All nodes that have a slot.
+    /// All nodes that have a slot, except a forgotten one.
     public private(set) var members: [MemberID] = []
     /// By `MemberID`; empty for a free slot.
     private(set) var names: [String] = []
@@ -80,7 +82,7 @@ public struct Roster: Equatable, Sendable {
 
     private mutating func sort() {
         while let last = slots.last, last.node.name.isEmpty { slots.removeLast() }
-        members = slots.indices.filter { !slots[$0].node.name.isEmpty }.map { MemberID($0) }
+        members = slots.indices.filter { !slots[$0].node.name.isEmpty && !slots[$0].isForgotten }.map { MemberID($0) }
         names = slots.map(\.node.name)
         present = members.filter { slots[$0.index].votes }
         coming = members.filter { slots[$0.index].willVote }
@@ -94,6 +96,10 @@ public struct Roster: Equatable, Sendable {
     public var count: Int { slots.count }
     /// Joint consensus is in effect.
     public var isChanging: Bool { present != coming }
+    /// There are two voters, so every majority is both.
+    public var isPair: Bool { voters.count == 2 && !isChanging }
+    /// The node that the survivor of a pair has last continued without.
+    public var forgotten: MemberID? { slots.firstIndex(where: \.isForgotten).map { MemberID($0) } }
 
     /// Empty for a free slot.
     public func name(_ member: MemberID) -> String {
@@ -105,6 +111,9 @@ public struct Roster: Equatable, Sendable {
     }
 
     public func member(named name: String) -> MemberID? { members.first { slots[$0.index].node.name == name } }
+
+    /// Also finds a forgotten node.
+    private func slot(named name: String) -> MemberID? { names.firstIndex(of: name).map { MemberID($0) } }
 
     public func votes(_ member: MemberID) -> Bool { voters.contains(member) }
 
@@ -132,7 +141,7 @@ public struct Roster: Equatable, Sendable {
     /// Adds new nodes as learners while there is room, and updates the addresses of existing ones.
     mutating func addLearners(_ nodes: [Node]) {
         for node in nodes {
-            if let member = member(named: node.name) {
+            if let member = slot(named: node.name) {
                 slots[member.index].node = node
             } else if let free = slots.firstIndex(where: \.node.name.isEmpty) {
                 slots[free] = Slot(node: node)
@@ -153,6 +162,19 @@ public struct Roster: Equatable, Sendable {
 
     mutating func endChange() {
         for member in members { slots[member.index].votes = slots[member.index].willVote }
+        sort()
+    }
+
+    /// Removes a voter without its consent. It replaces the node that was forgotten before.
+    mutating func forget(_ member: MemberID) {
+        if let forgotten { slots[forgotten.index] = Slot() }
+        slots[member.index] = Slot(node: slots[member.index].node, isForgotten: true)
+        sort()
+    }
+
+    /// Makes a forgotten node a learner.
+    mutating func readmit(_ node: MemberID) {
+        slots[node.index].isForgotten = false
         sort()
     }
 
@@ -177,7 +199,7 @@ public struct Roster: Equatable, Sendable {
             recovered.roster ?? (isRecovering && recovered.term == 0 ? nil : recovered.lastRoster)
             ?? Roster(founding: wanted, leaseTerms: timing.leaseTerms)
         if recovered.roster == nil { roster.leaseTerms = roster.leaseTerms.joined(with: timing.leaseTerms) }
-        let me = roster.member(named: name) ?? MemberID(roster.freeSlot)
+        let me = roster.slot(named: name) ?? MemberID(roster.freeSlot)
         return (roster.with(name, at: me, guests: isRecovering ? wanted : []) ?? roster, me)
     }
 
@@ -186,12 +208,13 @@ public struct Roster: Equatable, Sendable {
     /// The roster with the named node at `slot`. nil if that slot is taken or the node has a different one.
     /// - Parameter guests: further nodes to listen to, because the roster may be stale.
     func with(_ name: String, at slot: MemberID, guests: [Node] = []) -> Roster? {
-        guard (member(named: name) ?? slot) == slot, self.name(slot).isEmpty || self.name(slot) == name else {
+        guard (self.slot(named: name) ?? slot) == slot, self.name(slot).isEmpty || self.name(slot) == name else {
             return nil
         }
         var roster = self
         if self.name(slot).isEmpty { roster.host(Node(name: name), at: slot.index) }
-        for guest in guests where roster.member(named: guest.name) == nil && roster.freeSlot < Limits.memberSlotsMax {
+        if forgotten == slot { roster.readmit(slot) }
+        for guest in guests where roster.slot(named: guest.name) == nil && roster.freeSlot < Limits.memberSlotsMax {
             roster.host(guest, at: roster.freeSlot)
         }
         return roster
@@ -226,7 +249,7 @@ extension Roster {
         writer.list(slots) {
             $0.string($1.node.name)
             $0.block($1.node.address)
-            $0.byte(($1.votes ? 1 : 0) | ($1.willVote ? 2 : 0))
+            $0.byte(($1.votes ? 1 : 0) | ($1.willVote ? 2 : 0) | ($1.isForgotten ? 4 : 0))
         }
         return writer.bytes
     }
@@ -239,11 +262,14 @@ extension Roster {
             let name = $0.string(limit: Limits.nameBytesMax)
             let address = $0.block(limit: Limits.addressBytesMax)
             let standing = $0.byte()
-            return Slot(node: Node(name: name, address: address), votes: standing & 1 != 0, willVote: standing & 2 != 0)
+            return Slot(
+                node: Node(name: name, address: address), votes: standing & 1 != 0, willVote: standing & 2 != 0,
+                isForgotten: standing & 4 != 0)
         }
         sort()
         guard reader.finished, slots.count < Limits.memberSlotsMax, !present.isEmpty, !coming.isEmpty,
-            members.allSatisfy({ Limits.isName(name($0)) && member(named: name($0)) == $0 })
+            members.allSatisfy({ Limits.isName(name($0)) && slot(named: name($0)) == $0 }),
+            forgotten.map({ Limits.isName(name($0)) && member(named: name($0)) == nil }) ?? true
         else { return nil }
     }
 }

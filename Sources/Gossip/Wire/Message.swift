@@ -203,6 +203,8 @@ public enum Message: Equatable, Sendable {
     case checkRequest(stamp: UInt64, failingFor: Duration)
     /// The sender has passed its checks since the request with this stamp.
     case checkReply(stamp: UInt64)
+    /// The sender's cluster has forgotten the receiver.
+    case forgotten
 
     /// Bytes for Envelope.seal. Fits `Limits.datagramBytesMax` because senders cut lists to `payloadBytesMax`.
     public func encode() -> [UInt8] {
@@ -310,6 +312,7 @@ extension Message {
             writer.varint(stamp)
             writer.span(failingFor)
         case .checkReply(let stamp): writer.message(22, stamp)
+        case .forgotten: writer.byte(23)
         }
     }
 
@@ -346,6 +349,7 @@ extension Message {
         case 20: self = .sessionLease(stamp: reader.ordinal())
         case 21: self = .checkRequest(stamp: reader.ordinal(), failingFor: reader.span())
         case 22: self = .checkReply(stamp: reader.ordinal())
+        case 23: self = .forgotten
         default:
             reader.fail()
             self = .released(term: 0)

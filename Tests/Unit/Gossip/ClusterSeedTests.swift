@@ -132,6 +132,7 @@ import Testing
             .leaderNeedsDisk, .fileDecides, .ownTimingBinds, .foundsByMajority,
             .switchesAtOnce, .forgetsSessionLeases, .forceEndsAtMajority, .forcedOwnerIgnored, .servesUntested,
             .leftBehindHurries, .leftBehindGivesUp, .loneOwnerKeepsSessions, .loneOwnerStays,
+            .carriesOnAfterLapse, .bothOwnersGiveWay, .forgetDropsEntries, .forgottenNodeIsHeard,
         ])
     func breakagesAreFound(_ breakage: Breakage) {
         #expect(BreakageSearch(breakage).run(runsMax: 200) != nil)

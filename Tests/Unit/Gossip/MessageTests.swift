@@ -85,7 +85,7 @@ private let messages: [Message] = [
                     leader: MemberID(2), term: 8, isGated: true, age: .zero, leaseTerms: Timing.standard.leaseTerms),
             ])),
     .offerWanted(after: ordinalMax), .selectionReport(digest: .max, stamp: ordinalMax), .sessionLease(stamp: 7),
-    .checkRequest(stamp: ordinalMax, failingFor: .milliseconds(250)), .checkReply(stamp: 7),
+    .checkRequest(stamp: ordinalMax, failingFor: .milliseconds(250)), .checkReply(stamp: 7), .forgotten,
     .offer(Offer(previousIndex: 7, previousTerm: 4, entries: Array(entries(from: 8).prefix(3)))),
     .timeoutNow(term: 300, keepsFlows: true, isAutomatic: false, drained: [0, 299, 7]), .handoverRequest(to: nil),
     .handoverRequest(to: MemberID(1)), .released(term: ordinalMax),
