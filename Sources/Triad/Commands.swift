@@ -56,7 +56,7 @@ enum Commands {
             ]),
         Group(
             "Handle an incident", repeating: [EventsCommand.command, RequestsCommand.command],
-            [WatchCommand.command, AdminCommands.retry, AdminCommands.forceLeader]),
+            [WatchCommand.command, AdminCommands.retry, ForgetCommand.command, AdminCommands.forceLeader]),
         Group("Try Triad out", [Demo.command, Load.command, API.command]),
         Group(
             "Get help",

@@ -3,7 +3,7 @@
 
 package struct ChangeRequest: Sendable, Equatable {
     package enum Verb: String, Sendable, CaseIterable {
-        case apply, rollback, confirm, show, restart, invite, plan, explain, cancel
+        case apply, rollback, confirm, show, restart, invite, plan, explain, cancel, forget
         /// A request from another node. It is sealed and needs no token.
         case question
         /// A request from a joining machine. It needs an invitation code.

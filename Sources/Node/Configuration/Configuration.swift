@@ -10,7 +10,7 @@ package struct Configuration: Sendable, Equatable {
     /// The file's path, for messages.
     package var file = ""
     package var cluster = ""
-    /// Sorted by id, so that a node's index here is its `MemberID`. An odd number, at most `Limits.membersMax`.
+    /// Sorted by id, so that a node's index here is its `MemberID`. Their number is a `Limits.isClusterSize`.
     package var nodes: [NodeEntry] = []
     var vip = VIPSection()
     package var gossip = GossipSection()
@@ -85,7 +85,8 @@ extension Configuration {
         Key(
             "nodes", \.nodes,
             Form(.list(.object(NodeEntry.keyTable, name: "NODE")), digested: { .objects(NodeEntry.keyTable, $0) }),
-            "The nodes of the cluster: 1, 3, 5 or 7. A majority of them is the quorum.", onChange: .trial,
+            "The nodes of the cluster: 1, 3, 5 or 7, or 2 with `leadership.withoutQuorum`. A majority of them is the quorum.",
+            onChange: .trial,
             required: "the machines of the cluster: nodes: [{ id: \"n1\", address: \"10.0.0.11\" }, …]")
         Key(
             "vip", \.vip, Form(.oneOrList(.object(VIP.keyTable, name: "VIP")), digested: { $0.digested }),

@@ -37,6 +37,10 @@ package struct NodeSnapshot: Sendable {
     package var hasQuorum = false
     /// The last revision when the node last caught up; nil: it hasn't yet. The node learned of the later ones at once.
     package var lastMissed: Int?
+    /// Why the node doesn't use the last revision.
+    package var revisionProblem: String?
+    /// The node that `triad forget` has removed.
+    package var forgotten: Configuration.NodeEntry?
     package var ports = OwnPorts()
     package var agreed = BackendTable()
     /// The first name of each certificate from `triad certificates add`.

@@ -19,6 +19,11 @@ package enum Version {
         version != 0 && version != number(of: "0.2.0") && version < number(of: previous)
     }
 
+    /// Whether a version refuses a cluster of two.
+    package static func lacksPairs(_ version: UInt64) -> Bool {
+        isUnsupported(version) || version == number(of: "0.2.2059")
+    }
+
     /// 0 unless the text is three dot-separated numbers.
     package static func number(of text: String) -> UInt64 {
         let parts = text.split(separator: ".", omittingEmptySubsequences: false).map { UInt64($0) ?? .max }

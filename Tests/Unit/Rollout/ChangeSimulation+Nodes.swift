@@ -132,6 +132,7 @@ extension ChangeSimulation {
         case .request(let peer, let request):
             if request == .restart { self.request(id)?.decidedAtMs = nowMs }
             send(request, from: node, to: self.node(peer), for: id)
+        case .forgetPartner: require(false, "only a pair forgets a node")
         case .propose(let order, let log): later(.proposed(propose(order, log, on: node, for: id)))
         case .draft(let order, let proposal, let findings, let log):
             later(.drafted(draft(order, proposal, findings, log, on: node)))

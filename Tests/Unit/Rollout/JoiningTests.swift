@@ -161,6 +161,26 @@ import Testing
         #expect(NodeList.text(text(before), with: others) == text(after))
     }
 
+    @Test(arguments: ["", "leadership: {},", "leadership: {\n // no\n },", "leadership: { withoutQuorum: 'stop' }"])
+    func aPairGetsItsKey(leadership: String) throws {
+        let second = Newcomer(id: "n2", address: "10.0.0.2")
+        let before = "{ nodes: [{ id: 'n1', address: '10.0.0.1' }], \(leadership) }"
+        let text = try #require(NodeList.text(before, with: [second], makesPair: true))
+        #expect(JSONValue(JSON5.parse(Array(text.utf8)).value)["leadership"]["withoutQuorum"].text == "serve")
+        #expect(NodeList.nodes(in: NodeList.text(text, without: "n1") ?? "").map(\.id) == ["n2"])
+    }
+
+    @Test func waitingMachinesMakeAnOddNumberOrAPair() {
+        func added(_ waiting: Int, to nodes: Int, makesPair: Bool = false) -> Int {
+            let newcomers = (0..<waiting).map { Newcomer(id: "m\($0)", address: "10.0.1.\($0)", makesPair: makesPair) }
+            return Newcomers.addable(newcomers, to: nodes).count
+        }
+        #expect(
+            [added(1, to: 1), added(2, to: 1), added(3, to: 1), added(2, to: 7), added(0, to: 2)] == [0, 2, 2, 0, 0])
+        #expect([added(1, to: 1, makesPair: true), added(1, to: 3, makesPair: true)] == [1, 0])
+        #expect([added(1, to: 2), added(2, to: 2), added(3, to: 2)] == [1, 1, 3])
+    }
+
     @Test func aListThatCannotBeFoundIsLeftAlone() {
         #expect(NodeList.text("{ nodes: 3 }", with: [Newcomer(id: "n2", address: "10.0.0.12")]) == nil)
         #expect(NodeList.text("[", with: []) == nil)

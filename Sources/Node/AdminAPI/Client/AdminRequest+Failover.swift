@@ -5,6 +5,7 @@ extension AdminRequest {
     package var addressesOneNode: Bool {
         switch self {
         case .reload, .retry, .forceLeader: true
+        case .configuration(let change): change.verb == .forget
         default: false
         }
     }

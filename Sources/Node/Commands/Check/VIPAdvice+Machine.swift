@@ -37,7 +37,8 @@ extension VIPAdvice {
             let routers = vip.routes.compactMap(\.via) + sourceRoutes.compactMap(\.router)
             for router in routers where links.isOnLink(router, interface: UInt32(interface)) { return [] }
         }
-        let text = "has no effect: \(Configuration.missingRouterAdvice)"
+        let effect = configuration.members.count == 2 ? "this node can't take over" : "has no effect"
+        let text = "\(effect): \(Configuration.missingRouterAdvice)"
         return [
             ConfigurationError(file: configuration.file, position: nil, path: "leadership.withoutQuorum", text: text)
         ]

@@ -231,26 +231,35 @@ package enum InitCommand {
             let code = JoinCode(to: address, usesTLS: false, key: key).text
             InviteCommand.print(code)
             if isRun { Console.error("without systemd, add --run to it") }
-            Console.error("\(JoinCommand.witnessAdvice)\n  triad join --witness \(code)")
+            Console.error(JoinCommand.twoMachinesAdvice(code: code))
         }
         return isRun ? runNode(folder) : 0
     }
 }
 
-/// `triad invite`: prints a new join command for two more machines.
+/// `triad invite`: prints a new join command.
 package enum InviteCommand {
     package static let command = Subcommand(
-        name: "invite", summary: "print a new `triad join` command that adds two more machines to the cluster",
-        options: AdminCommands.options,
+        name: "invite", summary: "print a new `triad join` command that adds machines to the cluster",
+        options: AdminCommands.options + [.flag("pair", "admit one machine, which makes a cluster of two")],
         details: [
-            "The code is valid for an hour, and a machine may reuse it. Keep it secret: it gives access to the cluster's keys."
+            "The code admits two machines for an hour, and a machine may reuse it. Keep it secret: it gives access to the cluster's keys."
         ],
         run: { (arguments) throws(UsageError) in
-            let request = AdminRequest.configuration(ChangeRequest(verb: .invite))
+            let body = arguments.has("pair") ? Array(#"{"pair":true}"#.utf8) : []
+            let request = AdminRequest.configuration(ChangeRequest(verb: .invite, body: body))
             let cluster = try ClusterClient(arguments)
             guard let code = AdminCommands.answer(to: request, "invite", cluster) else { return 1 }
-            if let (report, _) = try? StatusCommand.fetch(cluster, token: .always) { warnOfLoopbackServers(report) }
-            print(code)
+            let report = try? StatusCommand.fetch(cluster, token: .always).0
+            if let report { warnOfLoopbackServers(report) }
+            if arguments.has("pair") {
+                Console.error(Configuration.pairCosts.joined(separator: "\n"))
+                print(code, "Run this on the second machine within an hour:")
+            } else if report?.nodes.count == 2 {
+                print(code, "Run this on a third machine within an hour, with --witness if it is only to vote:")
+            } else {
+                print(code)
+            }
             return 0
         })
 
@@ -266,9 +275,12 @@ package enum InviteCommand {
     }
 
     /// Only the command goes to standard output, for scripts.
-    static func print(_ code: String) {
-        Console.error(
-            "a cluster needs three machines to survive the loss of one. Run this on two others within an hour:")
+    static func print(
+        _ code: String,
+        _ instruction: String =
+            "a cluster of three machines survives the loss of one. Run this on two others within an hour:"
+    ) {
+        Console.error(instruction)
         Console.out("triad join \(Printable.text(code))")
     }
 }

@@ -7,11 +7,15 @@ package import NodeSupport
 import Proxy
 
 package enum JoinCommand {
-    /// For the operator of two machines. The command for the witness follows it.
-    static let witnessAdvice = """
-        only two machines? Two alone can't fail over safely: neither can tell a dead peer from a broken link, so both would take the VIP.
-        Make any small machine the third. As a witness it only votes, needs no privileges, and may be in another subnet:
+    /// For the operator of two machines.
+    static func twoMachinesAdvice(code: String) -> String {
         """
+        only two machines? Add a small third one as a witness. It only votes, needs no privileges, and may be in another subnet:
+          triad join --witness \(code)
+        Or make a pair, in which a split network can give the VIP two owners. On the first machine:
+          triad invite --pair
+        """
+    }
 
     package static func command(_ advice: @escaping InitCommand.Advice, runNode: @escaping InitCommand.RunNode)
         -> Subcommand
@@ -28,7 +32,7 @@ package enum JoinCommand {
             ],
             details: [
                 "Without CODE, or with -, the code is read from standard input, which hides it from other users of this machine.",
-                "A cluster has 1, 3, 5 or 7 nodes, so the second machine waits for the third.",
+                "The second machine waits for the third, unless its code is from `triad invite --pair`.",
                 "A witness may be in another subnet. It needs no capabilities: an ordinary user can run it with --directory.",
             ],
             run: { (arguments) throws(UsageError) in
@@ -36,11 +40,14 @@ package enum JoinCommand {
                 if arguments.has("run"), folder.node != nil { return runNode(folder) }
                 do {
                     let code = try code(arguments["CODE"])
-                    if let node = folder.node, knows(code, folder) {
-                        Console.error("this machine is node \(node) of that cluster already")
+                    let isForPair = knows(code, folder, makesPair: true)
+                    // A machine that waits for a third one may become half of a pair instead.
+                    let isUpgraded = isForPair && folder.newcomer != nil
+                    if let node = folder.node, !isUpgraded, isForPair || knows(code, folder, makesPair: false) {
+                        Console.error("this machine is node \(node) of that cluster already\(wipingAdvice(folder))")
                         return try begin(folder, isAwaited: false)
                     }
-                    try folder.requireFree()
+                    if !isUpgraded { try folder.requireFree() }
                     let waits = try enter(
                         folder, code, own: arguments["address"], isWitness: arguments.has("witness"), advice)
                     return arguments.has("run") ? runNode(folder) : try begin(folder, isAwaited: !waits)
@@ -69,9 +76,14 @@ package enum JoinCommand {
     }
 
     /// Whether the code belongs to this machine's own cluster.
-    private static func knows(_ code: JoinCode, _ folder: NodeFolder) -> Bool {
+    private static func knows(_ code: JoinCode, _ folder: NodeFolder, makesPair: Bool) -> Bool {
         let keys = (try? Configuration.load(folder.file).get())?.gossip.keys ?? []
-        return keys.contains { JoinCode.secret(of: code.id, key: $0) == code.secret }
+        return keys.contains { JoinCode.secret(of: code.id, key: $0, makesPair: makesPair) == code.secret }
+    }
+
+    private static func wipingAdvice(_ folder: NodeFolder) -> String {
+        guard (try? Configuration.load(folder.file).get())?.nodes.count == 2 else { return "" }
+        return "; if it was forgotten, stop the node, move \(folder.path)/* and \(folder.data)/* away, and join again"
     }
 
     /// - Returns: whether other machines have to join first.
@@ -95,19 +107,27 @@ package enum JoinCommand {
             )
         }
         let listed = configuration.nodes.first { $0.id == admission.node }
+        if isWitness, admission.makesPair {
+            throw ChangeError(description: "this code makes a pair, in which both nodes serve clients: omit --witness")
+        }
         if isWitness { try requireWitness(listed) }
         let newcomer = Newcomer(
             id: admission.node, address: address, interface: machine.interfaces(for: configuration.vips),
-            isWitness: listed?.votesOnly ?? isWitness)
+            isWitness: listed?.votesOnly ?? isWitness, makesPair: admission.makesPair)
         try folder.write(text, node: admission.node, newcomer: listed == nil ? newcomer : nil)
         let role = newcomer.isWitness ? ", a witness: it votes, and never owns the VIP" : ""
         Console.error("this machine is node \(admission.node) (\(address)) of cluster \(configuration.cluster)\(role)")
         if admission.waits {
             let how = isWitness ? "the command there without --witness" : "the same command there"
-            Console.error("it waits for another machine, since a cluster has 1, 3, 5 or 7 nodes: run \(how)")
+            Console.error("it waits for another machine, since a cluster has an odd number of nodes: run \(how)")
             if !isWitness, configuration.nodes.count == 1 {
-                Console.error("\(witnessAdvice)\n  triad join --witness CODE")
+                Console.error(twoMachinesAdvice(code: "CODE"))
             }
+        }
+        if listed == nil, configuration.nodes.count == 2 {
+            Console.error(
+                "the cluster keeps leadership.withoutQuorum: \"serve\", so its last node serves alone, and a split "
+                    + "network can still give the VIP two owners; to end that, remove the key with `triad edit`")
         }
         var grown = configuration
         if listed == nil, var place = grown.nodes.first {

@@ -81,7 +81,7 @@ extension Configuration {
                 "withoutQuorum", \.servesWithoutQuorum, .words("stop", "serve", "a choice"),
                 """
                 What a node does without a quorum. `stop`: it never owns the VIP. `serve`: it takes the VIP if no other
-                machine on the VIP's network answers for it. A split network can then have two owners.
+                machine on the VIP's network answers for it. A split network can then have two owners. A pair needs `serve`.
                 """, onChange: .untested)
         }
     }

@@ -9,16 +9,11 @@ extension ConfigurationReader {
     mutating func checkNodes(_ nodes: [FileNode], _ setting: Setting) {
         if nodes.isEmpty {
             report.add(
-                setting, "is empty; list one node, or at least three to survive the failure of one")
+                setting, "is empty; list one node, or several to survive the failure of one")
         } else if nodes.count > Limits.membersMax {
             report.add(setting, "\(nodes.count) nodes; at most \(Limits.membersMax) (use 3, 5 or 7)")
             return
-        } else if nodes.count == 2 {
-            report.add(
-                setting,
-                "2 nodes is an even number, and can't fail over safely: neither can tell a dead peer from a broken link; "
-                    + "add any small machine as a witness: { id: \"n3\", address: …, votesOnly: true }")
-        } else if nodes.count % 2 == 0 {
+        } else if !Limits.isClusterSize(nodes.count) {
             let fewer = nodes.count - 1
             report.add(
                 setting,

@@ -182,15 +182,13 @@ package struct ConfigurationReader {
         checkLoopback(backends, nodes: nodes)
         checkKernelPaths(frontends, backends, of: configuration)
         checkVIPs(fields.optional("vip"), configuration.vips, backends)
-        checkWithoutQuorum(
-            fields.optional("leadership"), configuration, hasFrontends: !frontends.isEmpty,
-            singleBackends: backends.map(\.backend).filter { $0.balance == .single }.map(\.name))
         checkACME(configuration, fields)
         checkGuards(frontends, backends)
         checkSharedCookies(frontends, backends)
         configuration.orderedSites = orderedSites
         configuration.backends = backends.map(\.backend)
         configuration.frontends = frontends.map(\.frontend)
+        checkWithoutQuorum(fields, configuration)
         completeDocker(fields.optional("docker"), of: &configuration, backends, hasKey: hasKey)
         checkScopedTokens(fields.optional("status")?.member("tokens"), of: configuration)
         configuration.source.files = watchedFiles

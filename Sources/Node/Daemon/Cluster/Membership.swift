@@ -68,6 +68,7 @@ final class Membership: Component {
         let (agreed, named) = (nodes.agreed(view.roster), nodes.seated(view.roster))
         let errors = gossip.listen().map { OwnPorts.gossipProblem($0.error, at: $0.address) }
         let current = named.indices.map { index in
+            if MemberID(index) == view.roster.forgotten { return named[index] }
             let known = [agreed[index], named[index], view.configuration.nodes[index]]
             return named[index].placed(
                 like: known.first { $0.gossipAddress == gossip.addresses.current(index) } ?? named[index])
@@ -90,14 +91,27 @@ final class Membership: Component {
         (fact.isMember, fact.wasRemoved) = (view.roster.votes(view.me), view.wasRemoved)
         fact.founders = view.core.awaitedFounders(now: view.now).map(view.name)
         fact.canBegin = view.core.hasMajority(now: view.now)
+        let forgotten = view.forgottenNode?.id
+        let listsForgotten = view.file.nodes.contains { $0.id == forgotten }
+        if let forgotten {
+            let isRival = view.core.hasRivalCluster(now: view.now)
+            situation.facts.append(ForgottenNodeFact(node: forgotten, isRival: isRival, isListed: listsForgotten))
+        }
+        if listsForgotten || view.core.wasForgotten { (fact.proposals, fact.wanted) = ([], nil) }
+        fact.wasForgotten = view.core.wasForgotten
         if !fact.proposals.isEmpty || !fact.isMember || !fact.founders.isEmpty { situation.facts.append(fact) }
         if let fact = view.addressFact { situation.facts.append(fact) }
     }
 }
 
 extension NodeView {
-    /// Neither the cluster nor this node's file lists it.
-    var wasRemoved: Bool { !roster.votes(me) && !file.nodes.contains { $0.id == node.id } }
+    /// The cluster has forgotten this node, or neither the cluster nor this node's file lists it.
+    var wasRemoved: Bool { core.wasForgotten || !roster.votes(me) && !file.nodes.contains { $0.id == node.id } }
+
+    /// The node that `triad forget` has removed.
+    var forgottenNode: Configuration.NodeEntry? {
+        roster.forgotten.map { Configuration.NodeEntry(id: roster.name($0), encodedAddress: roster.address($0)) }
+    }
 
     /// The cluster doesn't list this node, and isn't adding it either: a node that joins hears the members.
     var isExcluded: Bool { wasRemoved || !roster.votes(me) && !hasQuorum }
@@ -122,10 +136,12 @@ extension NodeView {
 
 extension [Configuration.NodeEntry] {
     /// The file's nodes, indexed by member id. Members that the file lacks get their address from the roster.
-    func seated(_ roster: Roster) -> Self {
+    /// - Parameter withForgotten: a forgotten node is no member, but still exchanges gossip.
+    func seated(_ roster: Roster, withForgotten: Bool = false) -> Self {
         // One entry for every possible id, since messages may still refer to a member that has left.
         (0..<Limits.memberSlotsMax).map { index in
             let member = MemberID(index)
+            if member == roster.forgotten, !withForgotten { return Element(id: "", encodedAddress: []) }
             let name = roster.name(member)
             return first { $0.id == name } ?? Element(id: name, encodedAddress: roster.address(member))
         }
@@ -133,14 +149,14 @@ extension [Configuration.NodeEntry] {
 
     /// Like `seated`, but with each node's agreed address.
     func agreed(_ roster: Roster) -> Self {
-        seated(roster).enumerated().map { index, node in
+        seated(roster, withForgotten: true).enumerated().map { index, node in
             let agreed = Element(id: node.id, encodedAddress: roster.address(MemberID(index)))
             return agreed.address.isEmpty ? node : node.placed(like: agreed)
         }
     }
 
     func gossipAddresses(_ roster: Roster) -> [GossipAddresses.Named] {
-        zip(agreed(roster), seated(roster)).map {
+        zip(agreed(roster), seated(roster, withForgotten: true)).map {
             GossipAddresses.Named(agreed: $0.gossipAddress ?? .nowhere, file: $1.gossipAddress ?? .nowhere)
         }
     }

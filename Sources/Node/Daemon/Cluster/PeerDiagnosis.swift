@@ -66,9 +66,10 @@ final class PeerDiagnosis: Component {
         let peers = view.peers
         let others = peers.map { fact(of: $0, view) }
         let missing = zip(peers, others).filter { !$0.0.isAlive }.map(\.1)
-        situation.facts.append(vipFact(missing: missing, view))
+        let vip = vipFact(missing: missing, view)
+        situation.facts.append(vip)
         let unexpected = zip(peers, others).filter {
-            $1.hearing != .silent || !view.isInMaintenance(view.host(of: $0.member))
+            $1.hearing != .silent || !view.isInMaintenance(view.host(of: $0.member)) && $1.id != vip.absentPartner?.id
         }
         situation.facts += unexpected.map(\.1) as [any Fact] + duplicates(view)
         // Rejected gossip that no other problem reports is the likeliest mistake at a first start.
@@ -97,6 +98,9 @@ final class PeerDiagnosis: Component {
         fact.candidateAwaited = view.core.candidateAwaited(now: now).map(view.name)
         (fact.isForced, fact.canForce) = (view.core.isForced, view.core.forceProblem(now: now) == nil)
         if !view.hasQuorum || view.core.isForced { fact.alone = view.standingAlone }
+        if view.servesWithoutPartner, let partner = view.core.absentPartner(now: now) {
+            fact.absentPartner = (view.name(partner), view.isInMaintenance(view.host(of: partner)))
+        }
         fact.lacksAddresses = lacksAddresses(view)
         let agreedAtMs = view.core.survivorRecord.agreedAtMs
         fact.stateAgeMs = agreedAtMs > 0 ? max(0, view.wallMs - agreedAtMs) : nil

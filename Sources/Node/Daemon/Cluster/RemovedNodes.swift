@@ -56,7 +56,9 @@ final class RemovedNodes: Component {
 
     override func addFacts(to situation: inout Situation, _ view: NodeView) {
         guard view.roster.votes(view.me) else { return }
-        for former in removed where isRunning(former) { situation.facts.append(RemovedNodeFact(node: former.id)) }
+        for former in removed where isRunning(former) {
+            situation.facts.append(RemovedNodeFact(node: former.id, isForgotten: former.id == view.forgottenNode?.id))
+        }
     }
 
     private func isRunning(_ former: Former) -> Bool { scout.views[former.check.id]?.verdict == .up }

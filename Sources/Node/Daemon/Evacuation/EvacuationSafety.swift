@@ -117,7 +117,9 @@ struct EvacuationSafety {
     }
 
     private func clusterHazard(without machine: MachineContents, remaining: [MemberID]) -> String? {
-        guard view.roster.isMajority(remaining.contains) else {
+        // The node that remains gets the VIP by a handover, and then carries on.
+        let carriesOn = view.core.isPair && view.configuration.leadership.servesWithoutQuorum && !remaining.isEmpty
+        guard carriesOn || view.roster.isMajority(remaining.contains) else {
             let voters = StatusText.count(view.roster.voters.count, "node")
             return "\(remaining.count(where: view.roster.votes)) of \(voters) would be left, which is no quorum"
         }
@@ -129,7 +131,7 @@ struct EvacuationSafety {
         let isConnected = owners.contains { owner in
             view.roster.isMajority { remaining.contains($0) && view.hearEachOther(owner, $0) }
         }
-        return isConnected
+        return isConnected || carriesOn
             ? nil : "\(remaining.map(view.name).listed) don't reach each other, so they would have no quorum"
     }
 

@@ -1,6 +1,6 @@
-// WaitingNode: an admitted machine that the cluster's file doesn't list yet, because a cluster has an odd number of
-// nodes. It polls the cluster, and starts as soon as the file lists it. This runs before any other part of the node
-// exists.
+// WaitingNode: an admitted machine that the cluster's file doesn't list yet, because the cluster may have to
+// wait for a further one. It polls the cluster, and starts as soon as the file lists it. This runs before any other part
+// of the node exists.
 
 import Glibc
 import Gossip
@@ -32,7 +32,8 @@ enum WaitingNode {
         var port = WaitingPort(configuration, host: newcomer.address)
         defer { port?.close() }
         while true {
-            let outcome = ask(configuration, Presence(newcomer, ticket: ticket ?? 0), &service)
+            // The operator may have joined again, for a pair.
+            let outcome = ask(configuration, Presence(folder.newcomer ?? newcomer, ticket: ticket ?? 0), &service)
             if case .belongs(let file) = outcome.answer {
                 do {
                     try folder.keep(file.others)

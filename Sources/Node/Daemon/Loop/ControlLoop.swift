@@ -282,7 +282,8 @@ final class ControlLoop {
             drain()
         }
         if gossip.hasMoved { handle(.gossipMoved) }
-        for (bulletin, sender, boot) in gossip.drainBulletins() where sender != view.me {
+        for (bulletin, sender, boot) in gossip.drainBulletins()
+        where sender != view.me && sender != view.roster.forgotten {
             handle(.bulletin(bulletin, from: sender, boot: boot))
         }
         recoverFromUnknownBoot()

@@ -55,11 +55,20 @@ extension NodeView {
         return record.map { !StatusReport.EvacuatedMachine($0, wallMs: wallMs).isOverdue } ?? false
     }
 
+    /// This node of a pair serves clients without a quorum, as it is meant to. Without a VIP, every node does.
+    var servesWithoutPartner: Bool {
+        core.isPair && !core.isRecovering
+            && (configuration.vips.isEmpty ? core.absentPartner(now: now) != nil : core.servesAlone)
+    }
+
+    /// Nothing can be committed, and this node uses its own lookups and health checks.
+    var decidesAlone: Bool { core.isForced || servesWithoutPartner }
+
     /// Why this node can't serve clients.
     var unready: String? {
         let backends = servers.list.backends
         return StatusReport.unready(
-            quorum: hasQuorum, unreachable: linkProblem(of: me),
+            quorum: hasQuorum || servesWithoutPartner, unreachable: linkProblem(of: me),
             lacksServers: configuration.docker == nil && !backends.isEmpty && backends.allSatisfy(\.isEmpty),
             outage: unserved)
     }

@@ -116,7 +116,7 @@ final class PresenceRecorder: Component {
     private func checkMembers(_ view: NodeView) {
         let reachable = view.members.count { $0 == view.me || view.isAlive($0) }
         // A forced owner serves clients, so it is its peers that are absent.
-        guard 2 * reachable > view.members.count || view.core.isForced else {
+        guard 2 * reachable > view.members.count || view.decidesAlone else {
             // A node that has just started hasn't lost anything.
             guard presences[view.node.id] != nil else { return }
             let link = view.lostLink.map { view.event(.nodeDown, of: view.me, .linkLost, " on \($0)") }

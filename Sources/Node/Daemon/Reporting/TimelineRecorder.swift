@@ -43,7 +43,7 @@ final class TimelineRecorder: Component {
 
     private func watchOutages(_ findings: Findings, _ view: NodeView) {
         guard let before = outages else { return }
-        let knowsHealth = view.hasQuorum || view.core.isForced
+        let knowsHealth = view.hasQuorum || view.decidesAlone
         // A node that has just started has yet to check its servers.
         let hasClients = view.servesClients && knowsHealth && view.uptime > PeerFact.settlingTime
         let isStarted = watching.start { [nowMs = view.wallMs] in

@@ -1,7 +1,7 @@
 // Joins: admits joining machines (`POST /join`), and adds them to the cluster's file. `JoinServer` does the blocking work.
 //
-// A cluster has an odd number of nodes. An admitted machine therefore polls, and as soon as two are waiting, a file
-// that lists both is applied as by `triad apply`.
+// A cluster is a pair or has an odd number of nodes. An admitted machine therefore polls, and as soon as enough are
+// waiting, a file that lists them is applied as by `triad apply`.
 
 import Gossip
 import NodeAdminAPI
@@ -58,7 +58,8 @@ final class Joins: Component {
     }
 
     override func addFacts(to situation: inout Situation, _ view: NodeView) {
-        situation.facts.append(NewcomerFact(names: unlisted(view), problem: problem(view)))
+        situation.facts.append(
+            NewcomerFact(names: unlisted(view).map(\.id), problem: problem(view), areEnough: canGrow(view)))
     }
 
     private func server(_ view: NodeView) -> JoinServer {
@@ -93,8 +94,7 @@ final class Joins: Component {
             let reason = error ?? progress(of: presence.newcomer, view)
             emit(.respond(request.ticket, server.response(.waits(ticket: next, problem: reason), to: presence)))
             let isBackingOff = failure.map { view.now < $0.retryAt } ?? false
-            guard error == nil, server.waiting.count > 1, growing == nil, !isBackingOff
-            else { return }
+            guard error == nil, canGrow(view), growing == nil, !isBackingOff else { return }
             drafting.start { Result { try server.growth() } }
         }
     }
@@ -125,18 +125,21 @@ final class Joins: Component {
         (growing, failure) = (nil, error.map { ($0, view.now.advanced(by: Self.backoff)) })
     }
 
-    /// The ids of the waiting machines. A machine that was just added learns of it only at its next poll.
-    private func unlisted(_ view: NodeView) -> [String] {
-        newcomers.present(now: view.now).map(\.id).filter { id in !view.file.nodes.contains { $0.id == id } }
+    /// The waiting machines. A machine that was just added learns of it only at its next poll.
+    private func unlisted(_ view: NodeView) -> [Newcomer] {
+        newcomers.present(now: view.now).filter { newcomer in !view.file.nodes.contains { $0.id == newcomer.id } }
+    }
+
+    private func canGrow(_ view: NodeView) -> Bool {
+        !Newcomers.addable(unlisted(view), to: view.file.nodes.count).isEmpty
     }
 
     /// Empty while the machine waits for another one.
     private func progress(of newcomer: Newcomer, _ view: NodeView) -> String {
-        let hasPartner = newcomers.present(now: view.now).contains { $0.id != newcomer.id }
-        return hasPartner ? failure?.text ?? "the cluster is adding it" : ""
+        let waiting = unlisted(view).filter { $0.id != newcomer.id } + [newcomer]
+        let isAdded = !Newcomers.addable(waiting, to: view.file.nodes.count).isEmpty
+        return isAdded ? failure?.text ?? "the cluster is adding it" : ""
     }
 
-    private func problem(_ view: NodeView) -> String {
-        newcomers.present(now: view.now).count > 1 ? failure?.text ?? "" : ""
-    }
+    private func problem(_ view: NodeView) -> String { canGrow(view) ? failure?.text ?? "" : "" }
 }

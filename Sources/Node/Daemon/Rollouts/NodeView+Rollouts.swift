@@ -1,6 +1,7 @@
 // NodeView+Rollouts: this node as values, for the state machines and the background tasks of configuration changes.
 
 import Gossip
+import NodeConfiguration
 import NodeRollout
 import NodeStatus
 import NodeSupport
@@ -33,6 +34,10 @@ extension NodeView {
             reload.requested, canaryProgress, core.configuration.timing.silence
         )
         (view.canServe, view.index) = (unready == nil, core.appliedIndex)
+        view.pair.obstacle = core.forgetObstacle(now: now)
+        view.pair.absentPartner = core.absentPartner(now: now).map(name)
+        view.pair.forgotten = forgottenNode?.id
+        view.pair.hasTakenRevision = revisions.isSettled
         return view
     }
 
@@ -40,6 +45,8 @@ extension NodeView {
         var node = NodeSnapshot(configuration, me: me, inspectors)
         (node.peers, node.log, node.hasQuorum) = (peerEndpoints, revisions.log, hasCaughtUp)
         node.lastMissed = revisions.lastMissed
+        node.revisionProblem = revisionProblem
+        node.forgotten = forgottenNode
         (node.ports, node.documentKeys, node.wallMs) = (addresses.ports, documentKeys, wallMs)
         node.uptime = uptime
         node.failedRequests = failedRequests.journal

@@ -72,6 +72,11 @@ final class Queries: Component {
         }
         inBackground(query, view) { [installation] node throws(PeerRequestError) in
             let (version, used) = (try installation.binaryVersion(), node.configuration)
+            if used.members.count == 2, Version.lacksPairs(Version.number(of: version)) {
+                throw PeerRequestError(
+                    description: "the installed binary is Triad \(version), which can't run a pair: first add a third "
+                        + "node with `triad invite`, or remove one with `triad edit`")
+            }
             let restart = installation.restartFact(used, node: node.id)
             if let error = restart.failureReason {
                 throw PeerRequestError(description: "it wouldn't start again: \(error)")

@@ -122,6 +122,7 @@ final class Rollouts: Component {
             startJob(effect, of: id, view) {
                 .write(try $0.draftReversal(log, from: from, note: note).log, version: version)
             }
+        case .forgetPartner: feed(.forgetPartner)
         case .finish(let outcome):
             sampling[id] = nil
             if id == ChangeMachine.ownID, outcome.status == 503 { record(.reload, outcome.text, level: .warning) }

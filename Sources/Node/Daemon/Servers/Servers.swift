@@ -78,7 +78,7 @@ final class Servers: Component {
     override func step(_ event: NodeEvent, _ view: NodeView) {
         switch event {
         case .tick:
-            if view.core.isForced != (state.forced != nil) { rebuild(view) }
+            if view.decidesAlone != (state.forced != nil) { rebuild(view) }
             if state.candidate != nil, let servers = canaryTask.take() { adopt(servers) }
             if unpublished == .list || unpublished == .entries && view.now >= publishAt { publish(view) }
             if let candidate = state.candidate, proposed?.revision != state.revision { review(candidate, view) }
@@ -147,7 +147,7 @@ final class Servers: Component {
     /// Covers the whole site. That is needed only on a forced node.
     private func rebuild(_ view: NodeView) {
         state.forced =
-            view.core.isForced
+            view.decidesAlone
             ? ForcedTable(
                 view.core, view.configuration.located(by: view.names), addresses: state.forced?.addresses ?? [:],
                 ownCheck: ownCheck) : nil

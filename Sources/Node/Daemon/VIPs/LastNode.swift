@@ -70,14 +70,14 @@ final class LastNode: Component {
             since.map { $0.duration(to: view.now) >= Self.reportDelay } ?? false
         }
         if view.hasQuorum, let doubt = view.core.linkDoubt, !doubt.awaitsTests || hasLasted(untestedSince) {
-            situation.facts.append(SurvivorFact(doubt))
+            situation.facts.append(SurvivorFact(doubt, isPair: view.core.isPair))
         }
         if view.hasQuorum, hasLasted(routerSilentSince) {
-            situation.facts.append(MissingRouterFact(node: view.node.id, isSilent: true))
+            situation.facts.append(MissingRouterFact(node: view.node.id, isSilent: true, isPair: view.core.isPair))
         }
         // A lost link takes the routes with it, and is a problem of its own.
         if !view.paths.replyRoutes.isEmpty, view.links.areUp, view.linkRouters.isEmpty {
-            situation.facts.append(MissingRouterFact(node: view.node.id))
+            situation.facts.append(MissingRouterFact(node: view.node.id, isPair: view.core.isPair))
         }
     }
 

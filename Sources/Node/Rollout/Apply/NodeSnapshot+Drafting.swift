@@ -29,6 +29,8 @@ extension NodeSnapshot {
         let drifted = driftedFrom > 0 ? driftedFrom : nil
         let target = order.isRollback ? try Self.rollbackTarget(order.revision ?? drifted, in: log) : nil
         var text = try target.map { try content($0.text, .text, from: $0.node) } ?? order.text
+        if let node = order.removedNode { text = try textInUse(without: node) }
+        if !order.isJoin { try requireNoForgottenNode(in: text) }
         var proposal = Proposal(
             text: try file.history.keep(text, as: .text), coordinator: id,
             name: target.map { "revision \($0.number)" } ?? order.name, known: [log.last?.text ?? running],
@@ -47,6 +49,22 @@ extension NodeSnapshot {
             : withoutSecrets(order.files?.files ?? [], text)
         proposal.files = try keep(files)
         return proposal
+    }
+
+    private func textInUse(without node: String) throws -> [UInt8] {
+        guard let text = NodeList.text(try SavedText.decode(configuration.source.text), without: node) else {
+            throw ChangeError(description: "`nodes` can't be edited automatically; delete \(node) with `triad edit`")
+        }
+        return Array(text.utf8)
+    }
+
+    private func requireNoForgottenNode(in text: [UInt8]) throws(ChangeError) {
+        guard let node = forgotten?.id, let text = try? SavedText.decode(text),
+            NodeList.nodes(in: text).contains(where: { $0.id == node })
+        else { return }
+        throw ChangeError(
+            description: "the configuration lists \(node), which was forgotten. Delete it from `nodes` and apply the "
+                + "result (`triad show N` prints a revision); only `triad invite` and a join bring the machine back")
     }
 
     /// Builds the revision for a proposal that all reachable nodes have accepted.

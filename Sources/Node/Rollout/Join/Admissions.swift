@@ -7,8 +7,6 @@ import Proxy
 
 package struct Admissions: Sendable, Equatable {
     package static let document = "admissions"
-    /// The number of machines that one code admits.
-    static let perCode = 2
     private static let countMax = 64
     private static let layout: UInt8 = 1
 
@@ -25,12 +23,15 @@ package struct Admissions: Sendable, Equatable {
 
     /// A machine is identified by its address, so it may repeat its request, and a reinstalled machine gets its former
     /// name.
-    /// - Parameter nodes: the nodes in the cluster's file.
+    /// - Parameters:
+    ///   - nodes: the nodes in the cluster's file.
+    ///   - limit: the number of machines that the code admits.
     /// - Returns: the machine's node name; nil: other machines have used up the code.
-    mutating func admit(_ address: String, by code: UInt64, beside nodes: [NodeList.Machine]) -> String? {
+    mutating func admit(_ address: String, by code: UInt64, beside nodes: [NodeList.Machine], limit: Int = 2) -> String?
+    {
         let same = entries.filter { $0.code == code }
         if let former = same.first(where: { $0.address == address }) { return former.node }
-        if same.count >= Self.perCode { return nil }
+        if same.count >= limit { return nil }
         let former = nodes.first { $0.address == address }?.id ?? entries.last { $0.address == address }?.node
         let node = former ?? Self.name(beside: [nodes.map(\.id), entries.map(\.node)].flatMap(\.self))
         entries.append(Entry(code: code, node: node, address: address))

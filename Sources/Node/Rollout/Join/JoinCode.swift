@@ -4,7 +4,7 @@
 //   kind 1 · the node's status address · expiry 4 · random 4 · secret 16 · checksum 4        in base64url
 //
 // The secret is derived from the gossip key and the eight bytes before it. So every node can verify a code without a
-// list of codes.
+// list of codes. A code that makes a pair differs only in the label of that derivation.
 
 import Gossip
 import NodeSupport
@@ -28,10 +28,13 @@ package struct JoinCode: Sendable, Equatable {
 
     /// Creates a new code.
     /// - Parameter key: the first of the gossip keys.
-    package init(to address: SocketAddress, usesTLS: Bool, key: [UInt8], wallMs: Int64 = System.wallMilliseconds()) {
+    package init(
+        to address: SocketAddress, usesTLS: Bool, key: [UInt8], makesPair: Bool = false,
+        wallMs: Int64 = System.wallMilliseconds()
+    ) {
         (self.address, self.usesTLS) = (address, usesTLS)
         id = (UInt64(clamping: wallMs / 1_000) +| Self.lifeSeconds) << 32 | UInt64.random(in: 0...0xffff_ffff)
-        secret = Self.secret(of: id, key: key)
+        secret = Self.secret(of: id, key: key, makesPair: makesPair)
     }
 
     /// - Returns: nil for an incomplete or mistyped code.
@@ -61,10 +64,11 @@ package struct JoinCode: Sendable, Equatable {
 
     // MARK: Values derived from a code's id
 
-    package static func secret(of id: UInt64, key: [UInt8]) -> [UInt8] {
+    package static func secret(of id: UInt64, key: [UInt8], makesPair: Bool = false) -> [UInt8] {
         var writer = ByteWriter(reserving: 8)
         writer.fixed64(id)
-        return Array(HMAC(key: HMAC(key: key).tag(Array("triad join 1".utf8))).tag(writer.bytes).prefix(secretBytes))
+        let label = makesPair ? "triad join pair 1" : "triad join 1"
+        return Array(HMAC(key: HMAC(key: key).tag(Array(label.utf8))).tag(writer.bytes).prefix(secretBytes))
     }
 
     /// Whether the code has expired by this machine's clock.

@@ -80,10 +80,13 @@ enum JoinSide: String {
 struct JoinRequest: Sendable, Equatable {
     /// The machine's own address.
     var address: String
+    /// 0.2.2059 sends no such flag.
+    var supportsPairs = true
 
     var bytes: [UInt8] {
         var writer = ByteWriter()
         writer.string(address)
+        writer.flag(supportsPairs)
         return writer.bytes
     }
 
@@ -93,6 +96,7 @@ struct JoinRequest: Sendable, Equatable {
     init?(_ bytes: [UInt8]) {
         var reader = ByteReader(bytes)
         address = reader.string(limit: 64)
+        supportsPairs = reader.remaining > 0 && reader.flag()
         if reader.failed { return nil }
     }
 }
@@ -105,6 +109,7 @@ package struct Admission: Sendable, Equatable {
     package var node = ""
     /// Another machine has to join before this one can take part.
     package var waits = false
+    package var makesPair = false
     package var file = SharedFile()
 
     var bytes: [UInt8] {
@@ -115,6 +120,7 @@ package struct Admission: Sendable, Equatable {
         writer.block(file.bytes)
         // 0.2.2059 refuses an admission without this flag.
         writer.flag(true)
+        writer.flag(makesPair)
         return writer.bytes
     }
 
@@ -128,6 +134,7 @@ package struct Admission: Sendable, Equatable {
             Limits.isName(node) || !problem.isEmpty
         else { return nil }
         self.file = file
+        makesPair = reader.remaining > 1 && reader.raw(2).last == 1
     }
 }
 
@@ -162,10 +169,14 @@ package struct Newcomer: Sendable, Equatable {
     /// `nodes[].interface` as JSON5; empty: the machine uses the VIPs' default interface names.
     package var interface = ""
     package var isWitness = false
+    /// Its code was from `triad invite --pair`.
+    package var makesPair = false
 
-    package init(id: String, address: String, interface: String = "", isWitness: Bool = false) {
+    package init(id: String, address: String, interface: String = "", isWitness: Bool = false, makesPair: Bool = false)
+    {
         (self.id, self.address, self.interface) = (id, address, interface)
         self.isWitness = isWitness
+        self.makesPair = makesPair
     }
 
     var entry: String {
@@ -188,6 +199,7 @@ package struct Presence: Sendable, Equatable {
         writer.fixed64(ticket)
         writer.fixed64(number)
         writer.flag(newcomer.isWitness)
+        writer.flag(newcomer.makesPair)
         return writer.bytes
     }
 
@@ -200,6 +212,7 @@ package struct Presence: Sendable, Equatable {
             interface: reader.string(limit: 512))
         (ticket, number) = (reader.fixed64(), reader.fixed64())
         newcomer.isWitness = reader.remaining > 0 && reader.flag()
+        newcomer.makesPair = reader.remaining > 0 && reader.flag()
         if reader.failed || !Limits.isName(newcomer.id) || SocketAddress(address: newcomer.address, port: 0) == nil {
             return nil
         }

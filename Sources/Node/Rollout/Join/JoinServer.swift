@@ -11,7 +11,7 @@ import Proxy
 package struct JoinServer: Sendable {
     /// An authenticated request.
     package enum Request: Sendable {
-        case hello(code: UInt64, key: [UInt8], secret: [UInt8])
+        case hello(code: UInt64, key: [UInt8], secret: [UInt8], makesPair: Bool)
         case admission(Newcomers.Exchange, sealed: [UInt8])
         case poll(Presence)
     }
@@ -47,12 +47,14 @@ package struct JoinServer: Sendable {
         (self.snapshot, document, self.waiting) = (snapshot, admissions, waiting)
     }
 
-    /// A new code for two machines.
-    func invite(from client: AdminClient) -> StatusResponse {
-        do { return .admin(200, try code(for: client)) } catch { return .admin(error.status, error.description) }
+    /// A new code for two machines, or for one that makes a pair.
+    func invite(from client: AdminClient, makesPair: Bool) -> StatusResponse {
+        do { return .admin(200, try code(for: client, makesPair: makesPair)) } catch {
+            return .admin(error.status, error.description)
+        }
     }
 
-    private func code(for client: AdminClient) throws(ChangeError) -> String {
+    private func code(for client: AdminClient, makesPair: Bool) throws(ChangeError) -> String {
         let configuration = snapshot.configuration
         if let restriction = client.restriction {
             throw ChangeError(description: "a join code gives access to the cluster's keys: \(restriction)")
@@ -77,9 +79,16 @@ package struct JoinServer: Sendable {
             own.address = listed.first { $0.id == snapshot.id }?.address ?? own.address
             if own.gossipAddress?.isLoopback == true { throw ChangeError(description: Self.stepsToGrow(own)) }
         }
+        if makesPair, configuration.members.count > 1 {
+            let cause = "the cluster has \(configuration.members.count) nodes, and --pair adds the second"
+            let remedy = "To replace a lost node of a pair, run `triad forget` first; otherwise omit --pair"
+            throw ChangeError(description: "\(cause). \(remedy)")
+        }
+        if makesPair, let obstacle = configuration.pairObstacle { throw ChangeError(description: obstacle) }
         guard let address = SocketAddress(address: configuration.status.address ?? own.address, port: own.statusPort)
         else { throw ChangeError(description: "this node has no address") }
-        return JoinCode(to: address, usesTLS: configuration.status.usesTLS, key: key, wallMs: snapshot.wallMs).text
+        let usesTLS = configuration.status.usesTLS
+        return JoinCode(to: address, usesTLS: usesTLS, key: key, makesPair: makesPair, wallMs: snapshot.wallMs).text
     }
 
     private static func stepsToGrow(_ node: Configuration.NodeEntry) -> String {
@@ -98,14 +107,19 @@ package struct JoinServer: Sendable {
     {
         switch JoinMessage(body) {
         case .hello(let code, let key, let proof):
-            let secret = snapshot.configuration.gossip.keys.map { JoinCode.secret(of: code, key: $0) }.first {
-                equalInConstantTime(proof, JoinSide.machine.proof($0, code: code, keys: [key]))
+            let secrets = snapshot.configuration.gossip.keys.flatMap { key in
+                [false, true].map { (JoinCode.secret(of: code, key: key, makesPair: $0), makesPair: $0) }
             }
-            guard let secret else { throw ChangeError(status: 403, description: "unknown join code") }
+            let proven = secrets.first {
+                equalInConstantTime(proof, JoinSide.machine.proof($0.0, code: code, keys: [key]))
+            }
+            guard let (secret, makesPair) = proven else {
+                throw ChangeError(status: 403, description: "unknown join code")
+            }
             if JoinCode.hasExpired(code, wallMs: snapshot.wallMs) {
                 throw ChangeError(status: 410, description: "the join code expired at \(JoinCode.end(of: code))")
             }
-            return .hello(code: code, key: key, secret: secret)
+            return .hello(code: code, key: key, secret: secret, makesPair: makesPair)
         case .request(let key, let sealed):
             guard let exchange = newcomers.removeExchange(with: key, now: now) else {
                 throw ChangeError(status: 403, description: "unknown key exchange")
@@ -123,7 +137,7 @@ package struct JoinServer: Sendable {
 
     package func reply(to request: Request) -> Reply {
         switch request {
-        case .hello(let code, let key, let secret): welcome(code, key, secret)
+        case .hello(let code, let key, let secret, let makesPair): welcome(code, key, secret, makesPair: makesPair)
         case .admission(let exchange, let sealed): admit(exchange, sealed)
         case .poll(let presence): poll(presence)
         }
@@ -131,42 +145,54 @@ package struct JoinServer: Sendable {
 
     // MARK: By a code
 
-    private func welcome(_ code: UInt64, _ key: [UInt8], _ secret: [UInt8]) -> Reply {
+    private func welcome(_ code: UInt64, _ key: [UInt8], _ secret: [UInt8], makesPair: Bool) -> Reply {
         guard let own = try? KeyExchange() else { return .respond(StatusResponse(503, "joining needs OpenSSL 3 or 4")) }
         let ownKey = own.publicKey(for: key)
         let proof = JoinSide.node.proof(secret, code: code, keys: [key, ownKey])
-        return .welcome(Newcomers.Exchange(own: own, peer: key, code: code), StatusResponse(sealed: ownKey + proof))
+        let exchange = Newcomers.Exchange(own: own, peer: key, code: code, makesPair: makesPair)
+        return .welcome(exchange, StatusResponse(sealed: ownKey + proof))
     }
 
     private func admit(_ exchange: Newcomers.Exchange, _ sealed: [UInt8]) -> Reply {
         guard let request = exchange.own.open(sealed, from: exchange.peer).flatMap({ JoinRequest($0) })
         else { return .respond(StatusResponse(403, "the request isn't sealed for this key exchange")) }
         do {
-            let (admission, change) = try admission(of: request.address, by: exchange.code)
+            let (admission, change) = try admission(of: request, in: exchange)
             let response = exchange.response(admission)
             return change.map { .admit($0, exchange, response) } ?? .respond(response)
         } catch { return .respond(exchange.refusal("\(error)")) }
     }
 
-    private func admission(of address: String, by code: UInt64) throws -> (Admission, DocumentChange?) {
+    private func admission(of request: JoinRequest, in exchange: Newcomers.Exchange) throws -> (
+        Admission, DocumentChange?
+    ) {
+        let address = request.address
+        let code = exchange.code
         let text = try SavedText.decode(snapshot.configuration.source.text)
         let nodes = NodeList.nodes(in: text)
         try require(address, beside: nodes)
+        if exchange.makesPair || nodes.count == 2, !request.supportsPairs {
+            throw ChangeError(description: "a pair needs Triad \(Version.text) on this machine too: upgrade it first")
+        }
         var admission = Admission()
+        admission.makesPair = exchange.makesPair && nodes.count == 1
         admission.file = try sharedFile()
         let vault = Vault(gossipKeys: snapshot.documentKeys)
         let agreed = try agreedAdmissions(vault)
         var admissions = agreed
-        guard let node = admissions.admit(address, by: code, beside: nodes) else {
-            let remedy = "run `triad invite` on a node to get a new one"
-            throw ChangeError(description: "\(Admissions.perCode) other machines have used this code: \(remedy)")
+        // A forgotten machine gets its former name, and no other machine does.
+        let known =
+            nodes + [snapshot.forgotten].compactMap { $0.map { NodeList.Machine(id: $0.id, address: $0.address) } }
+        guard let node = admissions.admit(address, by: code, beside: known, limit: exchange.makesPair ? 1 : 2) else {
+            let users = exchange.makesPair ? "another machine has" : "2 other machines have"
+            throw ChangeError(description: "\(users) used this code: run `triad invite` on a node to get a new one")
         }
         admission.node = node
         // A machine that used the same code a moment ago hasn't polled yet.
         let others = Set(waiting.map(\.id)).union(admissions.nodes(by: code)).subtracting(nodes.map(\.id))
         admission.waits =
-            !nodes.contains(NodeList.Machine(id: node, address: address))
-            && others.subtracting([node]).count.isMultiple(of: 2)
+            !nodes.contains(NodeList.Machine(id: node, address: address)) && !admission.makesPair
+            && others.subtracting([node]).count.isMultiple(of: 2) != nodes.count.isMultiple(of: 2)
         if admissions == agreed { return (admission, nil) }
         // The node id goes through the log, so that no other node assigns the same one.
         guard let bytes = vault.seal(admissions.bytes, as: Admissions.document) else {
@@ -204,6 +230,9 @@ package struct JoinServer: Sendable {
 
     private func agreedAdmissions(_ vault: Vault) throws(ChangeError) -> Admissions {
         guard snapshot.hasQuorum else {
+            if snapshot.peers.count == 1, let partner = snapshot.peers.first, !partner.isAlive {
+                throw ChangeError(description: "on \(snapshot.id): \(Member.pairProblem(without: partner.id))")
+            }
             throw ChangeError(
                 description:
                     "the node in the code has no quorum (it can't reach a majority of its cluster): run `triad status` there"
@@ -271,17 +300,17 @@ package struct JoinServer: Sendable {
         return StatusResponse(sealed: vault.seal(answer.bytes, as: "answer to \(presence.number)"))
     }
 
-    /// - Returns: nil unless two of the waiting machines are missing from the file.
+    /// - Returns: nil unless enough of the waiting machines are missing from the file.
     package func growth() throws -> Growth? {
         // Other machines may have been added a moment ago.
         try snapshot.file.requireUnedited(snapshot.configuration.source.text, on: snapshot.id)
         let text = try SavedText.decode(snapshot.configuration.source.text)
         let nodes = NodeList.nodes(in: text)
         let missing = waiting.filter { newcomer in !nodes.contains { $0.id == newcomer.id } }
-        let chosen = Array(missing.prefix(min(missing.count, Limits.membersMax -| nodes.count) / 2 * 2))
+        let chosen = Newcomers.addable(missing, to: nodes.count)
         if chosen.isEmpty { return nil }
         let names = chosen.map(\.id).listed
-        guard let fresh = NodeList.text(text, with: chosen) else {
+        guard let fresh = NodeList.text(text, with: chosen, makesPair: nodes.count +| chosen.count == 2) else {
             let entries = chosen.map(\.entry).joined(separator: ", ")
             let reason = "`nodes` in its file can't be edited automatically: add \(entries) there, and `triad apply` it"
             throw ChangeError(description: Growth(names: names).error(reason))
@@ -289,7 +318,7 @@ package struct JoinServer: Sendable {
         // The health of servers has nothing to do with new members, and the invitation was the consent.
         let order = ChangeOrder(
             text: Array(fresh.utf8), name: "the file with \(names)", note: "\(names) joined", from: Self.author,
-            atMs: snapshot.wallMs, isAtOnce: true, acceptsPlan: true)
+            atMs: snapshot.wallMs, isAtOnce: true, acceptsPlan: true, isJoin: true)
         return Growth(names: names, order: order)
     }
 }

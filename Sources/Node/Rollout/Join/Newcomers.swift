@@ -17,6 +17,7 @@ package struct Newcomers {
         let own: KeyExchange
         let peer: [UInt8]
         let code: UInt64
+        let makesPair: Bool
     }
 
     private var exchanges: [(exchange: Exchange, begunAt: Instant)] = []
@@ -48,6 +49,13 @@ package struct Newcomers {
 
     /// Call it once the cluster's file lists the machine.
     package mutating func forget(_ id: String) { waiting.removeAll { $0.newcomer.id == id } }
+
+    /// The machines that can be added together to this many nodes: as many as make an odd number, or one for a pair.
+    package static func addable(_ missing: [Newcomer], to nodes: Int) -> [Newcomer] {
+        let room = max(0, min(missing.count, Limits.membersMax - nodes))
+        if nodes == 1, room == 1, missing[0].makesPair { return missing }
+        return Array(missing.prefix((nodes + room).isMultiple(of: 2) ? max(0, room - 1) : room))
+    }
 
     /// The machines that are waiting, sorted by name.
     package func present(now: Instant) -> [Newcomer] {

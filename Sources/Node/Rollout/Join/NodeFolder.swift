@@ -53,7 +53,8 @@ package struct NodeFolder: Sendable {
         let json = JSONValue((try? disk.read("\(path)/joining", limit: 4_096)).flatMap { JSON5.parse($0).value })
         guard let id = json["id"].text, let address = json["address"].text else { return nil }
         return Newcomer(
-            id: id, address: address, interface: json["interface"].text ?? "", isWitness: json["witness"].flag)
+            id: id, address: address, interface: json["interface"].text ?? "", isWitness: json["witness"].flag,
+            makesPair: json["pair"].flag)
     }
 
     private func write(_ newcomer: Newcomer) throws(DiskError) {
@@ -63,6 +64,7 @@ package struct NodeFolder: Sendable {
             writer.field("address", newcomer.address)
             writer.field("interface", newcomer.interface)
             writer.field("witness", newcomer.isWitness)
+            writer.field("pair", newcomer.makesPair)
         }
         try disk.replace("\(path)/joining", with: writer.bytes + [10])
     }

@@ -175,7 +175,12 @@ extension Comparison {
         let (before, after) = (Set(old.configuration.nodes.map(\.id)), Set(new.configuration.nodes.map(\.id)))
         // The configuration in use has an empty entry for each free member index.
         let (leaving, joining) = (before.subtracting(after).subtracting([""]), after.subtracting(before))
-        let alone = after.count == 1 ? ", so the VIP would have no standby node" : ""
+        let alone =
+            switch after.count {
+            case 1: ", so the VIP would have no standby node"
+            case 2: ", which leaves a pair: a split network could give the VIP two owners, and changes need both nodes"
+            default: ""
+            }
         var changes: [Plan.Change] = []
         if !leaving.isEmpty {
             let text = "\(leaving.sorted().listed) would leave the cluster\(alone)"

@@ -38,6 +38,8 @@ package indirect enum ProcedureEffect: Sendable {
     case write(RevisionLog, version: UInt64)
     /// Like `write`, with one more revision that returns to the last confirmed configuration.
     case writeReversal(RevisionLog, version: UInt64, from: String, note: String)
+    /// Has the core continue without the other node of its pair. The result shows in the view.
+    case forgetPartner
     case finish(ChangeOutcome)
 }
 
@@ -80,6 +82,7 @@ package struct ChangeView: Sendable {
     /// This node can serve clients, and has applied the agreed state up to `index`.
     package var canServe = true
     package var index: UInt64 = 0
+    package var pair = PairView()
     #if TRIAD_BREAKAGES
         var breakage: ChangeBreakage?
     #endif
@@ -109,6 +112,9 @@ package struct ChangeView: Sendable {
 
     /// Why this node can't write the log now.
     var writeError: ChangeError? {
+        if !hasQuorum, let partner = pair.absentPartner {
+            return ChangeError(status: 503, description: Member.pairProblem(without: partner))
+        }
         if !hasQuorum {
             let remedy =
                 "Edit the file on each node and run `triad reload` there; `triad show N` prints an earlier revision"

@@ -44,6 +44,10 @@ package struct ChangeOrder: Sendable {
     /// The plan is refused if the change itself would be, so that the operator isn't prompted in vain.
     var precedesApply = false
     var client = AdminClient()
+    /// For `triad forget`: the text is the configuration in use without this node.
+    var removedNode: String?
+    /// A join may list a forgotten node again.
+    var isJoin = false
 }
 
 extension ChangeOrder {

@@ -13,6 +13,7 @@ package enum OperatorRequest: Sendable {
     case confirm
     case cancel(from: String)
     case restart(node: String, wantsCanary: Bool, from: String, atMs: Int64)
+    case forget(node: String, ChangeOrder)
 
     package func procedure(id: UInt64, drain: Duration) -> any ChangeProcedure {
         switch self {
@@ -22,6 +23,7 @@ package enum OperatorRequest: Sendable {
             QuorumGrace { view throws(ChangeError) in try LogEditor(cancelling: view, from: author) }
         case .restart(let node, let wantsCanary, let author, let atMs):
             RestartProcedure(id: id, node: node, wantsCanary: wantsCanary, drain: drain, from: author, atMs: atMs)
+        case .forget(let node, let order): ForgetProcedure(id: id, node: node, order)
         }
     }
 }
@@ -48,12 +50,18 @@ extension NodeSnapshot {
                 wanted = .restart(
                     node: try fields.text("node") ?? id, wantsCanary: try fields.flag("tries"),
                     from: try ChangeOrder.author(&fields, client), atMs: wallMs)
+            case .forget:
+                let order = ChangeOrder(
+                    from: try ChangeOrder.author(&fields, client), atMs: wallMs, acceptsPlan: try fields.flag("yes"))
+                wanted = .forget(node: try fields.requiredText("node").printable, order)
+                try requireMayForget(client)
             case .explain:
                 return .respond(
                     .admin(200, try Explanation(&fields).text(configuration, bans: inspectors.dataPlane.bans)))
             case .invite:
+                let makesPair = try fields.flag("pair")
                 try fields.finish()
-                return .respond(JoinServer(self).invite(from: client))
+                return .respond(JoinServer(self).invite(from: client, makesPair: makesPair))
             case .show, .question, .join: return .respond(try show(&fields, to: client))
             }
             let followsClient = try fields.flag("cancelOnDisconnect")
@@ -64,5 +72,18 @@ extension NodeSnapshot {
         } catch {
             return .respond(ChangeOutcome(ChangeError(error, on: id)).response)
         }
+    }
+
+    /// `triad forget` commits the whole stored log, and no peer is left to send the content of its last revision.
+    private func requireMayForget(_ client: AdminClient) throws(ChangeError) {
+        if let restriction = client.restriction {
+            throw ChangeError(description: "forgetting a node is a privileged change: \(restriction)")
+        }
+        guard let last = RevisionLog(agreed.documents[RevisionLog.document], keys: documentKeys)?.last else { return }
+        let hasFiles = last.files.map { file.history.bytes($0, .files) != nil } ?? true
+        let isTaken = file.history.record?.taken ?? 0 >= last.number
+        if revisionProblem == nil, isTaken || hasFiles && file.history.bytes(last.text, .text) != nil { return }
+        let cause = revisionProblem ?? "\(id) lacks the content of revision \(last.number)"
+        throw ChangeError(description: "nothing changed: \(cause). Fix that first, or bring the other node back")
     }
 }

@@ -15,6 +15,8 @@ package struct MembersFact: Fact {
     package var isMember = true
     /// Its own file doesn't list it either, so it isn't about to join.
     package var wasRemoved = false
+    /// `triad forget` has removed it.
+    package var wasForgotten = false
     /// In a new cluster without agreed state: the nodes that haven't been reachable yet.
     package var founders: [String] = []
     /// The reachable nodes are enough to start the cluster without `founders`.
@@ -59,11 +61,15 @@ package struct MembersFact: Fact {
             ]
         }
         if isMember { return [] }
+        let remedy =
+            wasForgotten
+            ? "to add it again, stop it, move its files and data away, and join with `triad invite --pair`"
+            : "to add it, list it in their configuration files and reload them; otherwise stop it"
         return [
             Problem(
                 .warning, .notAMember, node: node,
                 "node \(node) doesn't belong to the cluster: \(wasRemoved ? "it was removed, and " : "")the members are "
-                    + "\(members.listed); to add it, list it in their configuration files and reload them; otherwise stop it"
+                    + "\(members.listed); \(remedy)"
             )
         ]
     }

@@ -9,7 +9,7 @@ extension Problem {
         // The cluster
         case noQuorum, forced, servesAlone, cannotServeAlone, changesBlocked, clocksDiffer, foundersAwaited
         case membersChanging, membersDiffer, notAMember, joinIncomplete, removedNodeRuns, duplicateNode
-        case releaseTooOld, evacuationOverdue
+        case releaseTooOld, evacuationOverdue, clusterDivided
         // The network between the nodes
         case nodeUnreachable, nodeFlapping, gossipIndirect, gossipUnsendable, gossipRejected, gossipUnheard
         case strangeGossip, keyDiffers, notANeighbour, statusPortUnreachable, addressLost, cannotListen

@@ -6,11 +6,22 @@ import NodeSupport
 
 package struct SurvivorFact: Fact {
     let obstacle: LoneObstacle
+    let isPair: Bool
 
-    package init(_ obstacle: LoneObstacle) { self.obstacle = obstacle }
+    package init(_ obstacle: LoneObstacle, isPair: Bool = false) {
+        self.obstacle = obstacle
+        self.isPair = isPair
+    }
 
     package var problems: [Problem] {
-        [Problem(.warning, .cannotServeAlone, "no node will serve alone: \(obstacle.text)")]
+        guard isPair else {
+            return [Problem(.warning, .cannotServeAlone, "no node will serve alone: \(obstacle.text)")]
+        }
+        var cause = obstacle.text
+        if case .hidden(let nodes) = obstacle {
+            cause = "\(LoneObstacle.hiding(from: nodes)), or add a third node"
+        }
+        return [Problem(.warning, .cannotServeAlone, "the standby won't take over if the owner fails: \(cause)")]
     }
 }
 
@@ -19,21 +30,29 @@ package struct MissingRouterFact: Fact {
     let node: String
     /// There is a route, but its router doesn't answer.
     let isSilent: Bool
+    let isPair: Bool
     package let isOwn = true
 
-    package init(node: String, isSilent: Bool = false) {
+    package init(node: String, isSilent: Bool = false, isPair: Bool = false) {
         self.node = node
         self.isSilent = isSilent
+        self.isPair = isPair
     }
 
     package var problems: [Problem] {
         let silence = "its router doesn't answer ARP or NDP; check the router and the default route"
         let cause = isSilent ? silence : Configuration.missingRouterAdvice
-        return [Problem(.warning, .cannotServeAlone, node: node, "node \(node) won't serve alone: \(cause)")]
+        let effect = isPair ? "won't take over if the other node fails" : "won't serve alone"
+        return [Problem(.warning, .cannotServeAlone, node: node, "node \(node) \(effect): \(cause)")]
     }
 }
 
 extension LoneObstacle {
+    fileprivate static func hiding(from nodes: [String]) -> String {
+        "the VIP's owner doesn't answer the ARP or NDP probes of \(nodes.listed); switch off port isolation or ARP "
+            + "suppression between the nodes"
+    }
+
     /// The cause, and the remedy where there is one.
     package var text: String {
         switch self {
@@ -41,8 +60,7 @@ extension LoneObstacle {
         case .unfit: "it is unfit to own the VIP"
         case .outdated: "it hasn't been part of the cluster within the last hour"
         case .hidden(let nodes):
-            "the VIP's owner doesn't answer the ARP or NDP probes of \(nodes.listed); switch off port isolation or ARP "
-                + "suppression between the nodes, set votesOnly for a node on another network, or remove "
+            "\(Self.hiding(from: nodes)), set votesOnly for a node on another network, or remove "
                 + "leadership.withoutQuorum"
         case .untested(by: []): "the test of the VIP's network needs a second node that isn't a witness"
         case .untested(let nodes):

@@ -56,6 +56,8 @@ package struct VIPFact: Fact {
     package var stateAgeMs: Int64?
     /// This node would accept `triad force-leader` now.
     package var canForce = false
+    /// The other node of a pair, if this one serves without it, and whether it is evacuated.
+    package var absentPartner: (id: String, isExpected: Bool)?
     /// The VIP answers this node's probes, so another node owns it.
     package var isAnswering = false
 
@@ -71,6 +73,9 @@ package struct VIPFact: Fact {
     }
 
     package var problems: [Problem] {
+        if let (partner, isExpected) = absentPartner, !lacksAddresses {
+            return [pairProblem(without: partner, isExpected: isExpected)]
+        }
         let first = lacksAddresses ? [missingAddressProblem] : isForced ? [forcedProblem] : []
         let isServed = vips.isEmpty || !isVacant || isForced
         if hasQuorum {
@@ -114,6 +119,17 @@ package struct VIPFact: Fact {
 
     private var missingAddressProblem: Problem {
         Problem(.outage, .vipUnowned, "clients aren't served: node \(node) can't add the VIP \(vips.listed)")
+    }
+
+    /// The only problem of a pair with one machine down.
+    private func pairProblem(without partner: String, isExpected: Bool) -> Problem {
+        let peer = missing.first { $0.id == partner }
+        let cause = addressProblem ?? peer?.absence(of: [partner]) ?? "\(partner) is unreachable"
+        let remedies = [peer?.remedy, "if it is lost for good, run `triad forget \(partner)`"].compactMap(\.self)
+        let text =
+            "node \(node) serves alone: \(cause), so changes and certificate renewals wait; "
+            + (isExpected ? "it is evacuated" : remedies.joined(separator: "; "))
+        return Problem(isExpected ? .notice : .warning, .servesAlone, node: node, text)
     }
 
     private var forcedProblem: Problem {

@@ -431,7 +431,8 @@ extension StatusReport {
         let isCutOff = nodes.contains { $0.id == node && $0.unfit.contains("link") }
         let unreachable = isCutOff ? "clients can't reach node \(node): a VIP's interface has no link" : nil
         return Self.unready(
-            quorum: quorum, unreachable: unreachable,
+            quorum: quorum || nodes.count == 2 && problems.contains { $0.id.kind == .servesAlone },
+            unreachable: unreachable,
             lacksServers: !isVIPOnly && backends.allSatisfy(\.servers.isEmpty),
             outage: unserved)
     }
