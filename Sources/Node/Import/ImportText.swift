@@ -85,21 +85,27 @@ struct ImportText {
     }
 
     private mutating func leadership() {
-        let reason = replacesKeepalived ? Self.reasonToServeAlone : []
+        let reason = draft.isPair ? Self.reasonForPair : replacesKeepalived ? Self.reasonToServeAlone : []
+        let mark = draft.isPair ? "" : "// "
         if draft.checks.isEmpty, draft.preemptHold == nil {
             if reason.isEmpty { return }
             lines += reason.map { "  // \($0)" }
-            return lines.append("  // leadership: { withoutQuorum: \"serve\" },")
+            return lines.append("  \(mark)leadership: { withoutQuorum: \"serve\" },")
         }
         lines.append("  leadership: {")
         if !reason.isEmpty {
             lines += reason.map { "    // \($0)" }
-            lines.append("    // withoutQuorum: \"serve\",")
+            lines.append("    \(mark)withoutQuorum: \"serve\",")
         }
         line(2, ["preemptHold": draft.preemptHold.map { "\($0)s" }])
         checks()
         lines.append("  },")
     }
+
+    private static let reasonForPair = [
+        "A pair needs the next line. As with keepalived, a split network can give the VIP two owners.",
+        "For a database, add a witness instead: see `triad manual pair`.",
+    ]
 
     private static let reasonToServeAlone = [
         "keepalived serves while one machine is left. Triad needs a majority, unless you enable the next line.",

@@ -61,6 +61,17 @@ import Testing
         #expect(try convert(backend("server a 10.0.1.1:80")).text?.contains("withoutQuorum") == false)
     }
 
+    @Test(arguments: [
+        ("unicast_peer { 10.0.0.12 }", "", 2), ("unicast_peer {\n 10.0.0.12\n 10.0.0.13\n }", "", 3), ("", "", 3),
+        ("unicast_peer { 10.0.0.12 }", "stick-table type ip size 1\n stick on dst", 3),
+    ])
+    func twoMachinesBecomeAPairWhereThatIsAllowed(peers: String, sticks: String, nodes: Int) throws {
+        let instance = "vrrp_instance a {\n interface eth0\n \(peers)\n virtual_ipaddress { 10.0.0.100 }\n}"
+        let configuration = try load(try convert(backend("\(sticks)\n server a 10.0.1.1:80"), instance))
+        #expect(configuration.nodes.count == nodes)
+        #expect(configuration.leadership.servesWithoutQuorum == (nodes == 2))
+    }
+
     // MARK: words
 
     private static let whole = """

@@ -1,6 +1,7 @@
 // KeepalivedReader: adds the VIPs, the nodes (from unicast peers) and their priorities from keepalived.conf to a draft.
 // The file describes one node, so the other nodes' priorities become DECIDE comments.
 
+import NodeConfiguration
 import Proxy
 
 struct KeepalivedReader {
@@ -39,6 +40,7 @@ struct KeepalivedReader {
         email()
         nodes()
         for statement in statements where statement.keyword == "virtual_server" { virtualServer(statement) }
+        makePair()
     }
 
     /// Whether a file is keepalived's, as opposed to haproxy's.
@@ -265,14 +267,24 @@ struct KeepalivedReader {
             draft.nodes[0].comment = asked
         }
     }
+
+    /// With multicast, only haproxy's `peers` can tell how many machines there are.
+    private mutating func makePair() {
+        let machines = peers.isEmpty ? draft.nodes.count : peers.count { $0 != ownAddress } +| 1
+        guard machines == 2, draft.nodes.count <= 2, !draft.vips.isEmpty,
+            !draft.backends.contains(where: { $0.balance == "single" })
+        else { return }
+        notes.add(1, "two machines", .differs(Configuration.pairCosts.joined(separator: " ")))
+        draft.isPair = true
+    }
 }
 
 extension ImportDraft {
-    /// Adds placeholder nodes until the count is odd and at least three.
+    /// Adds placeholder nodes until there are two for a pair, or else an odd number of at least three.
     mutating func completeNodes() {
         var names = ImportNames()
         for node in nodes { _ = names.add(node.id) }
-        while nodes.count < 3 || nodes.count % 2 == 0 {
+        while isPair ? nodes.count < 2 : nodes.count < 3 || nodes.count % 2 == 0 {
             nodes.append(Machine(id: names.add("n\(nodes.count +| 1)")))
         }
     }
