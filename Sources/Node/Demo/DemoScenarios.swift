@@ -31,7 +31,9 @@ enum DemoScenarios {
         for scenario in options.scenarios {
             var chosen = options.cluster
             chosen.extra += "timeouts: { drain: \"\(scenario.drain(mayBeGated: chosen.mayBeGated))\" },"
-            let lab = try Lab(forGood: options.isOwnUser, isIPv6: options.isIPv6)
+            chosen.servesWithoutQuorum = scenario == .pair
+            let nodes = scenario == .pair ? ["n1", "n2"] : ["n1", "n2", "n3"]
+            let lab = try Lab(nodes: nodes, forGood: options.isOwnUser, isIPv6: options.isIPv6)
             lab.interruption = interruption
             defer { lab.tearDown() }
             let cluster = try LabCluster(lab, chosen)

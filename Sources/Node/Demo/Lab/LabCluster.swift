@@ -20,7 +20,7 @@ struct LabClusterOptions {
     var extra = ""
     /// The kernel forwards port `LabCluster.kernelPort` to the APIs.
     var forwardsInKernel = false
-    /// The last node serves without a quorum. Earlier releases reject this key, so only the default steps set it.
+    /// The last node serves without a quorum. Earlier releases reject this key, so only the default steps and a pair set it.
     var servesWithoutQuorum = false
     /// Clients use HTTPS.
     var isSecure = false

@@ -20,6 +20,7 @@ enum LabScenario: String, CaseIterable {
     case handovers
     case terminate
     case rolling
+    case pair
     case busy
 
     var title: String {
@@ -36,6 +37,7 @@ enum LabScenario: String, CaseIterable {
         case .handovers: "consecutive handovers"
         case .terminate: "SIGTERM of the leader"
         case .rolling: "rolling restart of all nodes"
+        case .pair: "two nodes: crash of the standby, then of the owner"
         case .busy: "all cores saturated by proxy traffic"
         }
     }
@@ -135,6 +137,7 @@ final class LabScenarios {
         case .handovers: return try handOver()
         case .terminate: return try terminate(leader)
         case .rolling: return try roll(leader)
+        case .pair: return try losePairInTurn(leader)
         case .busy: return try keepBusy(leader)
         }
     }
@@ -258,6 +261,35 @@ final class LabScenarios {
         try lab.network.heal(addresses: servers, at: try lab.network.host(leader))
         try cluster.waitUntilSettled()
         return outcome
+    }
+
+    /// The outcome is that of the owner's crash. The standby's crash and its return must disturb no client.
+    private func losePairInTurn(_ leader: String) throws -> LabOutcome {
+        let standby = lab.nodes.first { $0 != leader } ?? leader
+        var calm = try crashAndReturn(standby, beside: leader)
+        verify(&calm, .nothing(moves: 0))
+        try goOn(until: quietUntil)
+        let from = System.bootNanoseconds()
+        try cluster.crash(leader)
+        try cluster.waitForOwner(besides: leader)
+        var outcome = try outcome(.pair, from: from, goOn: 0.5)
+        var allowance = DemoWindow.Allowance.outage(1000, moves: 1)
+        // Without the gate, the address is seen on the dead machine until it expires.
+        if !cluster.options.mayBeGated { allowance.overlapMs = 1300 }
+        verify(&outcome, allowance)
+        outcome.notes.append("the standby's crash and return: \(calm.window.causeCount) failed or broken")
+        outcome.verdict.broken += calm.verdict.broken
+        outcome.verdict.unmeasured += calm.verdict.unmeasured
+        try bringBack(leader)
+        return outcome
+    }
+
+    private func crashAndReturn(_ node: String, beside owner: String) throws -> LabOutcome {
+        let from = System.bootNanoseconds()
+        try cluster.crash(node)
+        try lab.wait("\(owner) serves alone") { cluster.report(owner)?.servesAlone == true }
+        try bringBack(node)
+        return try outcome(.pair, from: from, goOn: 0.5)
     }
 
     // MARK: planned
