@@ -103,7 +103,7 @@ let unitTests = [
     testSupport("Status", on: ["NodeAdminServer", "ConfigurationTestSupport"]),
     tests("Tidy", on: []),
     tests("Gossip", on: ["Gossip", "Simulation"], exclude: ["Transcripts"]),
-    tests("Proxy", on: ["Proxy", "CommonTestSupport"], exclude: ["Fixtures"]),
+    tests("Proxy", on: ["Proxy", "NodeConfiguration", "CommonTestSupport"], exclude: ["Fixtures"]),
     tests("ProxySystem", on: ["ProxySystem", "CommonTestSupport"]),
     tests("Support", on: ["NodeSupport", "ConfigurationTestSupport"]),
     tests("Netlink", on: ["NodeNetlink", "CommonTestSupport"]),

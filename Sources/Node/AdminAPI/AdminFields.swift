@@ -1,6 +1,7 @@
 // AdminFields: reads the JSON body of an admin request strictly. A field of the wrong type and an unknown field are errors, because
 // ignoring one would carry out another change than the operator meant. A null counts as a missing field.
 
+import NodeConfiguration
 package import NodeSupport
 
 package struct AdminFields {
@@ -65,7 +66,7 @@ package struct AdminFields {
     /// - Throws: if the body has a field that nobody has read.
     package func finish() throws(AdminRequest.ParseError) {
         if let extra = members.first {
-            throw AdminRequest.ParseError(text: ResponseText.unknownField(extra.key.printable))
+            throw AdminRequest.ParseError(text: WireText.unknownField(extra.key.printable))
         }
     }
 

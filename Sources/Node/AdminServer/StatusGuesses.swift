@@ -5,6 +5,7 @@
 // behind the same NAT, waits in the same queue: at most the port's slots times `pauseNsMax`, which is 3 seconds.
 // Rejected: locking a source out, which would let an attacker lock out operators.
 
+import NodeSupport
 import Proxy
 
 struct StatusGuesses {
@@ -53,9 +54,8 @@ struct StatusGuesses {
         if let oldest = sources.min(by: { $0.value.lastNs < $1.value.lastNs }) { sources[oldest.key] = nil }
     }
 
-    /// The message to log: for the first failure immediately, then a summary at most once a minute. StatusPrivacy cuts
-    /// it at " from ", so the address must come after that word.
-    mutating func pollLogLine(now: UInt64) -> String? {
+    /// The message to log: for the first failure immediately, then a summary at most once a minute.
+    mutating func pollLogLine(now: UInt64) -> MarkedText? {
         guard now >= nextLogNs else { return nil }
         let unreported = sources.filter { $0.value.unreported > 0 }
         guard let worst = unreported.max(by: { $0.value.unreported < $1.value.unreported }) else { return nil }
@@ -63,8 +63,9 @@ struct StatusGuesses {
         for address in unreported.keys { sources[address]?.unreported = 0 }
         let sum = unreported.values.reduce(0) { $0 + $1.unreported }
         let others = unreported.count > 1 ? " and \(unreported.count - 1) more" : ""
-        return
-            "the status port received \(sum == 1 ? "a wrong admin token or password" : "\(sum) wrong admin tokens or passwords") "
-            + "from \(worst.key.host)\(others): someone is guessing, or a client there uses outdated credentials"
+        let attempts = sum == 1 ? "a wrong admin token or password" : "\(sum) wrong admin tokens or passwords"
+        let origin =
+            " from \(worst.key.host)\(others): someone is guessing, or a client there uses outdated credentials"
+        return "the status port received \(attempts)\(private: origin, as: "")"
     }
 }

@@ -122,7 +122,7 @@ extension StatusRoute {
     {
         guard AdminRequest.verbs.contains(verb) else {
             let known = AdminRequest.verbs.map { "/admin/\($0)" }.joined(separator: ", ")
-            return .reply(.admin(404, "\(ResponseText.unknownRoute); there are \(known)"))
+            return .reply(.admin(404, "\(WireText.unknownRoute); there are \(known)"))
         }
         guard request.method == "POST" else {
             return .reply(.admin(405, "use POST here", fields: ["Allow: POST"]))

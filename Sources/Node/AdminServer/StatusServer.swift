@@ -24,6 +24,7 @@ import Gossip
 package import NodeAdminAPI
 package import NodeConfiguration
 package import NodeStatus
+package import NodeSupport
 package import Proxy
 
 package final class StatusServer {
@@ -511,7 +512,7 @@ package final class StatusServer {
     // MARK: - Responses
 
     /// What to log of wrong tokens and passwords, if there is something new.
-    package func pollDenials(now: UInt64) -> String? { guesses.pollLogLine(now: now) }
+    package func pollDenials(now: UInt64) -> MarkedText? { guesses.pollLogLine(now: now) }
 
     private func route(_ slot: Int, _ request: StatusRequest, _ bodyDigest: [UInt8], now: UInt64) {
         guard let request = request.opened(with: connections[slot].sealing?.seal, digest: bodyDigest) else {

@@ -2,6 +2,7 @@
 // readers. Pure.
 
 import Gossip
+import NodeConfiguration
 import NodeStatus
 import NodeSupport
 
@@ -101,7 +102,7 @@ package struct AlertMessage: Sendable, Equatable {
 
     private init(_ kind: Kind, _ summary: String, _ lines: [Line], footer: String = "", cluster: String, node: String) {
         func shown(_ text: String, bytesMax: Int) -> String {
-            let whole = Self.defused(Problem.naming(node, in: text).withoutConfigurationValues)
+            let whole = Self.defused(WireText.withoutConfigurationValues(Problem.naming(node, in: text)))
             return whole.utf8.count <= bytesMax ? whole : "\(whole.cut(toBytes: bytesMax))…"
         }
         var listed: [String] = []

@@ -208,6 +208,6 @@ extension PEMBlock {
 }
 
 extension TLSError {
-    /// Begins the error about a file that can't be read. A wire format: commands of other versions look for it.
+    /// Begins the error about a file that can't be read. A wire format: see `WireText`.
     public static let unreadableMark = "can't read"
 }

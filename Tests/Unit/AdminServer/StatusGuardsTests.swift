@@ -84,14 +84,15 @@ import Testing
         #expect(none == nil)
         guesses.record(wrongOneFrom: try Self.address("10.0.0.9"), now: 5)
         let first = guesses.pollLogLine(now: 5) ?? ""
-        #expect(first.hasPrefix("the status port received a wrong admin token or password from 10.0.0.9:"))
+        #expect(first.whole.hasPrefix("the status port received a wrong admin token or password from 10.0.0.9:"))
         for _ in 0..<9 { guesses.record(wrongOneFrom: try Self.address("10.0.0.9"), now: 6) }
         guesses.record(wrongOneFrom: try Self.address("10.0.0.8"), now: 6)
         let early = guesses.pollLogLine(now: 7)
         #expect(early == nil)
         let later = guesses.pollLogLine(now: 5 + StatusGuesses.Limit.silenceNs) ?? ""
         #expect(
-            later.hasPrefix("the status port received 10 wrong admin tokens or passwords from 10.0.0.9 and 1 more:"))
+            later.whole.hasPrefix(
+                "the status port received 10 wrong admin tokens or passwords from 10.0.0.9 and 1 more:"))
         let rest = guesses.pollLogLine(now: .max)
         #expect(rest == nil)
     }
@@ -122,7 +123,7 @@ import Testing
         #expect(stage.run { $0.server.denied == 90 })
         for client in guessers { #expect(stage.text(client).contains("this isn't the admin token")) }
         let news = stage.server.pollDenials(now: stage.now)
-        #expect(news?.contains("from 127.0.0.1") == true)
+        #expect(news?.whole.contains("from 127.0.0.1") == true)
     }
 
     // MARK: - Names

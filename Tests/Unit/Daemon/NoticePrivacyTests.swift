@@ -20,12 +20,15 @@ import Testing
             let notice = ProxyNotice(
                 kind: kind, reason: "the peer refused the reason: 1 (RFC 9112, 5)", request: request,
                 client: try Self.address("192.0.2.7"), frontend: "web", backend: "api", server: "api/api_1")
-            let event = StatusEvent(atMs: 0, node: "n1", kind: notice.event.rawValue, text: notice.text)
-            let text = event.withoutClients.text
-            #expect(!text.contains("secret") && !text.contains("192.0.2.7"), "\(text)")
-            #expect(text.contains(notice.isAboutClients ? "frontend web" : "server api/api_1"), "\(text)")
-            #expect(text.contains("(RFC 9112, 5)"), "\(text)")
-            #expect(request.isEmpty || notice.text.contains(request))
+            let received = StatusEvent(atMs: 0, node: "n1", kind: notice.event.rawValue, text: notice.text.whole)
+            var own = received
+            own.publicText = notice.text.publicText
+            for text in [own.redactedText, received.redactedText] {
+                #expect(!text.contains("secret") && !text.contains("192.0.2.7"), "\(text)")
+                #expect(text.contains(notice.isAboutClients ? "frontend web" : "server api/api_1"), "\(text)")
+                #expect(text.contains("(RFC 9112, 5)"), "\(text)")
+            }
+            #expect(request.isEmpty || notice.text.whole.contains(request))
         }
     }
 }

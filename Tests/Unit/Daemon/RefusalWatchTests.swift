@@ -34,9 +34,9 @@ import Testing
     }
 
     @Test func aLineSaysWhereWhatAndWhy() throws {
-        #expect(try notice("no host").text == "frontend web refused GET /a from 192.0.2.7: no host")
+        #expect(try notice("no host").text.whole == "frontend web refused GET /a from 192.0.2.7: no host")
         var response = try notice("two lengths")
         (response.kind, response.server) = (.responseRefused, "api/api_1")
-        #expect(response.text == "server api/api_1: its response to GET /a was refused: two lengths")
+        #expect(response.text.whole == "server api/api_1: its response to GET /a was refused: two lengths")
     }
 }

@@ -2,6 +2,7 @@
 // Prober and servers share one thread and one reactor, so nothing races; every wait has a deadline.
 
 import Glibc
+import NodeConfiguration
 import Testing
 
 @testable import Proxy

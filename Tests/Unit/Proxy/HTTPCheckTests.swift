@@ -1,5 +1,6 @@
 // HTTPCheckTests: which answers pass a check, and which server is the one that differs.
 
+import NodeConfiguration
 import Testing
 
 @testable import Proxy
@@ -40,14 +41,6 @@ import Testing
 
     /// Other nodes and stored logs have only the reason. The tests of each check pin the reasons that it gives.
     @Test func aReasonTellsOtherNodesTheCause() throws {
-        let causes: [String: FailureCause] = [
-            "no response in 400ms": .unanswered, "no connection in 400ms": .other,
-            "HTTP 404, expected 200": .unavailable, "HTTP 503, expected 200": .unavailable,
-            "gRPC: status 14": .unavailable, "gRPC: status 13": .other,
-            "gRPC: not serving": .unavailable, "standby: HTTP 503": .standby, "Redis is a replica": .standby,
-            "Redis is a master": .standby, "Redis is a sentinel": .other, "HTTP 500, expected 200": .other, "": .other,
-        ]
-        for (reason, cause) in causes { #expect(FailureCause(agreedReason: reason) == cause, "\(reason)") }
         for status in [200, 404, 429, 500, 503] {
             let (reason, cause) = try #require(
                 failure(HTTPCheck(path: "/v1/sys/health", expectBody: "ok"), "", status: status))

@@ -80,7 +80,7 @@ private struct Bench {
             text: try file.history.keep(Array(text.utf8), as: .text), files: try file.history.keep(plan.net))
         try file.history.write(record)
         if !crashes { try file.finishWriting(&record) }
-        return plan.warnings
+        return plan.warnings.map(\.text)
     }
 }
 
@@ -296,7 +296,7 @@ private struct Bench {
         let plan = try bench.planReturn(peer: ["users": peersFile])
         let warning = "users stays, because no other node is known to use the file of revision 1"
         #expect(plan.net.paths == (peersFile == "2" ? ["users"] : []))
-        #expect(plan.warnings == (peersFile == "2" ? [] : [warning]))
+        #expect(plan.warnings == (peersFile == "2" ? [] : [ChangeWarning(warning)]))
     }
 
     @Test func theKeyOfAnExpiredRevisionIsNotWrittenWithoutItsCertificate() throws {
@@ -335,7 +335,8 @@ private struct Bench {
         try Disk().remove("\(bench.file.history.folder)/\(lost).files")
         var plan = bench.plan()
         try plan.catchUp(after: 1)
-        #expect(plan.net.paths == ["page"] && plan.warnings == ["the files of revision 2 aren't written: lost"])
+        #expect(plan.net.paths == ["page"])
+        #expect(plan.warnings == [ChangeWarning("the files of revision 2 aren't written: lost")])
     }
 
     // MARK: Revisions of version 0.2.1881

@@ -48,7 +48,8 @@ import Testing
     @Test func responsesSurviveARoundTrip() throws {
         var examination = Examination()
         (examination.objection, examination.awaitsRestart, examination.ownText) = ("no", ["vip"], [1, 2])
-        (examination.fileDigest, examination.changedFiles, examination.warnings) = (Self.hash, ["a.pem"], ["kept"])
+        (examination.fileDigest, examination.changedFiles) = (Self.hash, ["a.pem"])
+        examination.warnings = [ChangeWarning("kept"), ChangeWarning(editOf: "users", locksOut: true)]
         var counts = TrafficStats.Counts(
             requests: 9, configured: 1, refused: 2, failed: 3, handshakes: 5, failedHandshakes: 4, coldConnections: 6)
         counts.latency.counts[3] = 7

@@ -1,5 +1,8 @@
 // StatusPrivacyTests: the texts that quote a script lose its output for anonymous readers.
 
+import Gossip
+import NodeConfiguration
+import NodeSupport
 import Testing
 
 @testable import NodeStatus
@@ -17,9 +20,33 @@ import Testing
         let problems = Problem.all(facts)
         #expect(problems.count == facts.count)
         for problem in problems {
-            #expect(problem.text.contains("hunter2") && !problem.text.redacted.contains("hunter2"))
-            #expect(problem.text.redacted.hasPrefix(problem.what))
+            #expect(problem.text.contains("hunter2") && !problem.redactedText.contains("hunter2"))
+            #expect(problem.redactedText.hasPrefix(problem.what))
+            #expect(problem.publicText == problem.redactedText)
+            #expect(WireText.redacted(problem.text) == problem.redactedText, "other nodes get no marks")
         }
+    }
+
+    @Test func marksHoldWhateverTheWordsAre() {
+        var report = StatusReport(
+            node: "n1", cluster: "web", version: "1", uptimeSeconds: 1, role: "leader", term: 1, quorum: true,
+            state: .init(index: 1, digest: "d", configDigest: "c"))
+        report.problems = [Problem(.warning, .checkFails, marked: "dns is broken\(scriptOutput: ", see hunter2")")]
+        let expected = "dns is broken" + MarkedText.detailsHint
+        #expect(report.shown(withClients: false).problems.map(\.text) == [expected])
+        #expect(report.shown(withClients: true).problems.map(\.text) == ["dns is broken, see hunter2"])
+
+        var watch = ProblemWatch()
+        _ = watch.logLines(report.problems, now: Instant(nanoseconds: 0))
+        let lines = watch.logLines(report.problems, now: Instant(nanoseconds: 2_000_000_000))
+        #expect(lines.map(\.publicText) == [expected])
+    }
+
+    @Test func marksRevealNothingThatTheWordsHide() {
+        let platform = StatusReport.VIP.Platform(leads: .elsewhere, name: "i-7 (hunter2)", problem: "refused")
+        let problems = PlatformFact(vip: "10.0.0.1", node: "n1", platform: platform).problems
+        #expect(problems.map(\.redactedText) == problems.map { WireText.redacted($0.text) })
+        #expect(problems.map { $0.redactedText.contains("hunter2") } == [false])
     }
 
     @Test(arguments: [

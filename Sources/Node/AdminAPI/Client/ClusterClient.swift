@@ -3,6 +3,7 @@
 // If it knows several nodes, it first asks for `/ready`. So a node that is off, frozen or without a quorum is passed over
 // before it gets a change. A request that was sent goes to another node only if repeating it is safe.
 
+import NodeConfiguration
 package import NodeHTTPClient
 package import NodeSupport
 package import Proxy
@@ -246,6 +247,6 @@ package final class ClusterClient: Sendable {
     private func probe(_ url: StatusURL) throws(HTTPError) -> Readiness {
         let response = try HTTPClient(url: url, timeoutMs: probeMs).send("/ready")
         if response.status == 200 { return .ready }
-        return response.text.hasPrefix(ResponseText.noQuorum) ? .noQuorum : .unready
+        return WireText.reportsNoQuorum(response.text) ? .noQuorum : .unready
     }
 }

@@ -3,6 +3,7 @@
 import CLinux
 import Glibc
 import Gossip
+import NodeConfiguration
 package import NodeHTTPClient
 import NodeSupport
 import Proxy
@@ -141,5 +142,5 @@ extension HTTPAnswer {
     fileprivate var hasSealField: Bool { field(BodySeal.field.name.lowercased()) == BodySeal.field.value }
 
     /// The node runs an earlier version that lacks the route.
-    package var isUnknownAdminRoute: Bool { status == 404 && text.contains(ResponseText.unknownRoute) }
+    package var isUnknownAdminRoute: Bool { status == 404 && WireText.reportsUnknownRoute(text) }
 }

@@ -1,7 +1,6 @@
 // ClientOrder: a command's request to plan, apply or roll back a configuration, and the operator's review of its plan.
 // The node parses the request as a `ChangeOrder`.
 
-import Glibc
 import NodeAdminAPI
 import NodeConfiguration
 import NodeHTTPClient
@@ -193,7 +192,7 @@ struct ClientOrder {
 
     /// Whether the refusal names, with the system's error for a missing file, one that `--with-files` would send.
     private func mentionsLocalFile(_ response: AdminResponse) -> Bool {
-        guard let file, file.editedFrom == nil, response.text.contains(System.explain(ENOENT)),
+        guard let file, file.editedFrom == nil, WireText.reportsMissingFile(response.text),
             let others = try? CarriedFiles.collect(namedBy: file.text, file: file.path)
         else { return false }
         // The configuration may name only the file's directory.

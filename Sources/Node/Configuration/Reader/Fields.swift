@@ -50,7 +50,7 @@ struct ConfigurationReport {
 
     /// - Parameter remedy: the advice if the error has none of its own.
     mutating func add(_ setting: Setting, unreadable path: String, _ error: DiskError, remedy: String) {
-        let text = "\(WirePhrase.unreadable) \(path): \(error.reason); \(error.readingRemedy ?? remedy)"
+        let text = "\(WireText.unreadable) \(path): \(error.reason); \(error.readingRemedy ?? remedy)"
         add(setting, text, unreadableFile: path)
     }
 
@@ -93,7 +93,7 @@ struct Setting {
     private func wrong(_ expected: String, _ report: inout ConfigurationReport) {
         report.add(
             self,
-            "\(WirePhrase.expected) \(expected), found \(shown)" + (Self.variableAdvice(shown).map { "; \($0)" } ?? ""))
+            "\(WireText.expected) \(expected), found \(shown)" + (Self.variableAdvice(shown).map { "; \($0)" } ?? ""))
     }
 
     /// nil unless the text has the placeholder of a shell or of a template.
@@ -268,9 +268,9 @@ struct Setting {
         } else if later.contains(text) {
             report.add(self, "\(what) \(shown) isn't supported by this version; use \(list)")
         } else if let near = Nearest.match(text, in: known) {
-            report.add(self, "\(WirePhrase.unknown) \(what) \(shown); did you mean \"\(near)\"? Expected \(list)")
+            report.add(self, "\(WireText.unknown) \(what) \(shown); did you mean \"\(near)\"? Expected \(list)")
         } else {
-            report.add(self, "\(WirePhrase.unknown) \(what) \(shown); expected \(list)")
+            report.add(self, "\(WireText.unknown) \(what) \(shown); expected \(list)")
         }
         return nil
     }
@@ -321,7 +321,7 @@ struct Fields {
             }
             report.add(
                 member.keyPosition, Self.join(setting.path, member.key.printable),
-                "\(WirePhrase.unknownKey); \(advice())")
+                "\(WireText.unknownKey); \(advice())")
         }
     }
 

@@ -72,7 +72,7 @@ package struct AddressFile: Sendable {
             throw LoadError(text: "\(path): line \(error.line) \(error.text)")
         } catch let error as DiskError {
             let remedy = error.readingRemedy ?? "create it on every node, with one address or network on each line"
-            throw LoadError(text: "\(WirePhrase.unreadable) \(path): \(error.reason); \(remedy)", unreadableFile: path)
+            throw LoadError(text: "\(WireText.unreadable) \(path): \(error.reason); \(remedy)", unreadableFile: path)
         } catch {
             throw error as? LoadError ?? LoadError(text: "\(path): \(error)")
         }

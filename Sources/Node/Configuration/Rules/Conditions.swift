@@ -254,7 +254,7 @@ extension ConfigurationReader {
                 continue
             }
             // With this beginning, a running node refuses to restart with a binary that can't read its file.
-            report.add(origin, "\(WirePhrase.expected) the value itself, not \"\(variable)\"; \(advice)")
+            report.add(origin, "\(WireText.expected) the value itself, not \"\(variable)\"; \(advice)")
         }
     }
 

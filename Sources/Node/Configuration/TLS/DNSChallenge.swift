@@ -111,7 +111,7 @@ extension ConfigurationReader {
         let near = Nearest.match(text, in: ["cloudflare", "rfc2136"]).map { "did you mean \"\($0)\"?" }
         let known =
             "expected \"cloudflare\", \"rfc2136\", or \"lexicon:NAME\" for a name in `lexicon --help`, such as \"lexicon:route53\""
-        report.add(setting, "\(WirePhrase.unknown) DNS provider \(setting.shown); \(near ?? known)")
+        report.add(setting, "\(WireText.unknown) DNS provider \(setting.shown); \(near ?? known)")
         return nil
     }
 

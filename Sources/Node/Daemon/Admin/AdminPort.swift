@@ -21,7 +21,9 @@ final class AdminPort: Component {
                 for (ticket, request) in waiting { announce(.request(request, ticket)) }
                 waiting = []
             }
-            if let denial = port.pollDenials(now: view.now.nanoseconds) { record(.denied, denial, level: .warning) }
+            if let denial = port.pollDenials(now: view.now.nanoseconds) {
+                record(.denied, marked: denial, level: .warning)
+            }
         case .configurationChanged(.file): port.access = view.configuration.statusAccess
         default: break
         }

@@ -5,6 +5,7 @@
 
 import Gossip
 import NodeConfiguration
+import NodeSupport
 import Proxy
 
 /// Keeps the latest refusals and limits how often they are logged. Pure.
@@ -71,21 +72,23 @@ extension ProxyNotice {
     var isAboutClients: Bool { [.requestRefused, .requestDenied, .clientHandshake, .clientTimeout].contains(kind) }
 
     /// In one line: where, what, and why.
-    var text: String {
+    var text: MarkedText {
         let request = request.isEmpty ? "a request" : request
+        let sent = "\(request) from \(client.host)"
         switch kind {
-        case .requestRefused: return "frontend \(frontend) refused \(request) from \(client.host): \(reason)"
-        case .responseRefused: return "server \(server): its response to \(request) was refused: \(reason)"
+        case .requestRefused: return "frontend \(frontend) refused \(private: sent): \(reason)"
+        case .responseRefused: return "server \(server): its response to \(private: request) was refused: \(reason)"
         case .clientHandshake:
-            let name = self.request.isEmpty ? "" : " for \(self.request)"
-            return "frontend \(frontend): no TLS connection\(name) with \(client.host): \(reason)"
-        case .serverHandshake: return "server \(server): no TLS connection for \(request): \(reason)"
-        case .clientTimeout: return "frontend \(frontend) ended \(request) from \(client.host): \(reason)"
-        case .serverTimeout: return "server \(server): its response to \(request) timed out: \(reason)"
+            let peer = "with \(client.host)"
+            if self.request.isEmpty { return "frontend \(frontend): no TLS connection \(private: peer): \(reason)" }
+            return "frontend \(frontend): no TLS connection for \(private: "\(request) \(peer)"): \(reason)"
+        case .serverHandshake: return "server \(server): no TLS connection for \(private: request): \(reason)"
+        case .clientTimeout: return "frontend \(frontend) ended \(private: sent): \(reason)"
+        case .serverTimeout: return "server \(server): its response to \(private: request) timed out: \(reason)"
         case .requestFailed, .serverExpectsTLS, .redirectLoop:
-            return "\(destination): \(request) from \(client.host) failed: \(reason)"
-        case .requestDenied: return "frontend \(frontend) didn't serve \(request) from \(client.host): \(reason)"
-        case .shortage: return "server \(server) got no connection for \(request): \(reason)"
+            return "\(destination): \(private: sent) failed: \(reason)"
+        case .requestDenied: return "frontend \(frontend) didn't serve \(private: sent): \(reason)"
+        case .shortage: return "server \(server) got no connection for \(private: request): \(reason)"
         }
     }
 }

@@ -90,8 +90,11 @@ final class Workers: Component {
     }
 
     override func addStatus(to report: inout StatusReport, _ view: NodeView) {
-        report.refusals = refusals.latest.map {
-            StatusEvent(atMs: $0.atMs, node: view.node.id, kind: $0.notice.event.rawValue, text: $0.notice.text)
+        report.refusals = refusals.latest.map { refusal in
+            let text = refusal.notice.text
+            return StatusEvent(
+                atMs: refusal.atMs, node: view.node.id, kind: refusal.notice.event.rawValue, text: text.whole,
+                publicText: text.publicText)
         }
     }
 
@@ -127,9 +130,9 @@ final class Workers: Component {
         for fact in notices.compactMap(\.schemeFact) { schemeFacts[fact] = view.now }
         for notice in refusals.record(notices, now: view.now, atMs: view.wallMs) {
             if notice.isEvent {
-                record(notice.event, notice.text, level: .warning)
+                record(notice.event, marked: notice.text, level: .warning)
             } else {
-                log(notice.kind == .requestDenied ? .info : .warning, notice.text)
+                log(notice.kind == .requestDenied ? .info : .warning, notice.text.whole)
             }
         }
     }

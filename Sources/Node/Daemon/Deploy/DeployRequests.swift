@@ -23,7 +23,7 @@ final class DeployRequests: Component {
         case .decided(.deploy(let backend, let ticket?), let outcome):
             switch outcome {
             case .done: show(backend, ticket, view)
-            case .refused(let reason): respond(ticket, reason == DeployChange.conflict ? 503 : 409, reason)
+            case .refused(let reason): respond(ticket, WireText.isDeployConflict(reason) ? 503 : 409, reason)
             case .unacknowledged(let reason): respond(ticket, 503, reason)
             }
         default: break

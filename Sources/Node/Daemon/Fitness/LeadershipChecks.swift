@@ -64,8 +64,8 @@ final class LeadershipChecks: Component {
             let former = before.first { $0.name == report.name }?.state
             if report.state == .failing, former != .failing {
                 record(
-                    .checkFailed, "the check \(report.name) fails: \(report.output)", about: .check(report.name),
-                    level: .warning)
+                    .checkFailed, marked: "the check \(report.name) fails\(scriptOutput: ": \(report.output)")",
+                    about: .check(report.name), level: .warning)
             } else if report.state == .passing, former == .failing {
                 record(.checkPassed, "the check \(report.name) passes again", about: .check(report.name))
             }

@@ -7,6 +7,7 @@ import Gossip
 import NodeAdminAPI
 import NodeConfiguration
 import NodeStatus
+import NodeSupport
 
 class Component {
     private var effects: ArraySlice<NodeEffect> = []
@@ -38,6 +39,11 @@ class Component {
     final func announce(_ event: NodeEvent) { emit(.announce(event)) }
     final func send(_ bulletin: Bulletin, to members: [MemberID]) { emit(.send(bulletin.encode(), to: members)) }
     final func record(_ kind: EventKind, _ text: String, about subject: EventSubject? = nil, level: LogLevel = .info) {
+        record(kind, marked: MarkedText(text), about: subject, level: level)
+    }
+    final func record(
+        _ kind: EventKind, marked text: MarkedText, about subject: EventSubject? = nil, level: LogLevel = .info
+    ) {
         emit(.record(kind, text, level, about: subject))
     }
     final func log(_ level: LogLevel, _ text: String) { emit(.log(level, text)) }

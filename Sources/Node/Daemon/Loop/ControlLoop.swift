@@ -169,7 +169,7 @@ final class ControlLoop {
             return
         case .announce(let event): deliver(event)
         case .record(let kind, let text, let level, let subject):
-            publish(view.log.add(kind, text, about: subject, level: level))
+            publish(view.log.add(kind, text.whole, publicText: text.publicText, about: subject, level: level))
         case .log(let level, let text): view.log.log(level, text)
         case .respond(let ticket, let response): drivers.statusPort.answer(ticket, response, now: view.now.nanoseconds)
         case .reconfigure(let update): changedParts.append(apply(update))

@@ -83,7 +83,7 @@ protocol StatusPortDriver: AnyObject {
     func respond(_ view: StatusView, _ response: StatusResponse, now: UInt64)
     func publish(_ events: [StatusEvent], now: UInt64)
     func show(_ frame: [UInt8], opened: [String], now: UInt64)
-    func pollDenials(now: UInt64) -> String?
+    func pollDenials(now: UInt64) -> MarkedText?
 }
 
 /// Carries requests to other nodes' status ports. Each call gets exactly one result.

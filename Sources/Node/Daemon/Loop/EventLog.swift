@@ -73,7 +73,8 @@ struct EventLog {
     /// - Returns: the event, unless it is too old to trigger notifications.
     @discardableResult
     mutating func add(
-        _ kind: EventKind, _ text: String, about subject: EventSubject? = nil, level: LogLevel = .info, atMs: Int64 = 0
+        _ kind: EventKind, _ text: String, publicText: String? = nil, about subject: EventSubject? = nil,
+        level: LogLevel = .info, atMs: Int64 = 0
     ) -> StatusEvent? {
         let text = Printable.lines(text)
         let kept = text.cut(toBytes: Self.textBytesMax)
@@ -81,7 +82,7 @@ struct EventLog {
         let isOld = atMs > 0 && atMs < now - Self.oldMs
         let event = StatusEvent(
             atMs: isOld ? atMs : now, node: node, kind: kind.rawValue,
-            text: kept.endIndex == text.endIndex ? text : "\(kept) …", about: subject)
+            text: kept.endIndex == text.endIndex ? text : "\(kept) …", publicText: publicText, about: subject)
         events.append(event)
         count += 1
         counted[kind, default: 0] += 1

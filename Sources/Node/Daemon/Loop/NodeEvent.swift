@@ -135,7 +135,7 @@ indirect enum NodeEffect {
     case announce(NodeEvent)
     case send([UInt8], to: [MemberID])
     /// Adds an event to the status and the log.
-    case record(EventKind, String, LogLevel, about: EventSubject? = nil)
+    case record(EventKind, MarkedText, LogLevel, about: EventSubject? = nil)
     /// Writes a log line that isn't an event.
     case log(LogLevel, String)
     case respond(AdminTicket, StatusResponse)

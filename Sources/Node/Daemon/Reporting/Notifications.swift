@@ -118,7 +118,10 @@ extension EventJob {
         let time = WallTime.text(ms: event.atMs)
         let vips = configuration.vips.map(\.address)
         var server: String?
-        if event.kind.hasPrefix("server-"), case .server(let id) = event.subject { server = id.description }
+        let serverKinds: [EventKind?] = [.serverUp, .serverDown, .serverOutlier, .serverSelected]
+        if serverKinds.contains(EventKind(rawValue: event.kind)), case .server(let id) = event.subject {
+            server = id.description
+        }
         var environment = [
             "PATH=\(Subprocess.searchPath)", "TRIAD_EVENT=\(event.kind)", "TRIAD_TEXT=\(event.text)",
             "TRIAD_TIME=\(time)", "TRIAD_NODE=\(event.node)", "TRIAD_CLUSTER=\(configuration.cluster)",

@@ -92,7 +92,8 @@ final class Reporting: Component {
         for change in problems.logLines(findings.problems, now: view.now) {
             let level: LogLevel = change.level == .outage ? .error : change.level == .warning ? .warning : .info
             record(
-                change.level == nil ? .problemOver : .problem, change.text, about: .problem(change.subject),
+                change.level == nil ? .problemOver : .problem,
+                marked: MarkedText(change.text, publicText: change.publicText), about: .problem(change.subject),
                 level: level)
         }
     }

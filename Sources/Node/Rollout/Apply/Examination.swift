@@ -1,6 +1,7 @@
 // Examination: a proposed configuration, and one node's findings about it, as they travel between nodes. Pure.
 
 import Gossip
+import NodeConfiguration
 import NodeSupport
 import Proxy
 
@@ -57,9 +58,6 @@ package struct Examination: Sendable, Equatable {
         case fails(String)
     }
 
-    /// Begins the warning about a file that a rollback skips. A wire format: the coordinator looks for it.
-    static func notRestored(_ path: String) -> String { "\(path.printable) is not restored" }
-
     /// Why the node can't use the configuration; empty: it can.
     var objection = ""
     /// Servers that don't work yet, and why.
@@ -77,12 +75,15 @@ package struct Examination: Sendable, Equatable {
     /// The files that the change would replace, add or remove on the node.
     var changedFiles: [String] = []
     /// Remarks that don't stop the change, such as a file that a rollback won't restore.
-    var warnings: [String] = []
+    var warnings: [ChangeWarning] = []
     package var leadership = Leadership.eligible
     /// The hash of the files that the change would replace on the node; empty if there are none.
     var replacedFiles = ""
 
     init() {}
+
+    /// Whether files were edited on the node since it loaded them.
+    var hasEditedFiles: Bool { warnings.contains { if case .edit = $0.kind { true } else { false } } }
 
     /// Why no node would pass the proposed leadership checks; nil if one would, or if none does today.
     static func leadershipObjection(_ findings: [String: Examination]) -> String? {
@@ -107,7 +108,7 @@ package struct Examination: Sendable, Equatable {
         writer.string(running)
         writer.string(fileDigest)
         writer.strings(changedFiles)
-        writer.strings(warnings)
+        writer.strings(warnings.map(\.text))
         writer.flag(leadership != .eligible)
         if case .fails(let reason) = leadership { writer.string(reason) } else { writer.string("") }
         writer.string(replacedFiles)
@@ -124,7 +125,7 @@ package struct Examination: Sendable, Equatable {
         running = reader.string(limit: History.hashLength)
         fileDigest = reader.string(limit: History.hashLength)
         changedFiles = reader.strings(countMax: 1 << 16)
-        warnings = reader.strings(countMax: 1 << 16)
+        warnings = reader.strings(countMax: 1 << 16).map { ChangeWarning(received: $0) }
         let isOut = reader.flag()
         let reason = reader.string(limit: 1 << 16)
         if isOut { leadership = reason.isEmpty ? .ineligible : .fails(reason) }

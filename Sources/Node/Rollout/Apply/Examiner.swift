@@ -121,7 +121,7 @@ package struct Examiner: Sendable {
         let edits = used.source.edits(in: fresh.source).filter { edit in
             Disk.relative(edit.file.path, to: node.file.folder).flatMap { files.byPath[$0] } == nil
         }
-        findings.warnings += edits.map { Examination.warning(ofEdit: $0.file.name, locksOut: $0.locksOut) }
+        findings.warnings += edits.map { ChangeWarning(editOf: $0.file.name, locksOut: $0.locksOut) }
         let objection =
             used.incompatibility(with: fresh) ?? machine.error(in: fresh, node)
             ?? used.objection(toFilesOf: fresh)?.replacing("\(fresh.file):", with: "\(proposal.name):")
@@ -136,7 +136,7 @@ package struct Examiner: Sendable {
         }
         let refusals = problems.filter { $0.isFatal || proposal.rollbackTarget == nil }
         if !refusals.isEmpty { throw ChangeError(description: refusals.map(\.text).joined(separator: "\n")) }
-        findings.warnings += problems.map(\.text) + startup.warnings(of: fresh, replacing: used)
+        findings.warnings.add(problems.map(\.text) + startup.warnings(of: fresh, replacing: used))
         return Candidate(file: fresh, effective: effective, files: files)
     }
 
@@ -154,8 +154,8 @@ package struct Examiner: Sendable {
         let kept = "the last good certificate stays in use"
         // Other changes have a plan, which names older certificates.
         let shown = regressions.filter { $0.kind != .older || proposal.isAtOnce || isRollback }
-        findings.warnings += shown.prefix(5).map { $0.kind == .heldBack ? "\(kept): \($0.text)" : $0.text }
-        if let problem = effective.source.heldBack.problem { findings.warnings.append("\(kept): \(problem)") }
+        findings.warnings.add(shown.prefix(5).map { $0.kind == .heldBack ? "\(kept): \($0.text)" : $0.text })
+        if let problem = effective.source.heldBack.problem { findings.warnings.add("\(kept): \(problem)") }
     }
 
     // MARK: Servers and VIPs
@@ -168,8 +168,8 @@ package struct Examiner: Sendable {
         // Other changes have a plan, which tells these effects.
         if proposal.isAtOnce || isRollback {
             let changes = ServerChange.all(from: used, to: fresh, node.agreed)
-            findings.warnings += changes.flatMap(\.endedStates).prefix(20)
-            if isRollback { findings.warnings += changes.flatMap(\.trafficLines).prefix(20) }
+            findings.warnings.add(changes.flatMap(\.endedStates).prefix(20))
+            if isRollback { findings.warnings.add(changes.flatMap(\.trafficLines).prefix(20)) }
             let keepsServers = changes.allSatisfy(\.lost.isEmpty) && names.isEmpty
             if proposal.isAtOnce || keepsServers { return .done(findings) }
         }
@@ -217,7 +217,7 @@ package struct Examiner: Sendable {
     /// A check that couldn't run doesn't stop the change, but the operator must not take it for passed.
     private mutating func recordUntested(_ subjects: [String], because reason: String) {
         if subjects.isEmpty { return }
-        findings.warnings.append(
+        findings.warnings.add(
             "\(subjects.listed(atMost: 5)) couldn't be tested in advance, because \(reason); "
                 + "check `triad status` after the change")
     }
@@ -229,8 +229,8 @@ package struct Examiner: Sendable {
         let (waiting, closed) = (preview.waiting, preview.closedPorts)
         findings.note = waiting.isEmpty ? "" : "no requests yet for \(waiting.listed(atMost: 5))"
         findings.leadership = leadership
-        findings.warnings += closed.filter { !$0.isServed }.prefix(5).map(\.text)
-        if case .fails(let reason) = leadership { findings.warnings.append("it can't own the VIP, because \(reason)") }
+        findings.warnings.add(closed.filter { !$0.isServed }.prefix(5).map(\.text))
+        if case .fails(let reason) = leadership { findings.warnings.add("it can't own the VIP, because \(reason)") }
         let unreachable = closed.filter(\.isServed).map {
             ServerPreview.Harm(
                 isOutage: true, reasons: [$0.text], remedy: "Start the server first, or correct its port")
@@ -243,7 +243,7 @@ package struct Examiner: Sendable {
             let editing = proposal.rollbackTarget.map { ". `triad show \($0)` prints a file to correct and apply" }
             throw ChangeError(description: refusal + (editing ?? ""))
         }
-        findings.warnings += harms.flatMap(\.reasons).prefix(20)
+        findings.warnings.add(harms.flatMap(\.reasons).prefix(20))
         if !isRollback, let conflict = conflict(ofVIPsIn: candidate.file) {
             throw ChangeError(description: "\(conflict). Choose another address, or free this one first")
         }

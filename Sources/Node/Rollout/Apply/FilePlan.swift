@@ -23,7 +23,7 @@ struct FilePlan {
     /// The difference between the disk and the result of all steps.
     private(set) var net = FileChanges()
     /// Files that aren't written or restored, and why.
-    var warnings: [String] = []
+    var warnings: [ChangeWarning] = []
     /// Whether a revision's file is written if the node lacks it.
     var createsFiles = true
     /// Returns the versions of these files that the other nodes use.
@@ -75,13 +75,13 @@ struct FilePlan {
             do { planned[revision.number] = try plan(revision, isMissed: revision.number <= lastMissed) } catch {
                 // All nodes that had the files of an old revision may have been replaced since.
                 guard record.taken == nil, revision != log.last else { throw error }
-                warnings.append("the files of revision \(revision.number) aren't written: \(error)")
+                warnings.add("the files of revision \(revision.number) aren't written: \(error)")
             }
         }
         var hasKeptPEM = false
         for file in unavailable where setBy[file.path] == nil {
             guard let own = try? current(file.path) else { continue }
-            warnings.append("\(own.path.printable) stays, because \(Self.notInUse(file.revision))")
+            warnings.add("\(own.path.printable) stays, because \(Self.notInUse(file.revision))")
             hasKeptPEM = hasKeptPEM || own.isPEM
         }
         keepNewerFiles(than: setBy.filter { $0.value.number <= lastMissed }, hasKeptPEM: hasKeptPEM)
@@ -98,7 +98,7 @@ struct FilePlan {
                 for (path, version) in try fetchVersions(hash, revision.node) {
                     latest[path] = ExpiredFile(path: path, version: version, revision: revision)
                 }
-            } catch { warnings.append("the files of revision \(revision.number) aren't written: \(error)") }
+            } catch { warnings.add("the files of revision \(revision.number) aren't written: \(error)") }
         }
         // A file that this node lacks may have been deleted on all nodes long ago.
         let wanted = latest.values.sorted { $0.path < $1.path }.filter { sent in
@@ -177,7 +177,7 @@ struct FilePlan {
 
     private mutating func keep(_ own: CarriedFile, because reason: String) {
         net.append(own.path, from: own, to: own)
-        warnings.append("\(own.path.printable) stays, because \(reason)")
+        warnings.add("\(own.path.printable) stays, because \(reason)")
     }
 
     /// Plans to write the files with this hash. Existing files keep their modes.
@@ -200,14 +200,14 @@ struct FilePlan {
         let steps = revisions.reversed().map { changes(by: $0).reversed }
         var (step, skipped) = replay(steps)
         warnings += skipped.sorted().map {
-            "\(Examination.notRestored($0)), because it was modified after the revision"
+            ChangeWarning(notRestored: $0, because: "it was modified after the revision")
         }
         // A renewal may keep the key. Restoring the older key alone would then break the pair.
         if skipped.isEmpty || isLoadable { return step }
         for (path, change) in step.byPath.sorted(by: { $0.key < $1.key }) where change.before?.isPEM == true {
             step.append(path, from: change.after, to: change.before)
             net.append(path, from: change.after, to: change.before)
-            warnings.append("\(Examination.notRestored(path)), because it may belong to a modified certificate")
+            warnings.append(ChangeWarning(notRestored: path, because: "it may belong to a modified certificate"))
         }
         return step
     }
@@ -250,7 +250,7 @@ struct FilePlan {
         else { return changes }
         guard let before = try? fetch(replaced, revision.node), let after = try? fetch(sent, revision.node) else {
             if known != nil { return changes }
-            warnings.append(
+            warnings.add(
                 "the files that revision \(number) replaced are not restored, because no reachable node has them")
             return changes
         }

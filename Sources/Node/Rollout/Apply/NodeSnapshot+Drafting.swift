@@ -87,7 +87,7 @@ extension NodeSnapshot {
         if let last = log.last, last.text == proposal.text, order.confirmSeconds == 0 {
             let hasSameFiles = changed.isEmpty && (proposal.files == nil || proposal.files == last.ownFiles)
             let isAlreadyInUse = findings.values.allSatisfy {
-                $0.ownText.isEmpty && $0.edits.isEmpty && $0.running == last.text
+                $0.ownText.isEmpty && !$0.hasEditedFiles && $0.running == last.text
             }
             if hasSameFiles, isAlreadyInUse { return nil }
         }
@@ -148,7 +148,7 @@ extension NodeSnapshot {
         fresh.fileNames = Self.shortened(Set(files.paths.map(\.printable) + undone.flatMap(\.fileNames)).sorted())
         var next = log.keepingSentFiles
         next.add(fresh)
-        return RevisionDraft(log: next, notes: plan.warnings)
+        return RevisionDraft(log: next, notes: plan.warnings.map(\.text))
     }
 
     private func revision(_ number: Int, text: String, files: String?) -> Revision {
@@ -253,13 +253,13 @@ extension NodeSnapshot {
         func nodes(where condition: (Examination) -> Bool) -> [String] {
             findings.filter { condition($0.value) }.keys.sorted()
         }
-        var notes = Set(findings.values.flatMap(\.warnings)).sorted().map { warning in
-            "\(nodes { $0.warnings.contains(warning) }.listed): \(warning)"
+        var notes = Set(findings.values.flatMap(\.warnings).map(\.text)).sorted().map { text in
+            "\(nodes { $0.warnings.map(\.text).contains(text) }.listed): \(text)"
         }
         for path in Set(findings.values.flatMap(\.changedFiles)).sorted() where isRollback {
             let unaffected = nodes { node in
                 !node.changedFiles.contains(path)
-                    && !node.warnings.contains { $0.hasPrefix(Examination.notRestored(path)) }
+                    && !node.warnings.contains { $0.kind == .notRestored(path: path.printable) }
             }
             if unaffected.isEmpty { continue }
             notes.append("\(unaffected.listed): \(path.printable) stays as it is, because no revision changed it there")

@@ -2,6 +2,7 @@
 
 import Glibc
 package import Gossip
+import NodeConfiguration
 import NodeSupport
 import Proxy
 
@@ -13,8 +14,6 @@ struct DeployAnalysis {
     /// With this many clients and no success, the deploy doesn't wait for the end of the phase.
     private static let crowdMin = 8
     private static let crowdTime = Duration.seconds(10)
-    /// A wire format: the agreed progress has no field but the verdict for this finding.
-    fileprivate static let refusalsPhrase = "got status 4xx where the old servers had served that URL or client"
 
     let old: Deploy.Baseline
     let new: ServerTraffic
@@ -82,7 +81,7 @@ struct DeployAnalysis {
             return "not judged: the new servers got only \(StatusText.count(new.requests, "request"))"
         }
         if hasManyNewRefusals {
-            return "\(failures); but \(newRefusals) \(Self.refusalsPhrase), so check your site before you stop them"
+            return "\(failures); but \(newRefusals) \(WireText.newRefusals), so check your site before you stop them"
         }
         if isWorse, !isRepair { return "\(failures), but for too few clients to count" }
         guard new.responses > 0, old.meanLatencyUs > 0 else { return failures }
@@ -124,8 +123,8 @@ extension Deploy.Progress {
     /// Set if the new servers have passed, but with many new 4xx responses.
     package var refusalWarning: String? {
         let hasPassed = failure.isEmpty && (phase == .draining || phase == .deployed)
-        guard hasPassed, verdict.contains(DeployAnalysis.refusalsPhrase) else { return nil }
-        return "many requests \(DeployAnalysis.refusalsPhrase); check your site before you stop the old servers"
+        guard hasPassed, WireText.reportsNewRefusals(verdict) else { return nil }
+        return "many requests \(WireText.newRefusals); check your site before you stop the old servers"
     }
 }
 

@@ -155,7 +155,7 @@ package struct NodeFolder: Sendable {
                 if answer.status == 200 { return nil }
                 problem = StatusText.firstLine(answer.text)
                 // Waiting doesn't help with this one.
-                if problem == WirePhrase.noServers { return problem }
+                if WireText.reportsNoServers(problem) { return problem }
             }
             usleep(100_000)
         }

@@ -124,10 +124,11 @@ extension NodeSnapshot {
     }
 
     private static func edits(_ findings: [String: Examination]) -> [Plan.Change] {
-        Set(findings.values.flatMap(\.edits)).sorted().map { edit in
-            let text = "on \(findings.filter { $0.value.edits.contains(edit) }.keys.sorted().listed), \(edit)"
-            return edit.hasSuffix(Examination.loss)
-                ? Plan.Change(text, can: Impact.locksOut) : Plan.Change(kind: .fileReplaced, text: text)
+        Set(findings.values.flatMap(\.warnings)).sorted { $0.text < $1.text }.compactMap { warning -> Plan.Change? in
+            guard case .edit(let locksOut) = warning.kind else { return nil }
+            let nodes = findings.filter { $0.value.warnings.contains(warning) }.keys.sorted()
+            let text = "on \(nodes.listed), \(warning.text)"
+            return locksOut ? Plan.Change(text, can: Impact.locksOut) : Plan.Change(kind: .fileReplaced, text: text)
         }
     }
 }
@@ -140,17 +141,4 @@ extension FileChanges {
         loaded.discover(from: used.discovery.source)
         return loaded
     }
-}
-
-// Both phrases are a wire format: the coordinator looks for them among the warnings.
-extension Examination {
-    private static let edit = " was edited without a reload, and the change loads it"
-    fileprivate static let loss = ", which removes a user or password"
-
-    static func warning(ofEdit file: String, locksOut: Bool) -> String {
-        "file \(file.printable)\(edit)\(locksOut ? loss : "")"
-    }
-
-    /// The warnings of files that were edited on the node since it loaded them.
-    var edits: [String] { warnings.filter { $0.hasSuffix(Self.edit) || $0.hasSuffix(Self.edit + Self.loss) } }
 }

@@ -53,13 +53,7 @@ package enum InstalledBinary {
                     + "run `\(path) check \(file)` to see why, and try again")
         }
         let errors = output.end == .exited(1) ? output.text.split(separator: "\n") : []
-        // A node starts despite a bad line in its credentials.
-        let settings = errors.filter { error in
-            let isOfCredentials = error.contains("acme.dns.credentialsFile: ") || error.contains("alerts.urlsFile: ")
-            return !(isOfCredentials && error.contains(": line "))
-        }
-        let marks = [WirePhrase.unknown, WirePhrase.expected].map { ": \($0) " }
-        guard let error = settings.first(where: { line in marks.contains { line.contains($0) } }) else { return }
+        guard let error = errors.first(where: WireText.reportsUnknownSetting) else { return }
         throw PeerRequestError(
             description: "the installed binary can't read the configuration (\(error.prefix { $0 != ";" }.printable)); "
                 + "remove that setting with `triad apply`, or install a newer version")

@@ -251,7 +251,7 @@ package struct RevisionFollower: Sendable {
         let steps = try plan.catchUp(after: record.taken ?? 0, lastMissed: node.lastMissed ?? .max)
         if isInstalled, plan.net.paths.isEmpty { return false }
         if History.hash(text) != revision.text {
-            plan.warnings.append("this node keeps its configuration file, which is newer than that revision")
+            plan.warnings.add("this node keeps its configuration file, which is newer than that revision")
         }
         var next = record
         for (number, step) in steps {
@@ -306,7 +306,7 @@ package struct RevisionFollower: Sendable {
         try history.write(next)
         let edited = record.edited
         record = next
-        events += [event] + plan.warnings.map { ($0, false) }
+        events += [event] + plan.warnings.map { ($0.text, false) }
         try finishWriting(node, lastEdit: edited)
     }
 

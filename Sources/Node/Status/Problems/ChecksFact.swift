@@ -26,7 +26,8 @@ package struct ChecksFact: Fact {
                 problems.append(
                     Problem(
                         .warning, .checkFails, node: node.id, of: check.name,
-                        "node \(node.id) fails the check \(check.name): \(check.output)", hasEvent: true))
+                        marked: "node \(node.id) fails the check \(check.name)\(scriptOutput: ": \(check.output)")",
+                        hasEvent: true))
             }
         }
         return problems

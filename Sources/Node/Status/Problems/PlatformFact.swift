@@ -1,5 +1,7 @@
 // PlatformFact: problems with a VIP that a cloud platform must route to its owner.
 
+import NodeSupport
+
 package struct PlatformFact: Fact {
     /// Platforms take a few seconds to move an address. That isn't reported as a problem.
     private static let moveSecondsMax = 10.0
@@ -29,29 +31,26 @@ package struct PlatformFact: Fact {
     package var problems: [Problem] {
         guard let platform else {
             guard let failureReason else { return [] }
-            let remedy = "test it with `triad check --platform FILE`"
+            let why = ": \(failureReason); test it with `triad check --platform FILE`"
             return [
                 Problem(
                     .warning, .platformUnready, node: Problem.thisNode, of: vip,
-                    "the platform wouldn't be able to route \(vip) to this node: \(failureReason); \(remedy)")
+                    marked: "the platform wouldn't be able to route \(vip) to this node\(scriptOutput: why)")
             ]
         }
         if platform.leads == .here {
-            return platform.problem.map {
-                [Problem(.warning, .platformUnready, of: vip, "the next move of \(vip) may fail: \($0)")]
-            } ?? []
+            guard let problem = platform.problem else { return [] }
+            let text: MarkedText = "the next move of \(vip) may fail\(scriptOutput: ": \(problem)")"
+            return [Problem(.warning, .platformUnready, of: vip, marked: text)]
         }
         guard platform.problem != nil || (platform.sinceSeconds ?? 0) > Self.moveSecondsMax else { return [] }
-        let why = platform.problem.map { " (\($0))" } ?? ""
         let isKnown = platform.leads != .unknown
         let destination =
             isKnown
             ? "the platform routes it \(platform.destinationText)" : "the platform hasn't reported where it routes it"
-        let what = "clients \(isKnown ? "don't" : "may not") reach \(vip)"
-        return [
-            Problem(
-                .outage, .vipMisrouted, of: vip,
-                "\(what): \(node) owns it, but \(destination)\(why); the node keeps retrying")
-        ]
+        let what = "clients \(isKnown ? "don't" : "may not") reach \(vip): \(node) owns it, but \(destination)"
+        let outlook = "; the node keeps retrying"
+        guard let problem = platform.problem else { return [Problem(.outage, .vipMisrouted, of: vip, what + outlook)] }
+        return [Problem(.outage, .vipMisrouted, of: vip, marked: "\(what)\(scriptOutput: " (\(problem))\(outlook)")")]
     }
 }

@@ -57,6 +57,8 @@ package struct Problem: Sendable, Equatable {
     package var id: ID
     package var level: Level
     package var text: String
+    /// The text without what its writer has marked as private. nil if nothing is marked, as in problems of other nodes.
+    var publicText: String?
     /// Other code logs the start and end of this problem, so `ProblemWatch` skips it.
     var hasEvent = false
     /// The problem concerns one backend, so a large site may have hundreds like it.
@@ -77,6 +79,15 @@ package struct Problem: Sendable, Equatable {
         self.level = level
         self.text = text
         self.hasEvent = hasEvent
+    }
+
+    /// For a text with private parts.
+    init(
+        _ level: Level, _ kind: Kind, node: String = "", of subject: String = "", marked text: MarkedText,
+        hasEvent: Bool = false
+    ) {
+        self.init(level, kind, node: node, of: subject, text.whole, hasEvent: hasEvent)
+        publicText = text.publicText
     }
 
     /// For a text from another module or process, whose headline is all that tells its subject.

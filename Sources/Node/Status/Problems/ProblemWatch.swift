@@ -26,6 +26,8 @@ package struct ProblemWatch: Sendable {
         package var text: String
         /// The same for a problem's start and its end.
         package var subject: String
+        /// See `Problem.publicText`.
+        package var publicText: String?
     }
 
     private struct Episode {
@@ -51,7 +53,10 @@ package struct ProblemWatch: Sendable {
             if isNew, lines.count < Self.linesMax, episode.since.duration(to: now) >= Self.lasting {
                 episode.loggedLevel = problem.level
                 episode.loggedHeadlines.insert(problem.what)
-                lines.append(LogLine(level: problem.level, text: problem.text, subject: problem.id.logSubject))
+                lines.append(
+                    LogLine(
+                        level: problem.level, text: problem.text, subject: problem.id.logSubject,
+                        publicText: problem.publicText))
             }
             episodes[problem.id] = episode
         }

@@ -12,14 +12,20 @@ package struct StatusEvent: Sendable, Equatable {
     /// One of a small vocabulary: `vip-acquired`, `leader-elected`, `server-down`, …
     package var kind: String
     package var text: String
+    /// The text without what its writer has marked as private. nil if nothing is marked, as in events of other nodes.
+    var publicText: String?
     /// Only this node's own events have one.
     package var subject: EventSubject?
 
-    package init(atMs: Int64, node: String, kind: String, text: String, about subject: EventSubject? = nil) {
+    package init(
+        atMs: Int64, node: String, kind: String, text: String, publicText: String? = nil,
+        about subject: EventSubject? = nil
+    ) {
         self.atMs = atMs
         self.node = node
         self.kind = kind
         self.text = text
+        self.publicText = publicText
         self.subject = subject
     }
 }

@@ -459,9 +459,9 @@ extension StatusReport {
     ///   - unreachable: why clients can't reach this node, if they can't.
     ///   - outage: why clients get errors, if they do.
     package static func unready(quorum: Bool, unreachable: String?, lacksServers: Bool, outage: String?) -> String? {
-        if !quorum { return ResponseText.noQuorum }
+        if !quorum { return WireText.noQuorum }
         if let unreachable { return unreachable }
-        return lacksServers ? WirePhrase.noServers : outage
+        return lacksServers ? WireText.noServers : outage
     }
 }
 

@@ -119,7 +119,7 @@ package struct Timeline: Sendable, Equatable {
 
     private func shown(_ row: Row) -> Row {
         var shown = row
-        let text = isRedacted ? row.text.redacted : row.text + row.note
+        let text = isRedacted ? WireText.redacted(row.text) : row.text + row.note
         shown.text = text.replacing("\n", with: "; ").printable
         shown.note = ""
         return shown

@@ -4,7 +4,7 @@
 import CLinux
 import Glibc
 package import Gossip
-import NodeSupport
+package import NodeSupport
 import ProxySystem
 
 package struct PreviousRun {
@@ -39,15 +39,21 @@ package struct PreviousRun {
 
     /// The text of the `restarted` event.
     /// - Parameter frontends: the frontends' names, in configuration order.
-    package func text(frontends: [String]) -> String {
-        let away = (System.bootNanoseconds() - fault.endedAt) / 1_000_000
+    package func text(frontends: [String]) -> MarkedText {
+        let awayMs = (System.bootNanoseconds() - fault.endedAt) / 1_000_000
         let work = fault.request.map { request in
             let frontend =
                 frontends.indices.contains(request.frontend) ? " at frontend \(frontends[request.frontend])" : ""
-            return "\(CrashText.beforeWork)\(request.text)\(frontend)"
+            return "\(request.text)\(frontend)"
         }
-        return
-            "this process crashed and restarted itself after \(Quantity.text(.milliseconds(away))): \(fault.cause)\(work ?? ""); "
-            + "please report it with this line and the backtrace that follows it"
+        return Self.text(away: .milliseconds(awayMs), cause: fault.cause, work: work)
+    }
+
+    /// - Parameter work: the client's request that the process was serving.
+    static func text(away: Duration, cause: String, work: String?) -> MarkedText {
+        let crash = "this process crashed and restarted itself after \(Quantity.text(away)): \(cause)"
+        let plea = "; please report it with this line and the backtrace that follows it"
+        guard let work else { return MarkedText(crash + plea) }
+        return "\(crash)\(private: "; it worked on \(work)\(plea)", as: "")"
     }
 }

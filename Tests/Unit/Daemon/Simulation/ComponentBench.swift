@@ -84,7 +84,7 @@ final class ComponentBench {
 extension [NodeEffect] {
     var fed: [Event] { compactMap { if case .feed(let event) = $0 { event } else { nil } } }
     var announced: [NodeEvent] { compactMap { if case .announce(let event) = $0 { event } else { nil } } }
-    var recorded: [String] { compactMap { if case .record(_, let text, _, _) = $0 { text } else { nil } } }
+    var recorded: [String] { compactMap { if case .record(_, let text, _, _) = $0 { text.whole } else { nil } } }
     var logged: [String] { compactMap { if case .log(_, let text) = $0 { text } else { nil } } }
     var responses: [StatusResponse] { compactMap { if case .respond(_, let response) = $0 { response } else { nil } } }
     var sent: [Bulletin] { compactMap { if case .send(let bytes, _) = $0 { Bulletin.decode(bytes) } else { nil } } }

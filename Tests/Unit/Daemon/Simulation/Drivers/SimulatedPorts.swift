@@ -65,7 +65,7 @@ final class SimulatedStatusPort: StatusPortDriver {
     var denied: UInt64 = 0
     var turnedAway: UInt64 = 0
     var livePages: [[String]] = []
-    var denial: String?
+    var denial: MarkedText?
     var origin = RequestOrigin(
         client: SocketAddress("127.0.0.1:50000") ?? .nowhere, server: SocketAddress("127.0.0.1:8084"), isTLS: false)
     /// A ticket's slot is an index.
@@ -118,7 +118,7 @@ final class SimulatedStatusPort: StatusPortDriver {
     func respond(_ view: StatusView, _ response: StatusResponse, now: UInt64) { page = response }
     func publish(_ events: [StatusEvent], now: UInt64) { published += events }
     func show(_ frame: [UInt8], opened: [String], now: UInt64) { frames.append(frame) }
-    func pollDenials(now: UInt64) -> String? { denial.take() }
+    func pollDenials(now: UInt64) -> MarkedText? { denial.take() }
 }
 
 extension StatusResponse {
