@@ -239,7 +239,7 @@ extension Member {
         let isFree = mayVote && request.term >= votesFromTerm
         if request.isPreVote {
             let isWelcome = request.term > term && !isPromised && mayVote && !isEngaged(besides: candidate, now: now)
-            let granted = isWelcome && isCovered && !goesFirst(before: candidate, now: now)
+            let granted = isWelcome && isCovered && !goesFirst(before: candidate, now: now) && !leadsPairNext
             // Let the first candidate go first. Two simultaneous campaigns would split the vote.
             if granted { electionTimer.yieldToCandidate(until: now.advanced(by: timing.heartbeat * 2)) }
             if isWelcome, !isCovered, let offer = offer(for: request) { send(offer, to: candidate) }
@@ -366,7 +366,7 @@ extension Member {
         if now >= quorumDeadline, !breaks(.noCheckQuorum) {
             // The leader was frozen and couldn't receive replies. It sends one more round before it steps down.
             let wasFrozen = now >= nextHeartbeat.advanced(by: timing.heartbeat)
-            if aloneSince == nil, !hadGrace, wasFrozen, !mayBeReplaced(now: now) {
+            if aloneSince == nil, !hadGrace, wasFrozen, !wasFrozenForARound(now: now) {
                 hadGrace = true
                 lease.giveGrace(until: now.advanced(by: timing.electionTimeoutMin))
             } else if !lacksDisks {

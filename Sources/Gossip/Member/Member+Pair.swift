@@ -23,8 +23,12 @@ struct PairTenure: Sendable {
     var wasUnplugged = false
     /// When the member first heard the other owner, and when it has asked again.
     var contest: (since: Instant, askedAt: Instant?)?
+    /// The member has probed for another owner, and announces next.
+    var hasProbed = false
 
     var carriesOn: Bool { outlastedLease != nil }
+    /// The peer may have found the VIP vacant, and then has the clients.
+    var mayBeReplaced: Bool { carriesOn || wasUnplugged }
 }
 
 extension Member {
@@ -70,15 +74,18 @@ extension Member {
     }
 
     /// This leader was frozen for so long that its peer may have found the VIP vacant.
-    func mayBeReplaced(now: Instant) -> Bool {
+    func wasFrozenForARound(now: Instant) -> Bool {
         isPair && survivor.isEnabled && nextHeartbeat.duration(to: now) > AddressProbe.timeout
     }
 
+    /// A lone owner refuses pre-votes, because a partner that returns may campaign before it has heard the claim.
+    var leadsPairNext: Bool { isPair && servesAlone && mayCampaign }
+
     // MARK: Two lone owners
 
-    /// How long this owner ignores claims. One that may have been replaced unawares has lost its clients, so it goes first.
+    /// How long this owner ignores claims. One that may have been replaced goes first.
     private var standOff: Duration {
-        if breaks(.bothOwnersGiveWay) || survivor.tenure.carriesOn || survivor.tenure.wasUnplugged { return .zero }
+        if breaks(.bothOwnersGiveWay) || survivor.tenure.mayBeReplaced { return .zero }
         let isFirstByName = configuration.roster.nodes.first?.name == configuration.name(me)
         return PairTenure.standOff.times(isFirstByName ? 2 : 1)
     }

@@ -151,11 +151,13 @@ extension Member {
     mutating func linksChanged(areRoutedUp: Bool) {
         survivor.hasRoutedLinks = areRoutedUp
         guard servesAlone else { return }
-        if !areRoutedUp {
-            survivor.tenure.wasUnplugged = true
-            if isLastOfMany { stopServingAlone("the interface to its router has no link") }
-            return
-        }
+        if isLastOfMany, !areRoutedUp { return stopServingAlone("the interface to its router has no link") }
+        // A link that has just returned still counts as down, so the owner of a pair probes in either case.
+        if !areRoutedUp { survivor.tenure.wasUnplugged = true }
+        probeAsOwner()
+    }
+
+    private mutating func probeAsOwner() {
         survivor.lastProbe += 1
         emit(.link(.probe(LinkOrder.Probe(number: survivor.lastProbe, resolvesRouters: false, isTest: false))))
     }
@@ -319,7 +321,16 @@ extension Member {
     private mutating func announceIfDue(now: Instant) {
         if role != .leader || !holdsAddress { survivor.owesAnnouncement = false }
         guard holdsAddress, servesAlone || survivor.owesAnnouncement, now >= survivor.announceAt else { return }
+        // An announcement would draw the clients away from a successor, so an owner that may have one probes just before.
+        let alternates = servesAlone && isPair && survivor.tenure.mayBeReplaced
         survivor.announceAt = now.advanced(by: Survivor.announceInterval)
+        if alternates {
+            survivor.tenure.hasProbed.toggle()
+            let pause =
+                survivor.tenure.hasProbed ? PairTenure.standOff : Survivor.announceInterval - PairTenure.standOff
+            survivor.announceAt = now.advanced(by: pause)
+            if survivor.tenure.hasProbed { return probeAsOwner() }
+        }
         survivor.owesAnnouncement = false
         emit(.link(servesAlone ? .announceOnePerLink : .announceAll))
     }

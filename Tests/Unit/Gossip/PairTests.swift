@@ -10,6 +10,9 @@ import Testing
         for seed in batch * 10..<batch * 10 + 10 { #expect(PairRun(seed: seed).run() == nil, "seed \(seed)") }
     }
 
+    @Test("a cut-off owner that returns isn't elected before it hears the claim", arguments: [108, 269, 298])
+    func holdsNow(seed: UInt64) { #expect(PairRun(seed: seed).run() == nil) }
+
     @Test(arguments: 0..<2) func overlappingFaultsLeaveOneOwner(batch: UInt64) {
         for seed in batch * 15..<batch * 15 + 15 {
             #expect(SurvivorRun(seed: seed, members: 2).run() == nil, "seed \(seed)")
@@ -77,6 +80,7 @@ import Testing
         let server = world.settings.servers[0]
         func agreed(owner own: Health, standby other: Health) -> Health? {
             world.observe(server, other, at: standby)
+            world.run(.milliseconds(10))
             world.observe(server, own, at: owner)
             world.run(.milliseconds(300))
             return world.health(server, at: standby)

@@ -1,16 +1,22 @@
 // FenceControl: starts, configures and stops the fence (the process that adds and removes the VIPs), and passes its
 // reports on. The loop sends it the core's holds, and `Handover` the orders to let go.
 
+import Gossip
 import NodeConfiguration
 import NodeFence
 import NodeStatus
 import Proxy
 
 final class FenceControl: Component {
+    /// The fence reports a claim at its next announcement. A partner that returns has given way by then.
+    private static let partnerGrace = Duration.seconds(3)
+
     private let machine: any Machine
     /// Why the fence couldn't install the gate (its nftables rules), if the gate is wanted.
     @Output private var gateProblem: String?
     private var problems = FenceProblems()
+    /// When this node last served alone in a pair.
+    private var servedAloneAt: Instant?
 
     init(_ machine: any Machine, _ output: Output<String?>) { (self.machine, _gateProblem) = (machine, output) }
 
@@ -23,7 +29,9 @@ final class FenceControl: Component {
             handle(answer, view)
             announce(.ready(.fence))
         case .core(.forward(let route)): machine.fence?.forward(to: route)
-        case .tick: machine.fence?.probeConflicts(probedVIPs(view))
+        case .tick:
+            machine.fence?.probeConflicts(probedVIPs(view))
+            if view.core.isPair, view.core.servesAlone { servedAloneAt = view.now }
         case .configurationChanged(.members), .fileAdopted:
             machine.fence?.reconfigure(
                 members: view.configuration.gossipAddresses, naming: view.configuration.naming(view.roster),
@@ -101,6 +109,7 @@ final class FenceControl: Component {
             feed(.fence(.recovered))
         case .warning(let text): log(.warning, text)
         case .contested(let text):
+            if let servedAloneAt, servedAloneAt.duration(to: view.now) < Self.partnerGrace { return }
             // A cloud platform's network answers ARP for every address, which is no conflict.
             guard !view.configuration.hasPlatform, let text = problems.record(contest: text, now: view.now) else {
                 return
