@@ -53,15 +53,17 @@ package enum ImportCommand {
                 haproxy.text, file: haproxy.file, environment: environment, resolve: resolve, open: open)
             (draft, own) = (reader.draft, reader.notes)
         }
+        var isPair = false
         if let keepalived {
             let reader = try KeepalivedReader(keepalived.text, file: keepalived.file, into: draft)
             draft = reader.draft
             others = reader.notes.sorted
+            isPair = reader.makesPair
         }
         if draft.frontends.isEmpty, haproxy != nil || draft.vips.isEmpty {
             return Result(text: nil, notes: own.sorted + others, problems: [])
         }
-        draft.completeNodes()
+        draft.completeNodes(isPair: isPair)
         draft.moveStatusPort()
         let sources = [haproxy?.file, keepalived?.file].compactMap { $0 }
         var text = ImportText.render(draft, sources: sources, replacesKeepalived: keepalived != nil)
@@ -131,6 +133,12 @@ package enum ImportCommand {
             let main = (haproxy, try read(haproxy))
             let second = try keepalived.map { file throws(ImportError) in (file, try read(file)) }
             let isAlone = second == nil && KeepalivedReader.recognizes(main.1)
+            if !isAlone, KeepalivedReader.recognizes(main.1) {
+                Console.error(
+                    "triad import: \(haproxy) is keepalived's, and must come last; give only one machine's keepalived.conf"
+                )
+                return 1
+            }
             if !isAlone, isForeign(main.1) {
                 Console.error(
                     "triad import: \(haproxy) isn't a file of haproxy or keepalived; start from `triad proxy --print`")

@@ -7,8 +7,6 @@ import Proxy
 struct ImportDraft: Sendable, Equatable {
     var cluster = "web"
     var nodes: [Machine] = []
-    /// keepalived has run on exactly two machines, and the configuration allows a pair.
-    var isPair = false
     var vips: [VIP] = []
     /// Seconds.
     var preemptHold: Int?

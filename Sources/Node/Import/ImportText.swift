@@ -85,8 +85,9 @@ struct ImportText {
     }
 
     private mutating func leadership() {
-        let reason = draft.isPair ? Self.reasonForPair : replacesKeepalived ? Self.reasonToServeAlone : []
-        let mark = draft.isPair ? "" : "// "
+        let isPair = draft.nodes.count == 2
+        let reason = isPair ? Self.reasonForPair : replacesKeepalived ? Self.reasonToServeAlone : []
+        let mark = isPair ? "" : "// "
         if draft.checks.isEmpty, draft.preemptHold == nil {
             if reason.isEmpty { return }
             lines += reason.map { "  // \($0)" }
@@ -110,6 +111,7 @@ struct ImportText {
     private static let reasonToServeAlone = [
         "keepalived serves while one machine is left. Triad needs a majority, unless you enable the next line.",
         "A split network can then have two owners, so don't use it for a database: see `triad manual failover`.",
+        "With only two machines, enable it and delete the third node: see `triad manual pair`.",
     ]
 
     private mutating func checks() {

@@ -9,9 +9,9 @@ import Testing
 @Suite("Import: keepalived") struct ImportKeepalivedTests: ImportSuite {
     @Test(
         arguments: [
-            ("state MASTER\n priority 150", [150, 0, 0]), ("state BACKUP\n priority 90", [90, 90, 0]),
-            ("priority 90", [90, 90, 0]), ("state BACKUP\n nopreempt\n priority 90", [0, 0, 0]),
-            ("state MASTER\n nopreempt\n priority 150", [150, 0, 0]),
+            ("state MASTER\n priority 150", [150, 0]), ("state BACKUP\n priority 90", [90, 90]),
+            ("priority 90", [90, 90]), ("state BACKUP\n nopreempt\n priority 90", [0, 0]),
+            ("state MASTER\n nopreempt\n priority 150", [150, 0]),
         ] as [(String, [Int])])
     func priorities(_ lines: String, _ priorities: [Int]) throws {
         let keepalived = """

@@ -76,7 +76,7 @@ import Testing
         var admission = Admission()
         (admission.node, admission.waits, admission.file.text) = ("n2", true, [1, 2])
         admission.file.others = CarriedFiles([CarriedFile(path: "gossip.key", mode: 0o600, bytes: [3])])
-        #expect(Admission(Array(admission.bytes.dropLast(2))) == nil)
+        #expect(Admission(Array(admission.bytes.dropLast(3))) == nil)
         #expect(Admission(admission.bytes) == admission)
         for answer in [PresenceResponse.belongs(admission.file), .waits(ticket: 7, problem: "why")] {
             #expect(PresenceResponse(answer.bytes) == answer)

@@ -1,6 +1,7 @@
 // EditBase: the cluster's current text or file, on which `triad edit` bases a draft, and the revision that goes with it.
 
 import Glibc
+import Gossip
 import NodeAdminAPI
 import NodeHTTPClient
 import NodeRollout
@@ -91,6 +92,9 @@ struct EditBase {
     }
 
     private static func requireChangeable(_ report: StatusReport) throws(ChangeError) {
+        if !report.quorum, report.nodes.count == 2, let partner = report.nodes.first(where: { !$0.alive }) {
+            throw ChangeError(description: "no change is possible now: \(Member.pairProblem(without: partner.id))")
+        }
         guard report.quorum else {
             throw ChangeError(
                 description:

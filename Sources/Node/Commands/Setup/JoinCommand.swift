@@ -37,17 +37,21 @@ package enum JoinCommand {
             ],
             run: { (arguments) throws(UsageError) in
                 let folder = NodeFolder(arguments["directory"])
-                if arguments.has("run"), folder.node != nil { return runNode(folder) }
+                // A machine that waits for a third one may become half of a pair instead.
+                let becomesPair = { (code: JoinCode) in folder.newcomer != nil && knows(code, folder, makesPair: true) }
+                if arguments.has("run"), folder.node != nil,
+                    arguments["CODE"].flatMap({ JoinCode($0) }).map(becomesPair) != true
+                {
+                    return runNode(folder)
+                }
                 do {
                     let code = try code(arguments["CODE"])
-                    let isForPair = knows(code, folder, makesPair: true)
-                    // A machine that waits for a third one may become half of a pair instead.
-                    let isUpgraded = isForPair && folder.newcomer != nil
-                    if let node = folder.node, !isUpgraded, isForPair || knows(code, folder, makesPair: false) {
+                    let isKnown = [false, true].contains { knows(code, folder, makesPair: $0) }
+                    if let node = folder.node, isKnown, !becomesPair(code) {
                         Console.error("this machine is node \(node) of that cluster already\(wipingAdvice(folder))")
                         return try begin(folder, isAwaited: false)
                     }
-                    if !isUpgraded { try folder.requireFree() }
+                    if !becomesPair(code) { try folder.requireFree() }
                     let waits = try enter(
                         folder, code, own: arguments["address"], isWitness: arguments.has("witness"), advice)
                     return arguments.has("run") ? runNode(folder) : try begin(folder, isAwaited: !waits)

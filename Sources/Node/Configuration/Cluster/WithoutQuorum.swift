@@ -53,9 +53,9 @@ extension ConfigurationReader {
                 "has no effect with a VIP that has `routed` or `platform`, because ARP doesn't show its owner; remove the key"
             )
         } else if configuration.frontends.isEmpty {
+            let remedy = configuration.nodes.count == 2 ? "add a witness and remove the key" : "remove the key"
             report.warn(
-                key,
-                "can give the VIP two owners in a split network; remove the key if the VIP is a database's floating IP")
+                key, "can give the VIP two owners in a split network; \(remedy) if the VIP is a database's floating IP")
         } else if !singleBackends.isEmpty {
             report.warn(
                 key,

@@ -66,10 +66,11 @@ final class PeerDiagnosis: Component {
         let peers = view.peers
         let others = peers.map { fact(of: $0, view) }
         let missing = zip(peers, others).filter { !$0.0.isAlive }.map(\.1)
-        let vip = vipFact(missing: missing, view)
-        situation.facts.append(vip)
+        situation.facts.append(vipFact(missing: missing, view))
+        // `VIPFact` reports a pair's missing node.
+        let partner = view.servesWithoutPartner ? view.core.absentPartner(now: view.now) : nil
         let unexpected = zip(peers, others).filter {
-            $1.hearing != .silent || !view.isInMaintenance(view.host(of: $0.member)) && $1.id != vip.absentPartner?.id
+            $1.hearing != .silent || $0.member != partner && !view.isInMaintenance(view.host(of: $0.member))
         }
         situation.facts += unexpected.map(\.1) as [any Fact] + duplicates(view)
         // Rejected gossip that no other problem reports is the likeliest mistake at a first start.
@@ -99,7 +100,7 @@ final class PeerDiagnosis: Component {
         (fact.isForced, fact.canForce) = (view.core.isForced, view.core.forceProblem(now: now) == nil)
         if !view.hasQuorum || view.core.isForced { fact.alone = view.standingAlone }
         if view.servesWithoutPartner, let partner = view.core.absentPartner(now: now) {
-            fact.absentPartner = (view.name(partner), view.isInMaintenance(view.host(of: partner)))
+            fact.alone = .servingWithout(view.name(partner), isExpected: view.isInMaintenance(view.host(of: partner)))
         }
         fact.lacksAddresses = lacksAddresses(view)
         let agreedAtMs = view.core.survivorRecord.agreedAtMs

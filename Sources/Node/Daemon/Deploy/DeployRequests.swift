@@ -38,9 +38,7 @@ final class DeployRequests: Component {
             }
             if request.action == .forget { return respond(ticket, 403, "--forget needs the admin token") }
         }
-        guard view.hasCaughtUp else {
-            return respond(ticket, 503, "\(view.node.id) has no quorum")
-        }
+        guard view.hasCaughtUp else { return respond(ticket, 503, view.lackOfQuorum) }
         if request.action == .status && last != nil || !request.key.isEmpty && request.key == last?.plan.key {
             return show(name, ticket, view)
         }

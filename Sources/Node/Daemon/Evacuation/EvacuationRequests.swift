@@ -94,21 +94,16 @@ final class EvacuationRequests: Component {
                 "no node or server is on \(machine); give a server's IP address, or one of the nodes \(view.configuration.memberNames)"
                 + " (these are ids, not host names: the node at \(view.node.address) is \(view.node.id))"
             // A node that has just started knows only the servers in its file.
-            respond(ticket, view.hasQuorum ? 404 : 503, view.hasQuorum ? text : lackOfQuorum(view))
+            respond(ticket, view.hasQuorum ? 404 : 503, view.hasQuorum ? text : view.lackOfQuorum)
         } else {
             return record
         }
         return nil
     }
 
-    private func lackOfQuorum(_ view: NodeView) -> String {
-        let missing = view.otherMembers.filter { !view.isAlive($0) }.map(view.name)
-        return "\(view.node.id) has no quorum" + (missing.isEmpty ? "" : ": it can't reach \(missing.listed)")
-    }
-
     private func restore(_ record: Evacuation, _ ticket: AdminTicket, _ view: NodeView) {
         let (machine, table) = (record.machine, view.table.evacuations)
-        guard view.hasQuorum else { return respond(ticket, 503, lackOfQuorum(view)) }
+        guard view.hasQuorum else { return respond(ticket, 503, view.lackOfQuorum) }
         let contents = MachineContents(record, view)
         let hosts = contents.hosts
         let outer = table.records.first {
@@ -139,7 +134,7 @@ final class EvacuationRequests: Component {
         let hasAppliedGrant = call.request.grant.map { view.core.indexInUse >= $0 } ?? true
         guard view.hasQuorum, hasAppliedGrant else {
             if isDue {
-                respond(call.ticket, 503, view.hasQuorum ? "\(view.node.id) is catching up" : lackOfQuorum(view))
+                respond(call.ticket, 503, view.hasQuorum ? "\(view.node.id) is catching up" : view.lackOfQuorum)
             }
             return isDue ? nil : call
         }

@@ -61,6 +61,13 @@ extension NodeView {
             && (configuration.vips.isEmpty ? core.absentPartner(now: now) != nil : core.servesAlone)
     }
 
+    /// Why this node can't accept a change without a quorum.
+    var lackOfQuorum: String {
+        if let partner = core.absentPartner(now: now) { return Member.pairProblem(without: name(partner)) }
+        let missing = otherMembers.filter { !isAlive($0) }.map(name)
+        return "\(node.id) has no quorum" + (missing.isEmpty ? "" : ": it can't reach \(missing.listed)")
+    }
+
     /// Nothing can be committed, and this node uses its own lookups and health checks.
     var decidesAlone: Bool { core.isForced || servesWithoutPartner }
 

@@ -65,11 +65,19 @@ final class LastNode: Component {
     }
 
     override func addFacts(to situation: inout Situation, _ view: NodeView) {
-        guard isEnabled, view.roster.voters.count > 1 else { return }
+        guard isEnabled else { return }
+        // The operator of a new pair may pull the plug as soon as all is well.
+        if view.roster.voters.count == 1, view.members.count == 2, view.file.nodes.count == 2 {
+            let learners = view.members.filter { !view.roster.votes($0) }
+            situation.facts.append(SurvivorFact(.untested(by: learners.map(view.name)), isPair: true))
+        }
+        guard view.roster.voters.count > 1 else { return }
         func hasLasted(_ since: Instant?) -> Bool {
             since.map { $0.duration(to: view.now) >= Self.reportDelay } ?? false
         }
-        if view.hasQuorum, let doubt = view.core.linkDoubt, !doubt.awaitsTests || hasLasted(untestedSince) {
+        if view.hasQuorum, let doubt = view.core.linkDoubt,
+            !doubt.awaitsTests || view.core.isPair || hasLasted(untestedSince)
+        {
             situation.facts.append(SurvivorFact(doubt, isPair: view.core.isPair))
         }
         if view.hasQuorum, hasLasted(routerSilentSince) {

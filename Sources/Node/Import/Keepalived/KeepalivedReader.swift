@@ -13,6 +13,8 @@ struct KeepalivedReader {
     /// A failed check put keepalived into the state FAULT, instead of only changing its priority.
     var canFault = false
     var checkNames = ImportNames()
+    /// keepalived runs on exactly two machines, and the configuration allows a pair.
+    private(set) var makesPair = false
     /// The address of the machine that the file belongs to.
     private var ownAddress: String?
     private var ownPriority: Int?
@@ -275,13 +277,13 @@ struct KeepalivedReader {
             !draft.backends.contains(where: { $0.balance == "single" })
         else { return }
         notes.add(1, "two machines", .differs(Configuration.pairCosts.joined(separator: " ")))
-        draft.isPair = true
+        makesPair = true
     }
 }
 
 extension ImportDraft {
     /// Adds placeholder nodes until there are two for a pair, or else an odd number of at least three.
-    mutating func completeNodes() {
+    mutating func completeNodes(isPair: Bool) {
         var names = ImportNames()
         for node in nodes { _ = names.add(node.id) }
         while isPair ? nodes.count < 2 : nodes.count < 3 || nodes.count % 2 == 0 {

@@ -29,8 +29,8 @@ extension NodeSnapshot {
         let drifted = driftedFrom > 0 ? driftedFrom : nil
         let target = order.isRollback ? try Self.rollbackTarget(order.revision ?? drifted, in: log) : nil
         var text = try target.map { try content($0.text, .text, from: $0.node) } ?? order.text
-        if let node = order.removedNode { text = try textInUse(without: node) }
-        if !order.isJoin { try requireNoForgottenNode(in: text) }
+        if case .forget(let node) = order.origin { text = try textInUse(without: node) }
+        if order.origin != .join { try requireNoForgottenNode(in: text) }
         var proposal = Proposal(
             text: try file.history.keep(text, as: .text), coordinator: id,
             name: target.map { "revision \($0.number)" } ?? order.name, known: [log.last?.text ?? running],

@@ -318,7 +318,7 @@ package struct JoinServer: Sendable {
         // The health of servers has nothing to do with new members, and the invitation was the consent.
         let order = ChangeOrder(
             text: Array(fresh.utf8), name: "the file with \(names)", note: "\(names) joined", from: Self.author,
-            atMs: snapshot.wallMs, isAtOnce: true, acceptsPlan: true, isJoin: true)
+            atMs: snapshot.wallMs, isAtOnce: true, acceptsPlan: true, origin: .join)
         return Growth(names: names, order: order)
     }
 }

@@ -39,7 +39,7 @@ package struct ForgetProcedure: ChangeProcedure {
         hasConsent = order.acceptsPlan
         self.order = order
         self.order.acceptsPlan = true
-        self.order.removedNode = node
+        self.order.origin = .forget(node)
         self.order.name = "the file without \(node)"
         self.order.note = "\(node) was forgotten"
         self.order.isAtOnce = true

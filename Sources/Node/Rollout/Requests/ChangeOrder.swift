@@ -8,6 +8,14 @@ import NodeSupport
 import Proxy
 
 package struct ChangeOrder: Sendable {
+    enum Origin: Sendable, Equatable {
+        case `operator`
+        /// Only a join may list a forgotten node again.
+        case join
+        /// The text is the configuration in use without this node.
+        case forget(String)
+    }
+
     /// Why a change that can do harm is refused. The plan, which has the reasons, comes with it.
     package static let consentNeeded =
         "the plan's lines with ! need your consent. If they are intended, run the command again with --yes"
@@ -44,10 +52,7 @@ package struct ChangeOrder: Sendable {
     /// The plan is refused if the change itself would be, so that the operator isn't prompted in vain.
     var precedesApply = false
     var client = AdminClient()
-    /// For `triad forget`: the text is the configuration in use without this node.
-    var removedNode: String?
-    /// A join may list a forgotten node again.
-    var isJoin = false
+    var origin = Origin.operator
 }
 
 extension ChangeOrder {

@@ -31,7 +31,7 @@ package struct PeerFact: Fact {
         case notReceivingUnexplained
     }
 
-    package let id: String
+    var id: String
     var address: String
     package var hearing: Hearing
     /// This node's gossip port.

@@ -16,6 +16,8 @@ package struct VIPFact: Fact {
         case serving
         /// The node has the VIP, but a link is down or a backend serves no clients, which is a problem of its own.
         case servingInPart
+        /// The node of a pair serves without the other one, whose absence is expected if it is evacuated.
+        case servingWithout(String, isExpected: Bool)
 
         fileprivate var hasVIP: Bool { self == .serving || self == .servingInPart }
     }
@@ -56,8 +58,6 @@ package struct VIPFact: Fact {
     package var stateAgeMs: Int64?
     /// This node would accept `triad force-leader` now.
     package var canForce = false
-    /// The other node of a pair, if this one serves without it, and whether it is evacuated.
-    package var absentPartner: (id: String, isExpected: Bool)?
     /// The VIP answers this node's probes, so another node owns it.
     package var isAnswering = false
 
@@ -73,7 +73,7 @@ package struct VIPFact: Fact {
     }
 
     package var problems: [Problem] {
-        if let (partner, isExpected) = absentPartner, !lacksAddresses {
+        if case .servingWithout(let partner, let isExpected) = alone, !lacksAddresses {
             return [pairProblem(without: partner, isExpected: isExpected)]
         }
         let first = lacksAddresses ? [missingAddressProblem] : isForced ? [forcedProblem] : []
@@ -157,7 +157,7 @@ package struct VIPFact: Fact {
             "\(force). With `leadership: { withoutQuorum: \"serve\" }`, the last node takes the VIP by itself"
         case .prevented(let obstacle): ". This node doesn't serve alone, because \(obstacle.text)\(force)"
         case .searching: ". This node serves alone as soon as its router answers and no other machine has the VIP"
-        case .hearsOwner, .serving, .servingInPart: ""
+        case .hearsOwner, .serving, .servingInPart, .servingWithout: ""
         }
     }
 
