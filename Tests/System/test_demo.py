@@ -14,7 +14,7 @@ pytestmark = pytest.mark.needs("nft")
 UNPLANNED = ["kill-main", "kill-all", "crash", "freeze", "cut-off"]
 SCENARIOS = [
     *UNPLANNED,
-    *["stall", "cut-link", "loss", "no-server", "handovers", "terminate", "rolling"],
+    *["stall", "cut-link", "loss", "no-server", "handovers", "terminate", "rolling", "pair"],
     *[f"{name} --fencing wait" for name in UNPLANNED],
     *[f"{name} --ipv6" for name in ("crash", "stall", "handovers")],
     *[f"{name} --https" for name in ("kill-all", "crash", "handovers")],

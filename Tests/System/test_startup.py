@@ -14,7 +14,7 @@ WRONG_SECTIONS = {
     "unknown key": ({"frontends": [{"name": "http", "prot": 80, "backend": "api"}]}, ["prot", "port"]),
     "bad address": ({"nodes": [*MEMBERS[:2], {"id": "n3", "address": "10.80.0.513"}]}, ["10.80.0.513"]),
     "duplicate id": ({"nodes": [*MEMBERS[:2], {"id": "n1", "address": "10.80.0.13"}]}, ['"n1"']),
-    "even number of nodes": ({"nodes": MEMBERS[:2]}, ["2 nodes", "even"]),
+    "two nodes without consent": ({"nodes": MEMBERS[:2]}, ["2 nodes", "withoutQuorum", "witness"]),
     "long lease": ({"gossip": {"keyFile": "gossip.key", "lease": "200ms"}}, ["lease", "electionTimeout"]),
     "missing key file": ({"gossip": {"keyFile": "other.key"}}, ["other.key", "triad keygen"]),
     "missing interface": ({"vip": {"address": "10.80.0.100/32", "interface": "eth7"}}, ["eth7"]),

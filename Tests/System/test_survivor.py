@@ -36,15 +36,15 @@ def start(cluster, *wrapper, **sections):
         node.configure()
         node.start(*wrapper)
     cluster.wait_until_healthy()
-    wait("the tests of the link", lambda: all(has_tested(node, cluster) for node in cluster.nodes))
+    wait("the tests of the link", lambda: all(has_tested(node, cluster.nodes) for node in cluster.nodes))
     return [cluster.owner(), *cluster.standbys()]
 
 
-def has_tested(node, cluster):
+def has_tested(node, members):
     """In the file, each node's name is followed by its result: 1 for passed, and 3 for the owner."""
-    file = node.folder / "data/survivor"
+    file = node.data / "survivor"
     stored = file.read_bytes() if file.exists() else b""
-    return all(any(other.name.encode() + result in stored for result in (b"\1", b"\3")) for other in cluster.nodes)
+    return all(any(other.name.encode() + result in stored for result in (b"\1", b"\3")) for other in members)
 
 
 def wait_until_alone(cluster, node, vip=VIP):

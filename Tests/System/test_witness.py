@@ -47,7 +47,7 @@ def create(cluster, home):
 
     run(n1, cluster.binary, "init", "--vip", f"{VIP}/24", "--servers", f"{SERVERS}:8080")
     n1.process.wait_for("triad join --witness t")
-    assert "neither can tell a dead peer from a broken link" in n1.process.output
+    n1.process.wait_for("triad invite --pair")
     code = n1.process.output.split("triad join --witness ")[1].split()[0]
     wait("the site", cluster.serves)
     run(n2, cluster.binary, "join", code)

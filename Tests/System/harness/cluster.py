@@ -48,6 +48,10 @@ class Node(Host):
     def binary(self) -> Path:
         return self.installed or self.cluster.binary
 
+    @property
+    def data(self) -> Path:
+        return self.folder / "data"
+
     def install(self, binary: Path) -> None:
         """Gives the node a binary of its own, as a package does. A running node keeps its version until it restarts."""
         self.installed = Path(shutil.copy(binary, self.folder / "triad.new")).rename(self.folder / "triad")
