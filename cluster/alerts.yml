@@ -16,7 +16,10 @@ groups:
         labels: { severity: warning }
         annotations: { summary: "{{ $labels.machine }} has been evacuated for more than an hour" }
       - alert: TriadNoQuorum
-        expr: triad_quorum == 0
+        # The survivor of a pair is meant to serve alone, and TriadNodeDown reports its partner.
+        expr: >-
+          triad_quorum == 0 unless on (job, instance)
+          (triad_problem_info{kind="serves-alone"} and on (job, instance) count by (job, instance) (triad_node_alive) == 2)
         for: 5s
         labels: { severity: critical }
         annotations: { summary: "{{ $labels.instance }} has no quorum" }
@@ -34,7 +37,10 @@ groups:
         labels: { severity: critical }
         annotations: { summary: "clients don't reach {{ $labels.address }}: the cloud doesn't route it to its owner" }
       - alert: TriadOwnerForced
-        expr: triad_leader_forced == 1
+        # In a pair, only two such owners are a reason to act.
+        expr: >-
+          triad_leader_forced == 1 unless on (job, instance)
+          (count by (job, instance) (triad_node_alive) == 2 and on (job) sum by (job) (triad_leader_forced) == 1)
         labels: { severity: critical }
         annotations: { summary: "{{ $labels.instance }} serves alone: it owns the VIP without a quorum" }
       - alert: TriadBackendDown

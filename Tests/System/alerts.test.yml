@@ -403,3 +403,38 @@ tests:
         exp_alerts:
           - exp_labels: { job: triad, instance: n1, severity: critical }
             exp_annotations: { summary: "n1 will soon drop new connections: raise net.netfilter.nf_conntrack_max" }
+  - name: one machine of a pair is down, which is one alert
+    interval: 15s
+    input_series:
+      - { series: 'up{job="triad", instance="b"}', values: 0x8 }
+      - { series: 'triad_quorum{job="triad", instance="a"}', values: 0x8 }
+      - { series: 'triad_leader_forced{job="triad", instance="a"}', values: 1x8 }
+      - { series: 'triad_node_alive{job="triad", instance="a", peer="n1"}', values: 1x8 }
+      - { series: 'triad_node_alive{job="triad", instance="a", peer="n2"}', values: 0x8 }
+      - { series: 'triad_problem_info{job="triad", instance="a", kind="serves-alone", level="warning"}', values: 1x8 }
+    promql_expr_test:
+      - expr: count by (alertname) (ALERTS)
+        eval_time: 2m
+        exp_samples: [{ labels: '{alertname="TriadNodeDown"}', value: 1 }]
+  - name: both nodes of a pair serve alone, and so does the last node of three
+    interval: 15s
+    input_series:
+      - { series: 'triad_leader_forced{job="pair", instance="a"}', values: 1x8 }
+      - { series: 'triad_leader_forced{job="pair", instance="b"}', values: 1x8 }
+      - { series: 'triad_node_alive{job="pair", instance="a", peer="n1"}', values: 1x8 }
+      - { series: 'triad_node_alive{job="pair", instance="a", peer="n2"}', values: 0x8 }
+      - { series: 'triad_node_alive{job="pair", instance="b", peer="n1"}', values: 0x8 }
+      - { series: 'triad_node_alive{job="pair", instance="b", peer="n2"}', values: 1x8 }
+      - { series: 'triad_quorum{job="three", instance="c"}', values: 0x8 }
+      - { series: 'triad_leader_forced{job="three", instance="c"}', values: 1x8 }
+      - { series: 'triad_node_alive{job="three", instance="c", peer="n1"}', values: 1x8 }
+      - { series: 'triad_node_alive{job="three", instance="c", peer="n2"}', values: 0x8 }
+      - { series: 'triad_node_alive{job="three", instance="c", peer="n3"}', values: 0x8 }
+      - { series: 'triad_problem_info{job="three", instance="c", kind="serves-alone", level="warning"}', values: 1x8 }
+    promql_expr_test:
+      - expr: count by (alertname, job) (ALERTS)
+        eval_time: 2m
+        exp_samples:
+          - { labels: '{alertname="TriadOwnerForced", job="pair"}', value: 2 }
+          - { labels: '{alertname="TriadOwnerForced", job="three"}', value: 1 }
+          - { labels: '{alertname="TriadNoQuorum", job="three"}', value: 1 }
