@@ -112,11 +112,6 @@ extension Balancer {
         return nil
     }
 
-    /// Picks a standby server for a request that failed on all active ones.
-    func reserve(_ closed: Closed) -> Int? {
-        leastLoaded(closed, inUse: false)
-    }
-
     /// The least loaded of the first `count` eligible servers, from the candidate `start` on.
     func leastLoaded(_ closed: Closed, inUse: Bool, from start: Int = 0, among count: Int = .max) -> Int? {
         var best: Int?

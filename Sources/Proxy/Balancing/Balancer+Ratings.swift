@@ -12,16 +12,13 @@ extension Balancer {
         /// Set if all servers fail their health check: the length of the silence after which a server admits no requests.
         var lastResortSilenceMs: UInt64?
 
-        @inline(never) func admits(_ candidate: Candidate) -> Bool {
-            let server = Int(candidate.slot)
-            if let silenceMs = lastResortSilenceMs,
-                !ratings.lastResort(server).admits(silenceMs: silenceMs, nowMs: nowMs)
-            {
-                return false
-            }
-            // A deploy needs enough requests to judge its servers.
-            if candidate.cohort == .new { return true }
-            guard ratings.restriction(of: server).admits(demand, nowMs: nowMs) else { return false }
+        func admitsLastResort(_ server: Int) -> Bool {
+            lastResortSilenceMs.map { ratings.lastResort(server).admits(silenceMs: $0, nowMs: nowMs) } ?? true
+        }
+
+        func admits(_ server: Int) -> Bool { ratings.restriction(of: server).admits(demand, nowMs: nowMs) }
+
+        func admitsWrite(_ server: Int) -> Bool {
             let write = Restriction.Demand(
                 pinnedForMs: demand.pinnedForMs, mayProbeErrors: admitsWriteProbes, acceptsErrors: demand.acceptsErrors)
             return writeRatings?.restriction(of: server).admits(write, nowMs: nowMs) ?? true
@@ -33,27 +30,24 @@ extension Balancer {
 
     /// Like `choose`, but uses a server that the filter rejects only if no other is left.
     /// - Parameter pinnedForMs: the length of a silence after which a server loses its pinned requests.
-    mutating func choose(
-        by filter: RatingFilter, tried: TriedServers, key: UInt64 = 0, preferred: Int32 = -1, pinnedForMs: UInt64,
-        concurrency: ConcurrencyLimits? = nil, shunned: Cohort? = nil
-    ) -> Int? {
-        advance(to: filter.nowMs)
+    mutating func choose(by rated: Closed, key: UInt64, preferred: Int32, pinnedForMs: UInt64, nowMs: UInt64) -> Int? {
+        advance(to: nowMs)
         isFull = false
-        var closed = Closed(tried: tried, avoids: true, concurrency: concurrency, cohort: shunned, filter: filter)
+        var closed = rated
         closed.filter?.demand.pinnedForMs = pinnedForMs
-        if preferred >= 0, keeps(preferred, closed, nowMs: filter.nowMs) { return Int(preferred) }
+        if preferred >= 0, keeps(preferred, closed, nowMs: nowMs) { return Int(preferred) }
         closed.isPinned = pins(key: key)
         if !closed.isPinned { closed.filter?.demand.pinnedForMs = nil }
         if let found = choose(key, closed) { return Int(candidates[found].slot) }
         // The queue is better than a failing server.
-        isFull = concurrency != nil && hasFull(closed)
+        isFull = closed.concurrency != nil && hasFull(closed)
         if isFull { return nil }
         closed.avoids = false
         closed.cohort = nil
         if let found = choose(key, closed) { return Int(candidates[found].slot) }
         return choose(
-            nowMs: filter.nowMs, tried: tried, key: key, preferred: preferred, concurrency: concurrency,
-            shunned: shunned)
+            nowMs: nowMs, tried: rated.tried, key: key, preferred: preferred, concurrency: rated.concurrency,
+            shunned: rated.cohort)
     }
 
     /// Whether at least `count` active servers are eligible. No turn is used up.

@@ -77,9 +77,9 @@ extension Balancer {
     /// The lag of the candidate `other`, if that is a peer of the candidate `index`.
     private func lag(ofPeer other: Int, _ index: Int, _ own: ServerLag, _ closed: Closed, _ paces: Paces) -> ServerLag?
     {
-        let candidate = candidates[other]
-        guard other != index, isInUse(other), candidate.cohort != .new, closed.filter?.admits(candidate) != false,
-            let lag = paces.lag(of: Int(candidate.slot)), own.hasPeer(in: lag)
+        let rated = Closed(tried: TriedServers(), avoids: false, filter: closed.filter)
+        guard other != index, isInUse(other), candidates[other].cohort != .new, obstacle(other, rated) == nil,
+            let lag = paces.lag(of: Int(candidates[other].slot)), own.hasPeer(in: lag)
         else { return nil }
         return lag
     }

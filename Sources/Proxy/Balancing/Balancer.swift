@@ -8,12 +8,7 @@
 //   first             the first in order
 //   single            like first; the server table leaves at most one server usable
 //
-// The first two are in Balancer+Rotation, the others in Balancer+Choices. Backup servers are active only while no other
-// server is usable, but a request that failed on all others may try them.
-//
-// A server whose connection just failed is avoided for a while, as long as another one is left. So a dead server costs
-// only a few retries a second, whatever the load, until the health checks agree that it is down. Pinned requests ignore
-// some of these backoffs: see Worker+Closes.
+// The first two are in Balancer+Rotation, the others in Balancer+Choices.
 //
 // Slow start: a server that came up begins at a tenth of its weight, and reaches full weight at the end of the period.
 
@@ -225,7 +220,7 @@ struct Balancer {
             if concurrency != nil, hasFull(closed) { isFull = true }
         }
         guard !isFull, hasReserve, !tried.isEmpty else { return nil }
-        return reserve(closed).map { Int(slots[$0]) }
+        return leastLoaded(closed, inUse: false).map { Int(slots[$0]) }
     }
 
     mutating func choose(_ key: UInt64, _ closed: Closed) -> Int? {
@@ -273,30 +268,44 @@ struct Balancer {
 
     @inline(__always) func isInUse(_ index: Int) -> Bool { candidates[index].isBackup == usesBackups }
 
-    @inline(__always) func isOpen(_ index: Int, _ closed: Closed) -> Bool {
-        if closed.avoids, shared.isAvoided(Int(slots[index]), isPinned: closed.isPinned, nowMs: nowMs) { return false }
-        if let cohort = closed.cohort, candidates[index].cohort == cohort { return false }
-        if !closed.tried.isEmpty, closed.tried.contains(candidates[index].slot) { return false }
-        if let filter = closed.filter, !filter.admits(candidates[index]) { return false }
-        guard let concurrency = closed.concurrency else { return true }
-        return concurrency.hasRoom(server: Int(candidates[index].slot))
+    /// Why a request may not use a server that is in service.
+    enum Obstacle {
+        /// After a failed connection, a run of errors (`outlier`), or a close without a response.
+        case backoff
+        case otherCohort, tried
+        /// The server fails its check, and has left the requests that it got anyway unanswered.
+        case silentLastResort
+        /// Adaptive balancing avoids the server, for all requests or for writes.
+        case rating, writeRating
+        case full
     }
 
-    /// Whether some server is excluded only because it is full. Valid only if no server is eligible.
+    /// Answers whether a request may use this candidate, and if not, gives the first reason.
+    @inline(__always) func obstacle(_ index: Int, _ closed: Closed) -> Obstacle? {
+        let server = Int(slots[index])
+        if closed.avoids, shared.isAvoided(server, isPinned: closed.isPinned, nowMs: nowMs) { return .backoff }
+        if let cohort = closed.cohort, candidates[index].cohort == cohort { return .otherCohort }
+        if !closed.tried.isEmpty, closed.tried.contains(slots[index]) { return .tried }
+        if let filter = closed.filter {
+            if !filter.admitsLastResort(server) { return .silentLastResort }
+            // A deploy needs enough requests to judge its servers.
+            let isJudged = candidates[index].cohort != .new
+            if isJudged, !filter.admits(server) { return .rating }
+            if isJudged, !filter.admitsWrite(server) { return .writeRating }
+        }
+        return closed.concurrency?.hasRoom(server: server) == false ? .full : nil
+    }
+
+    @inline(__always) func isOpen(_ index: Int, _ closed: Closed) -> Bool { obstacle(index, closed) == nil }
+
+    /// Whether some server is excluded only because it is full, or has just got room. Valid only if none was eligible.
     func hasFull(_ closed: Closed) -> Bool {
-        var others = closed
-        others.concurrency = nil
-        return candidates.indices.contains { isInUse($0) && isOpen($0, others) }
+        candidates.indices.contains { isInUse($0) && obstacle($0, closed) ?? .full == .full }
     }
 
     /// The slot of the first server that is excluded only because it is full.
     func firstFull(_ closed: Closed) -> Int? {
-        var others = closed
-        others.concurrency = nil
-        for index in candidates.indices where isInUse(index) && isOpen(index, others) && !isOpen(index, closed) {
-            return Int(slots[index])
-        }
-        return nil
+        candidates.indices.first { isInUse($0) && obstacle($0, closed) == .full }.map { Int(slots[$0]) }
     }
 
     /// The slot of the first backup that a retry could use, whether it is full or not.
@@ -345,14 +354,6 @@ struct Balancer {
         let left = min(candidate.rampEndMs - nowMs, slowStartMs)
         return candidate.weight * Int32(SlowStart.percent(leftMs: left, of: slowStartMs))
     }
-
-    // MARK: outcomes
-
-    /// Records a failed connection.
-    func failed(_ slot: Int, nowMs: UInt64) { shared.backOff(slot, backend: backend, nowMs: nowMs) }
-
-    /// This server accepted a connection.
-    func connected(_ slot: Int) { shared.endBackoff(slot) }
 
     @inline(__always) func index(of slot: Int) -> Int? {
         let index = indices[bucket(of: slot)]

@@ -43,7 +43,7 @@ struct Slab<Element: BitwiseCopyable>: ~Copyable {
         return Slot(slot)
     }
 
-    private mutating func takeSlot() -> Int {
+    @inline(__always) private mutating func takeSlot() -> Int {
         let slot: Int
         if firstFree >= 0 {
             slot = Int(firstFree)

@@ -1,9 +1,7 @@
 // ConcurrencyLimits: counts the requests of each limited server and the clients of each limited frontend on this node,
 // and tracks which workers are waiting for a free slot.
 //
-// All workers share the counters. A limit divided among workers would refuse requests in one worker while others have
-// room. Updates use compare-and-swap and never block. Frontends without a limit aren't counted, nor are the requests
-// of servers whose limit and balancing method don't need the count.
+// Frontends without a limit aren't counted, nor are servers whose limit and balancing method don't need the count.
 //
 // Waiters are in a *line* (a queue): one per backend, for requests that found all servers full, one per server, for
 // those that want that one, and one per frontend, for listeners that stopped accepting.
@@ -12,7 +10,7 @@
 // the slot and then looks for waiters. These steps are sequentially consistent, so at least one side sees the other. A
 // wakeup can still be lost if the waiter has just given up, which costs one tick (`queueTickMs`).
 //
-// The table also holds each server's open connections (Worker+Pools) and consecutive errors (Worker+Outliers), and each
+// The table also holds each server's open connections (Worker+Pools) and consecutive errors (`outlier`), and each
 // backend's consecutive scheme mistakes (Worker+Schemes).
 // Unsafe code is allowed in this file (see TidyTests).
 

@@ -39,7 +39,7 @@ struct Connection: BitwiseCopyable {
     /// The socket is registered with the reactor. Registration is delayed, because short connections end without
     /// needing it.
     var isRegistered = false
-    /// The connection is queued for another turn, in `Worker.pending` or `Worker.handshakes`.
+    /// The connection is queued for another turn, in `Worker.pending` or `WorkerTLS.handshakes`.
     var isPending = false
     /// A PROXY header gave the destination address, which is in `Worker.destinations`.
     var hasDestination = false
@@ -47,7 +47,7 @@ struct Connection: BitwiseCopyable {
     var isSecure = false
     /// A PROXY header named the client, and its sender is a trusted proxy.
     var trustsSender = false
-    /// The client presented a certificate. The header fields for servers are in `Worker.certificates`.
+    /// The client presented a certificate. The header fields for servers are in `WorkerTLS.certificates`.
     var hasCertificate = false
     /// The connection counts against its frontend's connection limit.
     var holdsPermit = false

@@ -6,7 +6,7 @@
 //   collecting  the body, or memory for it         client         408 or 503, closed
 //   queued      a server below its limit           queue          503
 //   connecting  the server's accept                connect        another server, or 504
-//               a possible close (Worker+Closes)   a moment       the request is sent
+//               a possible close (a silent link)   a moment       the request is sent
 //   exchanging  request body and response          client/server  408, 504 or closed; see below
 //   tunnel      bytes either way (TCP, after 101)  tunnel         reset
 //
@@ -16,7 +16,7 @@
 //    └─▶ exchanging without a server: a local response is being sent
 //   After a login service has allowed a request, its exchange returns from exchanging to head (Worker+Logins).
 //   collecting follows head if the backend has `bufferBody` (Worker+Bodies).
-//   queued precedes connecting when every server is full. A TCP connection starts in connecting.
+//   queued precedes connecting when the dispatcher says so. A TCP connection starts in connecting.
 //
 // In state exchanging, the first of these that applies sets the timeout: the client must read response bytes (client),
 // the client must send more of its body (client), the server must act (server). Each event restarts the timeout.
@@ -114,20 +114,14 @@ struct Exchange: BitwiseCopyable {
     var link = LinkSlot.missing
     /// The link can carry another request.
     var linkIsReusable = false
-    /// The slot of the server whose connection limit this exchange counts against; -1 for none.
-    var permitServer: Int32 = -1
-    var attempts = Attempts()
+    /// The request's record in the dispatcher, once it needs a server.
+    var dispatched = RequestSlot.missing
     /// The key for `Balance.hash`; 0 for none.
     var key: UInt64 = 0
     /// Valid only if the backend has a sticky cookie.
     var stick = RequestStick()
-    /// The server in whose queue the exchange waits; -1: it waits for any server, or not at all.
-    var awaitedServer: Int32 = -1
-    /// When the server was chosen, in microseconds: the turn's time.
-    var chosenUs: UInt64 = 0
-    var watch = AttemptWatch()
-    /// The request has waited in an adaptive backend's queues, and has no response yet.
-    var wasQueued = false
+    /// As in `AttemptWatch`.
+    var url: UInt64?
 
     /// Why the request has failed: see Worker+Causes.
     var cause: ErrorCause?

@@ -1,40 +1,6 @@
 // Mailbox: messages from other threads to a worker, and from workers to the control thread.
 // Both sides hold the lock only to copy a few words, never during a system call. The request path does not use it.
 
-/// A server's entry in a routing snapshot, identified by its metrics slot instead of its id.
-struct ServerSlot: Sendable, Equatable {
-    let slot: Int
-    /// The hash of its id.
-    let key: UInt64
-    let address: SocketAddress
-    let weight: Int
-    var usable: Bool
-    let isBackup: Bool
-    let upSinceMs: Int64
-    /// 0: unlimited.
-    let connectionsMax: Int
-    let isDown: Bool
-    var names = ServerNames()
-    var selection = ServerSelection.unrestricted
-    var cohort = Cohort.both
-    var newPercent: UInt8 = 0
-    var failsCheck = false
-    var mayBeBusy = false
-    var lastResortSinceMs: Int64?
-    var isUnavailable = false
-    var isCanary = false
-    var mayBeRestarting = false
-}
-
-/// The servers of a backend, by its slot.
-struct BackendSlots: Sendable, Equatable {
-    let slot: Int
-    var servers: [ServerSlot]
-    /// As in `BackendServers`.
-    var lacksAddresses = false
-    var awaitsChecks = false
-}
-
 /// An update to one server.
 struct ServerChange: Sendable, Equatable {
     /// The slot of the server's backend.

@@ -13,7 +13,7 @@ struct ServerLink: BitwiseCopyable {
     var isConnected = false
     /// The attempt counts as `AttemptCounter.waiting`.
     var isWaiting = false
-    /// The attempt may be what blocks its server, and has been reported to `SharedBalancing` as waiting.
+    /// The attempt may be what blocks its server, and has been reported to the other workers.
     var isReported = false
     /// The link counts as one of the server's connections: see Worker+Pools.
     var isCounted = false
@@ -52,14 +52,14 @@ struct ServerLink: BitwiseCopyable {
 struct LinkOpening: BitwiseCopyable {
     /// For a server behind a relay.
     var relay: RelayHandshake?
-    /// How long the link sends nothing, to see whether the server closes it anyway: see Worker+Closes.
+    /// How long the link sends nothing, to see whether the server closes it anyway.
     var silenceMs: UInt8 = 0
 
     /// Valid until the link `isConnected`.
     var isSilent: Bool { silenceMs > 0 }
 }
 
-/// A worker's state for one server.
+/// What a worker needs to connect to one server.
 struct ServerState: BitwiseCopyable {
     var address = SocketAddress(high: 0, low: 0, port: 0, isIPv6: false)
     /// The hash of its id.
@@ -67,28 +67,10 @@ struct ServerState: BitwiseCopyable {
     /// Incremented when the server's address or TLS settings change, so that older connections are not reused.
     var epoch: UInt32 = 0
     var backend: Int32 = -1
-    var isUsable = false
-    /// The nodes agree that the server is down.
-    var isDown = false
-    /// As in `ServerEntry`.
-    var failsCheck = false
-    var mayBeBusy = false
-    var isCanary = false
-    /// The server is used although it fails its check.
-    var isLastResort = false
-    /// The outcomes of its attempts are reported to its `ServerRating`.
-    var isRated = false
-    /// The balancer gives it requests.
-    var isActive = false
     var selection = ServerSelection.unrestricted
     var cohort = Cohort.both
     /// The server has a connection limit.
     var isLimited = false
-    /// Its requests take permits, because of its limit or because the balancer needs its load.
-    var needsPermit = false
     /// The head of the list of HTTP/2 connections to the server.
     var firstParent = LinkSlot.missing
-    /// The time at which a failure was last reported to the control thread, to rate-limit such reports.
-    var suspectedMs: UInt64 = 0
-    var pending = PendingReports()
 }

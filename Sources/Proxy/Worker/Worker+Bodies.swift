@@ -145,7 +145,7 @@ extension Worker {
         exchanges[slot].minimumRate.rest(nowMs: nowMs)
         logCollected(slot)
         awaitOutcome(slot)
-        findServer(slot)
+        requestServer(slot)
     }
 
     mutating func collectionTimedOut(_ slot: ExchangeSlot) {

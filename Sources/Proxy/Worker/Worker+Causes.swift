@@ -1,7 +1,7 @@
 // Worker+Causes: records why a request failed, whether or not requests are logged.
 //
 // `answer`, `abort` and `cut` need an `ErrorCause`. A failed attempt's cause becomes the request's only if no further
-// attempt follows (`giveUp`). The node's log learns of the cause at once, and the metric when the request ends.
+// attempt follows. The node's log learns of the cause at once, and the metric when the request ends.
 
 extension Worker {
     /// Keeps the first cause that ended the request: a client that leaves during its error page didn't cause the error.
@@ -16,7 +16,8 @@ extension Worker {
         }
         guard cause.noticeKind != nil else { return }
         let link = exchanges[slot].link
-        let server = link.isThere ? links[link].server : exchanges[slot].attempts.lastFailure.server
+        let failed = dispatcher.attempts(of: exchanges[slot].dispatched).lastFailure.server
+        let server = link.isThere ? links[link].server : failed
         notice(slot, .error(cause), server: Int(server))
     }
 
@@ -33,7 +34,7 @@ extension Worker {
     /// Records an attempt after which the request may go to another server.
     mutating func recordFailedAttempt(_ slot: ExchangeSlot, on server: Int, _ cause: ErrorCause) {
         let attempt = FailedAttempt(server: Int32(server), cause: cause)
-        exchanges[slot].attempts.lastFailure = attempt
+        dispatcher.record(attempt, exchanges[slot].dispatched)
         log.update(exchanges[slot].logEntry) { $0.endAttempt(attempt, nowMs: nowMs) }
     }
 

@@ -17,16 +17,16 @@ public struct HTTPChallenge: Sendable, Equatable {
 extension Worker {
     /// Request phase: answers the request if it is for a challenge. Returns true if it is not.
     @inline(__always) mutating func answerChallenge(_ slot: ExchangeSlot, _ request: inout IncomingRequest) -> Bool {
-        if challenges.isEmpty { return true }
+        if tls.challenges.isEmpty { return true }
         let path = request.head.path
         let asked = buffers.bytes(request.from) { bytes in
-            challenges.firstIndex { challenge in
+            tls.challenges.firstIndex { challenge in
                 challenge.path.count == path.count
                     && challenge.path.indices.allSatisfy { challenge.path[$0] == bytes[path.lowerBound + $0] }
             }
         }
         guard let asked else { return true }
-        let body = ContiguousArray(challenges[asked].text)
+        let body = ContiguousArray(tls.challenges[asked].text)
         let line = "HTTP/1.1 200 OK\r\nContent-Length: \(body.count)\r\nContent-Type: text/plain\r\n"
         var texts = TextStore()
         let text = AnswerText(head: texts.store(line, buffers), body: texts.store(body, buffers))

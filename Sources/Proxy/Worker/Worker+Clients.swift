@@ -8,7 +8,7 @@ extension Worker {
     /// Accepts a limited batch of a frontend's clients, so that other work is not starved. Returns true if the accept
     /// queue is empty.
     mutating func acceptClients(_ frontend: Int) -> Bool {
-        guard !listenersPaused, frontends[frontend].listener >= 0 else { return false }
+        guard !accepting.listenersPaused, frontends[frontend].listener >= 0 else { return false }
         counters.add(.looks, frontend: frontend)
         var peer = SocketAddress(high: 0, low: 0, port: 0, isIPv6: false)
         for _ in 0..<ProxyLimits.acceptsPerTurnMax {
@@ -52,15 +52,15 @@ extension Worker {
 
     private mutating func pauseAccepting(_ reason: PauseReason) {
         countPause(reason)
-        listenersPaused = true
-        resumeAcceptMs = nowMs + ProxyLimits.acceptPauseMs
+        accepting.listenersPaused = true
+        accepting.resumeAcceptMs = nowMs + ProxyLimits.acceptPauseMs
         for slot in frontends.indices { ignoreListener(slot) }
     }
 
     mutating func resumeAccepting() {
-        listenersPaused = false
+        accepting.listenersPaused = false
         counters.set(.acceptPaused, 0)
-        for slot in frontends.indices where !listenersPaused { listen(slot) }
+        for slot in frontends.indices where !accepting.listenersPaused { listen(slot) }
     }
 
     mutating func listen(_ frontend: Int) {
@@ -198,7 +198,7 @@ extension Worker {
         counters.add(.connections, frontend: Int(connections[slot].frontend), -1)
         counters.add(.connections, -1)
         buffers.release(&connections[slot].input)
-        if connections[slot].hasCertificate { certificates[slot.index] = ClientCertificate() }
+        if connections[slot].hasCertificate { tls.certificates[slot.index] = ClientCertificate() }
         timers.clear(slot.timer)
         connections[slot].channel.close()
         connections.remove(slot)

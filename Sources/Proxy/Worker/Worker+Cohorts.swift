@@ -1,17 +1,6 @@
-// Worker+Cohorts: assigns clients to the old or the new servers of a deploy, and records how their requests end.
-//
-// A client's rank comes from its address and is equal on all nodes. So a growing share moves clients one way only.
+// Worker+Cohorts: records how the requests to the old and the new servers of a deploy end.
 
 extension Worker {
-    /// The cohort that this request uses only as a last resort.
-    mutating func shunnedCohort(_ slot: ExchangeSlot) -> Cohort {
-        // A bad version fails on all its servers, and would use up the retries.
-        guard exchanges[slot].attempts.tried.isEmpty else { return .new }
-        let (backend, stuck) = (Int(exchanges[slot].backend), Int(exchanges[slot].stick.server))
-        if backends[backend].stickName.hasBuffer, stuck >= 0, servers[stuck].cohort == .new { return .old }
-        return StableHash.of(exchanges[slot].client) % 100 < UInt64(backends[backend].newPercent) ? .old : .new
-    }
-
     /// Records the result of an attempt, once.
     @inline(__always) mutating func endWait(_ slot: ExchangeSlot, _ link: LinkSlot, hasFailed: Bool) {
         guard links[link].isWaiting else { return }
@@ -20,7 +9,7 @@ extension Worker {
         counters.add(attempts: .waiting, slot: server, -1)
         if links[link].isReported {
             links[link].isReported = false
-            balancing.withdrawWaiting(on: server, sinceUs: exchanges[slot].chosenUs)
+            dispatcher.withdrawReport(exchanges[slot].dispatched)
         }
         guard servers[server].cohort == .new else { return }
         counters.mark(client: StableHash.of(exchanges[slot].client), hasFailed: hasFailed, slot: server)
@@ -33,7 +22,7 @@ extension Worker {
         let target = request.head.path
         let method = 0..<request.head.methodEnd
         let credentials: UInt64 = request.head.hasCredentials ? 1 : 2
-        let isWatched = request.head.method.isGetOrHead && backends[backend].isAdaptive
+        let isWatched = request.head.method.isGetOrHead && dispatcher.isAdaptive(backend)
         let (resource, url) = buffers.bytes(request.from) { bytes in
             let site = Bytes.hash(bytes, host, seed: UInt64(truncatingIfNeeded: backend))
             let query = Bytes.skipPath(bytes, target)..<target.upperBound
@@ -43,7 +32,7 @@ extension Worker {
             return (resource, isWatched && !query.isEmpty ? Bytes.hash(bytes, query, seed: path) : path)
         }
         exchanges[slot].resource = resource
-        exchanges[slot].watch.url = isWatched ? url : nil
+        exchanges[slot].url = isWatched ? url : nil
     }
 
     /// Remembers what the established servers serve, and counts the new servers' 4xx that are no change from that.
@@ -54,7 +43,9 @@ extension Worker {
         let resource = StableHash.mix(exchanges[slot].resource &+ backend)
         if servers[server].cohort != .new {
             // A rejected version is unusable while it finishes its last requests.
-            if servers[server].isUsable { served.record(client: client, resource: resource, wasServed: status < 400) }
+            if dispatcher.isUsable(server) {
+                served.record(client: client, resource: resource, wasServed: status < 400)
+            }
         } else if status >= 400, !served.wouldServe(client: client, resource: resource) {
             counters.add(attempts: .strayResponses, slot: server)
         }

@@ -135,18 +135,24 @@ extension Worker {
     /// How long the reactor may wait. Each deadline that `expireTimers` or `turn` acts on must be listed here too, or an
     /// idle worker would miss it.
     mutating func waitMs() -> Int32 {
-        if gatherUntilUs > 0 || !pending.isEmpty || !handshakes.isEmpty || waiting.isDue || mustResume {
+        if gatherUntilUs > 0 || !pending.isEmpty || !tls.handshakes.isEmpty || dispatcher.hasDueQueues
+            || accepting.mustResume
+        {
             return 0
         }
         var wait = timers.waitMs(nowMs: nowMs) ?? 60_000
-        if listenersPaused { wait = min(wait, Int(ProxyLimits.acceptPauseMs)) }
-        if waiting.hasRequests || pausedFrontends > 0 { wait = min(wait, limits.queueTickMs) }
+        if accepting.listenersPaused { wait = min(wait, Int(ProxyLimits.acceptPauseMs)) }
+        if dispatcher.hasQueuedRequests || accepting.pausedFrontends > 0 { wait = min(wait, limits.queueTickMs) }
         if !idleLinks.isEmpty || idleParents > 0 { wait = min(wait, 1_000) }
         if !unwatched.isEmpty { wait = min(wait, Int(ProxyLimits.unwatchedMs)) }
         if young.dueMs != .max { wait = min(wait, Int(young.dueMs -| nowMs)) }
-        if reviewBlockersMs != .max { wait = min(wait, Int(reviewBlockersMs -| nowMs)) }
-        if nextLeaveMs != .max { wait = min(wait, Int(nextLeaveMs - min(nextLeaveMs, nowMs))) }
-        if sessionLeaseEndMs != .max { wait = min(wait, Int(sessionLeaseEndMs - min(sessionLeaseEndMs, nowMs))) }
+        if dispatcher.healthReviewMs != .max { wait = min(wait, Int(dispatcher.healthReviewMs -| nowMs)) }
+        if accepting.nextLeaveMs != .max {
+            wait = min(wait, Int(accepting.nextLeaveMs - min(accepting.nextLeaveMs, nowMs)))
+        }
+        if selection.leaseEndMs != .max {
+            wait = min(wait, Int(selection.leaseEndMs - min(selection.leaseEndMs, nowMs)))
+        }
         return Int32(min(wait, 60_000))
     }
 
@@ -160,12 +166,14 @@ extension Worker {
         }
         if !unwatched.isEmpty { watchLongLived() }
         if nowMs >= young.dueMs { reportLastingConnections() }
-        if listenersPaused, nowMs >= resumeAcceptMs, !isFull { resumeAccepting() }
-        if waiting.hasRequests || pausedFrontends > 0 { tickQueues() }
-        if nowMs >= reviewBlockersMs { leaveDownServers(isReview: true) }
+        if accepting.listenersPaused, nowMs >= accepting.resumeAcceptMs, !isFull { resumeAccepting() }
+        if dispatcher.hasQueuedRequests || accepting.pausedFrontends > 0, tickQueues(), accepting.pausedFrontends > 0 {
+            resumeFrontends()
+        }
+        if nowMs >= dispatcher.healthReviewMs { reviewHealth(isRepeat: true) }
         forgetLostLinks()
         if !idleLinks.isEmpty || idleParents > 0, nowMs >= purgeMs { purgeIdle() }
-        if nowMs >= nextLeaveMs { endLeaving() }
+        if nowMs >= accepting.nextLeaveMs { endLeaving() }
     }
 
     /// Handles a connection's timeout: see the table in Connection.swift.
@@ -190,14 +198,16 @@ extension Worker {
         case .collecting:
             collectionTimedOut(slot)
         case .queued:
-            queueTimedOut(slot)
+            queueTimedOut(exchanges[slot].dispatched)
         case .connecting:
             let link = carrier(of: exchanges[slot].link)
             if links[link].opening.isSilent { return endSilence(link) }
             retireParent(of: exchanges[slot].link)
             connectFailed(exchanges[slot].link, .connectTimeout)
         case .exchanging:
-            if exchanges[slot].watch.isDueForReview { return reviewAttempt(slot) }
+            if exchanges[slot].link.isThere, let step = dispatcher.review(exchanges[slot].dispatched, progress(slot)) {
+                return carryOut(step, for: slot)
+            }
             if !exchanges[slot].waitsForClient { return serverTimedOut(slot) }
             if extendTimeoutIfReading(slot) { return }
             reportClientTimeout(slot)
@@ -211,7 +221,8 @@ extension Worker {
     }
 
     private mutating func serverTimedOut(_ slot: ExchangeSlot) {
-        if leaveDownServer(slot) { return }
+        let step = dispatcher.leaveDownServer(exchanges[slot].dispatched, progress(slot))
+        if let step { return carryOut(step, for: slot) }
         // A quiet stream ends this way after its client has left, which is no fault of the server.
         if exchanges[slot].responseStarted, hasClientLeft(slot) {
             connections[exchanges[slot].connection].channel.resetOnClose()
@@ -221,7 +232,7 @@ extension Worker {
         let server = Int(links[link].server)
         notice(slot, .timeout(.server), server: server)
         retireParent(of: link)
-        blame(server, for: .interrupted, slot)
+        blame(server, for: .interrupted, exchanges[slot].dispatched)
         guard !exchanges[slot].responseStarted else {
             counters.add(.errors)
             return cut(slot, .serverTimeout)
@@ -237,17 +248,20 @@ extension Worker {
     /// servers that it excludes are known. Health is applied to the final table.
     mutating func readMail() {
         // Another worker that frees capacity under a connection limit wakes this worker without posting mail.
-        defer { serveAllSoon() }
+        defer {
+            dispatcher.scheduleQueues()
+            if accepting.pausedFrontends > 0 { accepting.mustResume = true }
+        }
         guard let mail = mailbox.drain() else { return }
         if mail.stop { isStopping = true }
         let begins = mail.draining && !isDraining
         isDraining = mail.draining
-        if isStarting != mail.isStarting {
-            isStarting = mail.isStarting
+        if dispatcher.isStarting != mail.isStarting {
+            dispatcher.isStarting = mail.isStarting
             findSharedServers()
         }
         young.areReported = mail.reportsConnections
-        challenges = mail.challenges
+        tls.challenges = mail.challenges
         if begins { leaveSessions() }
         installFirst(mail.sessionLease)
         for entry in mail.leaving { installLeaving(entry) }
@@ -257,9 +271,9 @@ extension Worker {
         if let servers = mail.servers { install(servers) }
         if !mail.changes.isEmpty { install(mail.changes) }
         idleLinks.setTableVersion(mail.tableVersion)
-        for server in mail.closedServers where server < servers.count { excludedServers.append(server) }
+        for server in mail.closedServers where server < servers.count { selection.excludedServers.append(server) }
         install(mail.sessionLease)
-        if mail.servers != nil || mail.changes.contains(where: { changesHealth($0.entry) }) { applyHealth() }
+        if mail.servers != nil || mail.changes.contains(where: { dispatcher.changesHealth($0.entry) }) { applyHealth() }
         if !mail.passwords.isEmpty { applyPasswordResults(mail.passwords) }
         if mail.closeIdle { closeIdleClients() }
         if mail.endsStreams { endStreams() }

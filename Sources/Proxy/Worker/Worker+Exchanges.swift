@@ -46,10 +46,9 @@ extension Worker {
         endLog(slot)
         settleAtEnd(slot)
         if exchanges[slot].tunnel.isThere { closeTunnel(slot) }
-        if exchanges[slot].state == .queued { abandonQueue(slot) }
-        // A request that still has its link hasn't failed: its client has left.
-        if exchanges[slot].wasQueued, exchanges[slot].link.isThere { endQueuedRequest(slot, isInVain: true) }
-        dropLink(slot)
+        let hadServer = exchanges[slot].link.isThere
+        if hadServer { dropLink(slot) }
+        if exchanges[slot].dispatched.isThere { dispatcher.close(exchanges[slot].dispatched, hadServer: hadServer) }
         if exchanges[slot].isBusy { endRequest(slot) }
         buffers.release(&exchanges[slot].request)
         buffers.release(&exchanges[slot].response)

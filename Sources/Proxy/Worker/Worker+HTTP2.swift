@@ -167,7 +167,7 @@ extension Worker {
         timers.rest(parent.timer)
         let slot = connections.insert(connection)
         if from.hasDestination { keepDestination(slot, destinations[parent.index]) }
-        if from.hasCertificate { keepCertificate(slot, certificates[parent.index]) }
+        if from.hasCertificate { keepCertificate(slot, tls.certificates[parent.index]) }
         stream.owner = token(slot).raw
         counters.add(.idle)
         timers.set(slot.timer, deadlineMs: nowMs + UInt64(clientTimeouts(slot).requestMs))
@@ -180,7 +180,7 @@ extension Worker {
         if connections[slot].state == .idle { counters.add(.idle, -1) }
         closeOwn(slot)
         buffers.release(&connections[slot].input)
-        if connections[slot].hasCertificate { certificates[slot.index] = ClientCertificate() }
+        if connections[slot].hasCertificate { tls.certificates[slot.index] = ClientCertificate() }
         timers.clear(slot.timer)
         connections[slot].channel.close()
         connections.remove(slot)

@@ -137,7 +137,7 @@ extension Worker {
         log.update(exchanges[slot].logEntry) {
             $0.totalMs = Int32(clamping: nowMs - $0.startMs)
             $0.backend = exchanges[slot].hasBackend ? exchanges[slot].backend : -1
-            $0.retries = exchanges[slot].attempts.retries
+            $0.retries = dispatcher.attempts(of: exchanges[slot].dispatched).retries
             $0.error = exchanges[slot].cause
             // A tunnel's record has been completed before.
             if $0.headMs >= 0, exchanges[slot].state != .tunnel { $0.bytesIn += exchanges[slot].bodyBytes }

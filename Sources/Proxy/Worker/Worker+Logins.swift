@@ -105,7 +105,7 @@ extension Worker {
         exchanges[slot].upgrades = false
         exchanges[slot].method = .get
         awaitOutcome(slot)
-        findServer(slot)
+        requestServer(slot)
     }
 
     // MARK: the service's response
@@ -176,6 +176,7 @@ extension Worker {
         endWaiting(slot)
         endRequest(slot)
         logLogin(slot)
+        dispatcher.close(exchanges[slot].dispatched, hadServer: false)
         exchanges[slot].restart()
         exchanges[slot].login.step += 1
         timers.set(slot.timer, deadlineMs: nowMs + UInt64(clientTimeouts(slot).requestMs))
@@ -205,7 +206,7 @@ extension Exchange {
         (login.headBytes, login.isPending, login.withholdsBody) = (0, false, false)
         requestSent = 0
         interims = 0
-        attempts = Attempts()
+        dispatched = .missing
         hasBackend = false
     }
 }

@@ -4,7 +4,7 @@
 // answered (`refuse`, `answer`), or it waits at a rule's checkpoint and restarts later. A phase stores its results in the
 // `IncomingRequest`, or in the exchange if they are needed until the request ends. The later steps are:
 //
-//   findServer      chooses a server or queues the request; else 502, 503 or 504   Worker+Servers, Worker+Queues
+//   requestServer   chooses a server or queues the request; else 502, 503 or 504   Worker+Dispatch, Dispatch/
 //   send            takes a pooled connection or opens a new one                   Worker+Servers
 //   pump            forwards the rest of the request body                          Worker+Requests
 //   serveResponse   rewrites the response's head, and filters its body             Worker+ResponsePhases
@@ -49,7 +49,7 @@ extension Worker {
             beginBody(slot, &request)
         else { return }
         awaitOutcome(slot)
-        findServer(slot)
+        requestServer(slot)
     }
 
     // MARK: the frontend
@@ -253,7 +253,7 @@ extension Worker {
             writer.append(buffers, exchanges[slot].id)
             writer.append(buffers, "\r\n")
         }
-        if connections[connection].hasCertificate { writer.append(buffers, certificates[connection.index].fields) }
+        if connections[connection].hasCertificate { writer.append(buffers, tls.certificates[connection.index].fields) }
         writer.append(buffers, "\r\n")
     }
 
@@ -298,7 +298,7 @@ extension Worker {
         if !exchanges[slot].login.isCounted { counters.add(.requests) }
         counters.add(.inFlight)
         counters.add(.inFlight, backend: Int(exchanges[slot].backend))
-        backends[Int(exchanges[slot].backend)].budget.request()
+        dispatcher.countRequest(to: Int(exchanges[slot].backend))
         counters.add(.waiting, frontend: Int(exchanges[slot].frontend))
         exchanges[slot].isBusy = true
         exchanges[slot].isWaiting = true

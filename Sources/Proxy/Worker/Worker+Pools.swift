@@ -25,7 +25,7 @@ extension Worker {
     /// Takes the server's most recently used idle link; nil if the exchange cannot use any.
     @inline(__always) mutating func acquireIdleLink(_ server: Int, for slot: ExchangeSlot) -> LinkSlot? {
         let backend = Int(exchanges[slot].backend)
-        if backends[backend].rules.isBound || backends[backend].rules.speaksHTTP2 { return nil }
+        if backends[backend].rules.reuse == .never || backends[backend].rules.speaksHTTP2 { return nil }
         while let link = takeNewestLink(server, backend: backend) {
             if isFresh(link), survivesIdleClose(slot) { return link }
             let isRecent = nowMs - links[link].idleSinceMs < Self.surelyOpenMs
@@ -42,12 +42,8 @@ extension Worker {
 
     /// Whether the request could be repeated if the server closed the connection just as it was sent.
     @inline(__always) private mutating func survivesIdleClose(_ slot: ExchangeSlot) -> Bool {
-        guard exchanges[slot].requestFramer.isDone, exchanges[slot].framed == 0 else { return false }
-        let method = exchanges[slot].method
-        if method.isSafe { return true }
-        guard method.isIdempotent else { return false }
-        let policy = retryPolicy(Int(exchanges[slot].backend))
-        return exchanges[slot].attempts.mayRepeatWrite(policy)
+        exchanges[slot].requestFramer.isDone && exchanges[slot].framed == 0
+            && dispatcher.mayRepeat(exchanges[slot].dispatched)
     }
 
     @inline(__always) private mutating func takeNewestLink(_ server: Int, backend: Int) -> LinkSlot? {

@@ -86,7 +86,7 @@ extension Worker {
         guard version == .v2WithTLS else { return }
         ProxyHeader.appendTLS(
             isSecure: connections[slot].isSecure, connections[slot].channel.session,
-            commonName: connections[slot].hasCertificate ? certificates[slot.index].commonName : nil, buffers,
+            commonName: connections[slot].hasCertificate ? tls.certificates[slot.index].commonName : nil, buffers,
             to: &writer, from: start)
     }
 

@@ -104,7 +104,8 @@ extension Worker {
         } else {
             exchanges[slot].minimumRate.rest(nowMs: nowMs)
         }
-        let deadlineMs = watchedDeadline(slot, timeoutAtMs: nowMs + UInt64(span))
+        let deadlineMs = dispatcher.deadline(
+            exchanges[slot].dispatched, isSent: exchanges[slot].requestDone, timeoutAtMs: nowMs + UInt64(span))
         timers.set(slot.timer, deadlineMs: deadlineMs)
     }
 

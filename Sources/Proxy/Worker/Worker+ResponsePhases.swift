@@ -89,23 +89,21 @@ extension Worker {
     /// Records the status and latency of the server's response.
     @inline(__always) private mutating func recordResponse(_ slot: ExchangeSlot, _ response: IncomingResponse) {
         let status = response.head.status
-        let server = Int(links[exchanges[slot].link].server)
+        let link = exchanges[slot].link
+        let server = Int(links[link].server)
+        let request = exchanges[slot].dispatched
         compareWithServed(slot, server, status: status)
         countByClient(slot, status: status)
-        counters.answered(slot: server, status: status, us: nowUs &- exchanges[slot].chosenUs)
-        endWait(slot, exchanges[slot].link, hasFailed: status >= 500)
-        recordStatus(server, status)
-        balancing.forgetCloses(by: server, nowMs: nowMs)
-        rateResponse(slot, server, response.head)
-        if exchanges[slot].wasQueued {
-            endQueuedRequest(slot, isInVain: connections[exchanges[slot].connection].channel.peerClosed)
-        }
-        if !links[exchanges[slot].link].isReused {
-            adaptive.ratings.note(keepsAlive: response.head.keepsAlive, Int(exchanges[slot].backend))
-        }
-        if servers[server].isLastResort {
-            adaptive.ratings.noteLastResortResponse(server, hasServed: status < 500, nowMs: nowMs)
-        }
+        counters.answered(slot: server, status: status, us: nowUs &- dispatcher.chosenUs(of: request))
+        endWait(slot, link, hasFailed: status >= 500)
+        let call = links[link].channel.stream?.call
+        let head = ResponseVerdict(
+            status: status, hasFailed: response.head.isServerFault || call == .failed,
+            awaitsTrailers: call == .pending && !response.head.isServerFault)
+        let suspicion = dispatcher.noteResponse(
+            request, head, keepsAlive: links[link].isReused ? nil : response.head.keepsAlive,
+            hasClientClosed: connections[exchanges[slot].connection].channel.peerClosed)
+        if let suspicion { report(suspicion) }
     }
 
     /// Drops a response that the client won't get. Its connection is kept only if the whole body has arrived, so that
@@ -264,7 +262,7 @@ extension Worker {
     private mutating func switchProtocols(_ slot: ExchangeSlot, _ response: inout IncomingResponse) -> Bool {
         recordResponse(slot, response)
         // A tunnel doesn't lag.
-        endWatch(slot, Int(links[exchanges[slot].link].server))
+        endWatch(slot, exchanges[slot].link)
         guard exchanges[slot].upgrades, response.head.opensTunnel else {
             badResponse(slot, .protocolSwitch)
             return false

@@ -247,7 +247,7 @@ extension Worker {
             return badResponse(slot, .headEnd)
         }
         counters.add(.errors)
-        blame(server, for: .interrupted, slot)
+        blame(server, for: .interrupted, exchanges[slot].dispatched)
         cut(slot, .serverAborted)
     }
 
@@ -255,7 +255,7 @@ extension Worker {
     mutating func badResponse(_ slot: ExchangeSlot, _ refusal: Refusal) {
         let server = Int(links[exchanges[slot].link].server)
         notice(slot, .response(refusal), server: server)
-        blame(server, for: .invalidResponse, slot)
+        blame(server, for: .invalidResponse, exchanges[slot].dispatched)
         // The head may have been accepted already, but the client has got none of it.
         recordCause(slot, .invalidResponse, phase: .head)
         dropLink(slot)
@@ -325,7 +325,7 @@ extension Worker {
         let server = Int(links[exchanges[slot].link].server)
         notice(slot, .response(refusal), server: server)
         counters.add(.errors)
-        blame(server, for: .invalidResponse, slot)
+        blame(server, for: .invalidResponse, exchanges[slot].dispatched)
         cut(slot, .invalidResponse)
     }
 }

@@ -124,7 +124,7 @@ extension Worker {
         let connection = exchanges[slot].connection
         guard connections[connection].hasCertificate else { return BufferRange() }
         var (lines, edits) = (HeadWriter(buffers, scratch), HeadWriter(buffers, certificateScratch))
-        lines.append(buffers, certificates[connection.index].fields)
+        lines.append(buffers, tls.certificates[connection.index].fields)
         HeaderEdits.append(setting: lines.written(), buffers, to: &edits)
         return edits.overflowed ? BufferRange() : edits.written()
     }
@@ -282,7 +282,7 @@ extension Worker {
         target: (start: BufferRange, rest: Int)? = nil
     ) -> RuleStop? {
         let connection = exchanges[slot].connection
-        let certificate = connections[connection].hasCertificate ? certificates[connection.index] : nil
+        let certificate = connections[connection].hasCertificate ? tls.certificates[connection.index] : nil
         let exhausted = tables.rules.changeRequest(
             &head, from: Int(exchanges[slot].lineStart), by: list, asked, fields, certificate: certificate, buffers,
             target: target)

@@ -3,8 +3,6 @@
 // The server table says which server is selected. The worker resets every connection to the others, and to the selected
 // one too when the node's session lease expires. It checks the lease itself, before it handles a turn's events, so a
 // stalled control thread or a resumed process forwards nothing to a server that the cluster may have replaced.
-//
-// Clients wait in the backend's queue while no server is usable or the selected one refuses connections.
 
 /// The node's permission to have sessions on selected servers.
 public struct SessionLease: Sendable, Equatable {
@@ -16,16 +14,16 @@ public struct SessionLease: Sendable, Equatable {
     public init(endMs: UInt64 = 0, number: Int = 0) { (self.endMs, self.number) = (endMs, number) }
 }
 
-extension Worker {
-    private var hasSessionLease: Bool { sessionLeaseEndMs != .max }
+struct SelectionState {
+    /// The end of the `SessionLease` (`.max` without one), and its number.
+    var leaseEndMs = UInt64.max
+    var leaseNumber = 0
+    /// The slots of the servers whose connections have yet to be reset.
+    var excludedServers: [Int] = []
+}
 
-    /// The entry as it applies now: without a lease, the selected server is excluded too.
-    func leased(_ entry: ServerSlot) -> ServerSlot {
-        guard entry.selection == .selected, !hasSessionLease else { return entry }
-        var entry = entry
-        (entry.selection, entry.usable) = (.excluded, false)
-        return entry
-    }
+extension Worker {
+    var hasSessionLease: Bool { selection.leaseEndMs != .max }
 
     /// Starts a lease before the mail's tables are installed. A busy worker reads the first lease and the first selection
     /// together, and would otherwise reset the sessions on the selected server.
@@ -37,8 +35,8 @@ extension Worker {
     mutating func install(_ lease: SessionLease) {
         setSessionLease(endMs: lease.endMs)
         closeExcludedServers()
-        guard lease.number != sessionLeaseNumber else { return }
-        sessionLeaseNumber = lease.number
+        guard lease.number != selection.leaseNumber else { return }
+        selection.leaseNumber = lease.number
         counters.set(.sessionLease, lease.number)
         suspicions.wake()
     }
@@ -46,14 +44,14 @@ extension Worker {
     /// Ends the lease, unless a renewal is waiting in the mailbox.
     mutating func expireSessionLease() {
         readMail()
-        guard nowMs >= sessionLeaseEndMs else { return }
+        guard nowMs >= selection.leaseEndMs else { return }
         setSessionLease(endMs: 0)
         closeExcludedServers()
     }
 
     private mutating func setSessionLease(endMs: UInt64) {
         let hadLease = hasSessionLease
-        sessionLeaseEndMs = nowMs < endMs ? endMs : .max
+        selection.leaseEndMs = nowMs < endMs ? endMs : .max
         if hasSessionLease != hadLease { install(serverTable) }
     }
 
@@ -62,23 +60,21 @@ extension Worker {
     mutating func excludeUnlisted(_ listed: [Bool]) {
         for server in listed.indices where !listed[server] && servers[server].backend >= 0 {
             let backend = Int(servers[server].backend)
-            guard servers[server].selection != .unrestricted || backends[backend].isSingle else { continue }
+            guard servers[server].selection != .unrestricted || dispatcher.isSingle(backend) else { continue }
             exclude(server)
             // The queued clients of a removed backend would still be sent to its last server.
-            if !serverTable.contains(where: { $0.slot == backend }) {
-                backends[backend].balancer.update([], nowMs: nowMs, wallMs: 0)
-            }
+            if !serverTable.contains(where: { $0.slot == backend }) { dispatcher.dropServers(of: backend) }
         }
     }
 
     /// Marks the server's connections for `closeExcludedServers`, which runs when the whole mail is installed.
     mutating func exclude(_ server: Int) {
-        if servers[server].selection != .excluded { excludedServers.append(server) }
+        if servers[server].selection != .excluded { selection.excludedServers.append(server) }
         servers[server].selection = .excluded
     }
 
     private mutating func closeExcludedServers() {
-        while let server = excludedServers.popLast() {
+        while let server = selection.excludedServers.popLast() {
             closeIdleLinks(server)
             for link in links.slots where links.isOccupied(link) && Int(links[link].server) == server {
                 // A reset also discards the bytes that the kernel has yet to deliver.

@@ -50,7 +50,6 @@ extension Worker {
     private mutating func openParent(_ slot: ExchangeSlot, _ server: Int) -> (LinkSlot, HTTP2Stream)? {
         guard links.count + 2 <= links.capacity else {
             recordFailedAttempt(slot, on: server, .outOfResources)
-            releasePermit(slot)
             return nil
         }
         do throws(SystemError) {
@@ -95,7 +94,7 @@ extension Worker {
             guard isAccepted else { return parentFailed(parent) }
             guard backend >= 0, backends[backend].isSecure else { return beginSilenceOrSend(parent) }
             let server = Int(links[parent].server)
-            let session = securedBackends[backend]?.client.open(
+            let session = tls.securedBackends[backend]?.client.open(
                 links[parent].channel.descriptor, server: server, address: servers[server].address,
                 names: serverNames[server])
             guard let session else { return parentFailed(parent) }

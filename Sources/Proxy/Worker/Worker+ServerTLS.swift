@@ -12,12 +12,12 @@ struct BackendTLS {
 extension Worker {
     /// Applies a backend's TLS settings. Open connections keep their old settings.
     mutating func secure(backend: Int, _ settings: TLSClientSettings?) {
-        while securedBackends.count <= backend { securedBackends.append(nil) }
-        if securedBackends[backend]?.settings == settings { return }
+        while tls.securedBackends.count <= backend { tls.securedBackends.append(nil) }
+        if tls.securedBackends[backend]?.settings == settings { return }
         retireLinks(of: backend)
         // The settings were validated when the configuration was loaded, so this can only fail for lack of memory. Then
         // no server is reachable.
-        securedBackends[backend] = settings.flatMap { settings in
+        tls.securedBackends[backend] = settings.flatMap { settings in
             (try? TLSClient(settings)).map { BackendTLS(settings: settings, client: $0) }
         }
         backends[backend].isSecure = settings != nil
@@ -58,7 +58,7 @@ extension Worker {
                 return connectFailed(link, .connectFailed)
             }
         }
-        let session = securedBackends[Int(exchanges[slot].backend)]?.client.open(
+        let session = tls.securedBackends[Int(exchanges[slot].backend)]?.client.open(
             links[link].channel.descriptor, server: server, address: servers[server].address, names: serverNames[server]
         )
         guard let session else { return connectFailed(link, .outOfResources) }

@@ -1,119 +1,9 @@
-// Worker+Servers: chooses a server for a request, and connects or takes a pooled connection. Worker+Failures continues
-// if the attempt fails.
+// Worker+Servers: connects to the server that the dispatcher has chosen, or takes a pooled connection.
 
 import CLinux
 import Glibc
 
 extension Worker {
-    // MARK: choosing
-
-    /// Sends the exchange's request to a server of its backend, or responds itself when there is none.
-    mutating func findServer(_ slot: ExchangeSlot) {
-        let backend = Int(exchanges[slot].backend)
-        // New requests don't overtake queued ones. Retries do, and so do clients with a bound link.
-        if backends[backend].isLimited, exchanges[slot].attempts.tried.isEmpty,
-            concurrency.isAwaited(.backend(backend)),
-            ownServer(slot) == nil
-        {
-            return enqueue(slot, for: limitedStickyServer(slot))
-        }
-        switch choose(slot) {
-        case .server(let server):
-            if backends[backend].stickName.hasBuffer { adaptive.ratings.noteRoom(of: server, nowMs: nowMs) }
-            send(slot, to: server)
-        case .mustWait: enqueue(slot)
-        case .awaits(let server): enqueue(slot, for: server)
-        case .none: giveUp(slot)
-        }
-    }
-
-    enum Choice {
-        /// If the server has a connection limit, the exchange now counts against it.
-        case server(Int)
-        /// The request waits in the backend's queue: every server is full or down, a descriptor is lacking, the backend
-        /// pauses before it reconnects, or its servers haven't been checked yet.
-        case mustWait
-        /// The request can't use every server, and waits for this full one.
-        case awaits(Int)
-        case none
-    }
-
-    @inline(__always) mutating func choose(_ slot: ExchangeSlot) -> Choice {
-        let backend = Int(exchanges[slot].backend)
-        if let server = ownServer(slot) {
-            acquirePermitOverLimit(slot, server)
-            return .server(server)
-        }
-        // A request to an HTTP/2 server needs no descriptor of its own.
-        if lacksDescriptor, !canEvict, !backends[backend].rules.speaksHTTP2, !closeIdleClient() { return .mustWait }
-        let limits = backends[backend].isLimited ? permits(for: slot) : nil
-        if limits != nil, nowMs < backends[backend].reconnectAtMs { return .mustWait }
-        if backends[backend].failsOpen, let choice = choiceWithoutLastResort(slot, backend) { return choice }
-        exchanges[slot].stick.isInBurst = false
-        if let limits, let choice = choiceByCookie(slot, backend, limits) { return choice }
-        while true {
-            if let chosen = askBalancer(slot, backend, limits: limits) {
-                // Another worker may have filled the server in the meantime.
-                if acquirePermit(slot, chosen) { return .server(chosen) }
-            } else if backends[backend].balancer.isFull {
-                let tried = exchanges[slot].attempts.tried
-                guard !tried.isEmpty, mayAwaitOneServer(slot) else { return .mustWait }
-                let closed = Balancer.Closed(tried: tried, avoids: true, concurrency: limits)
-                return backends[backend].balancer.firstFull(closed).map { .awaits($0) } ?? .mustWait
-            } else if backends[backend].isSingle, backends[backend].balancer.candidates.isEmpty {
-                return .mustWait
-            } else {
-                let policy = retryPolicy(backend)
-                switch exchanges[slot].attempts.nextRound(policy, nowMs: nowMs) {
-                case .again: continue
-                case .later: return .mustWait
-                case .over: return lastChoice(slot, backend)
-                }
-            }
-        }
-    }
-
-    /// For a request that has found no server, and gets no further round. Any backup that is left must be full.
-    private mutating func lastChoice(_ slot: ExchangeSlot, _ backend: Int) -> Choice {
-        let tried = exchanges[slot].attempts.tried
-        guard let backup = backends[backend].balancer.firstReserve(after: tried) else {
-            return (isStarting || backends[backend].awaitsChecks) && tried.isEmpty ? .mustWait : .none
-        }
-        return mayAwaitOneServer(slot) ? .awaits(backup) : .mustWait
-    }
-
-    /// For a backend that fails open; nil if the request may try a server that fails its health check.
-    @inline(__always) private mutating func choiceWithoutLastResort(_ slot: ExchangeSlot, _ backend: Int) -> Choice? {
-        if triesLastResort(slot) { return nil }
-        guard backends[backend].rules.serverWaitMs > 0 else { return isStarting ? .mustWait : Choice.none }
-        let policy = retryPolicy(backend)
-        let triesAgain = exchanges[slot].attempts.nextRound(policy, nowMs: nowMs) == .again
-        return triesAgain && triesLastResort(slot) ? nil : .mustWait
-    }
-
-    /// For a request whose cookie names a server with a limit; nil if it has none, or can't wait for that server.
-    @inline(__always)
-    private mutating func choiceByCookie(_ slot: ExchangeSlot, _ backend: Int, _ limits: ConcurrencyLimits) -> Choice? {
-        guard let own = limitedStickyServer(slot) else { return nil }
-        if limits.hasRoom(server: own), acquirePermit(slot, own) { return .server(own) }
-        exchanges[slot].stick.isInBurst = nowMs < burstEndMs(of: own, in: backend)
-        guard mayAwaitOneServer(slot) else { return nil }
-        guard mayTakeSpareRoom(slot, insteadOf: own), let other = askBalancer(slot, backend, limits: concurrency),
-            acquirePermit(slot, other)
-        else { return .awaits(own) }
-        return .server(other)
-    }
-
-    @inline(__always)
-    private mutating func askBalancer(_ slot: ExchangeSlot, _ backend: Int, limits: ConcurrencyLimits?) -> Int? {
-        let mayIntervene = backends[backend].isAdaptive && adaptive.mayIntervene(backend, nowMs: nowMs)
-        if mayIntervene || backends[backend].failsOpen { return chooseAdaptively(slot, limits: limits) }
-        return backends[backend].balancer.choose(
-            nowMs: nowMs, tried: exchanges[slot].attempts.tried, key: exchanges[slot].key,
-            preferred: backends[backend].stickName.hasBuffer ? exchanges[slot].stick.server : -1, concurrency: limits,
-            shunned: backends[backend].newPercent == 0 ? nil : shunnedCohort(slot))
-    }
-
     /// Sends the exchange's request to a server.
     mutating func send(_ slot: ExchangeSlot, to server: Int) {
         if !exchanges[slot].isTCP, !exchanges[slot].sendsHeader,
@@ -123,7 +13,7 @@ extension Worker {
             exchanges[slot].state = .exchanging
             return pump(slot)
         }
-        if !connect(slot, server) { proceed(slot, after: .notConnected(hasTimedOut: false), on: server) }
+        if !connect(slot, server) { endAttempt(slot, on: server, .notOpened) }
     }
 
     // MARK: connecting
@@ -137,7 +27,7 @@ extension Worker {
         do throws(SystemError) {
             let link = try openCountedLink(to: server)
             links[link].hasHeader = exchanges[slot].sendsHeader
-            links[link].isBound = backends[Int(exchanges[slot].backend)].rules.isBound
+            links[link].isBound = backends[Int(exchanges[slot].backend)].rules.reuse == .never
             counters.add(.connections, slot: server)
             attach(slot, link, server)
             exchanges[slot].state = .connecting
@@ -177,8 +67,7 @@ extension Worker {
         recordFailedAttempt(slot, on: server, isLocal ? .outOfResources : .connectFailed)
         if isLocal { notice(slot, .shortage(error.code), server: server) }
         dropLink(slot)
-        releasePermit(slot)
-        blame(server, for: isLocal ? .localShortage : .notConnected, slot)
+        blame(server, for: isLocal ? .localShortage : .notConnected, exchanges[slot].dispatched)
     }
 
     /// Returns a socket on which a connect has started. If descriptors or ports have run out, evicts an idle link and
@@ -233,15 +122,54 @@ extension Worker {
     mutating func connected(_ link: LinkSlot) {
         let slot = links[link].exchange
         links[link].isConnected = true
-        recordConnected(Int(links[link].server))
+        dispatcher.noteConnected(Int(links[link].server))
         logConnected(slot)
         if exchanges[slot].isTCP {
             endWait(slot, link, hasFailed: false)
-            rateConnection(slot, Int(links[link].server))
+            dispatcher.noteTunnel(exchanges[slot].dispatched)
             return openTunnel(slot)
         }
         exchanges[slot].state = .exchanging
         pump(slot)
+    }
+
+    // MARK: silent connections
+
+    /// The link that has the socket: for an HTTP/2 stream, its parent.
+    mutating func carrier(of link: LinkSlot) -> LinkSlot { links[link].parent.isThere ? links[link].parent : link }
+
+    /// Continues with a connection that is ready for its first request. It may be an HTTP/2 parent.
+    mutating func beginSilenceOrSend(_ link: LinkSlot) {
+        let server = Int(links[link].server)
+        let silenceMs = dispatcher.silenceMs(for: server)
+        guard silenceMs > 0 else { return beginSending(link) }
+        let stream = links[link].session?.anyStream.map { LinkSlot(Token(raw: $0.owner).slot) }
+        let slot = links[stream ?? link].exchange
+        guard slot.isThere, !exchanges[slot].isTCP else { return beginSending(link) }
+        links[link].opening.silenceMs = silenceMs
+        // No health check will end this server's backoffs, so they must not grow.
+        dispatcher.noteConnected(server)
+        timers.set(slot.timer, deadlineMs: nowMs + UInt64(silenceMs))
+        silentLinkEvent(link, [])
+    }
+
+    mutating func silentLinkEvent(_ link: LinkSlot, _ readiness: Readiness) {
+        links[link].channel.update(readiness)
+        // With TLS, bytes may be session tickets, which a terminator sends for a dead application too.
+        let hasSpoken = links[link].channel.isClear && links[link].channel.isReadable
+        if hasSpoken || links[link].channel.peerClosed { endSilence(link) }
+    }
+
+    /// Sends the requests, unless the server has closed the connection without a byte.
+    mutating func endSilence(_ link: LinkSlot) {
+        let channel = links[link].channel
+        let hasEnded = channel.isClear ? System.peek(channel.descriptor) == .ended : channel.peerClosed
+        guard hasEnded else { return beginSending(link) }
+        if links[link].session == nil { connectFailed(link, .serverClosed) } else { parentFailed(link) }
+    }
+
+    @inline(__always) private mutating func beginSending(_ link: LinkSlot) {
+        if links[link].session == nil { connected(link) } else { parentConnected(link) }
     }
 
     // MARK: links
@@ -249,7 +177,6 @@ extension Worker {
     /// Gives the exchange a link.
     mutating func attach(_ slot: ExchangeSlot, _ link: LinkSlot, _ server: Int) {
         exchanges[slot].link = link
-        exchanges[slot].chosenUs = nowUs
         links[link].exchange = slot
         if exchanges[slot].signsIn { links[link].isBound = true }
         exchanges[slot].hasResponseHead = false
@@ -259,8 +186,7 @@ extension Worker {
         exchanges[slot].piped = PipedBytes()
         exchanges[slot].linkIsReusable = false
         exchanges[slot].filter = .none
-        beginWatch(slot, server)
-        if servers[server].isLastResort { adaptive.ratings.noteLastResortRequest(server, nowMs: nowMs) }
+        dispatcher.beginAttempt(exchanges[slot].dispatched, on: server)
         logServer(slot, server)
         counters.add(.sessions, slot: server)
         counters.add(.requests, slot: server)
@@ -273,19 +199,24 @@ extension Worker {
         let server = Int(links[link].server)
         if links[link].isWaiting { counters.add(attempts: .unanswered, slot: server) }
         endWait(slot, link, hasFailed: true)
-        endWatch(slot, server)
+        endWatch(slot, link)
         exchanges[slot].link = .missing
         links[link].exchange = .missing
         counters.add(.sessions, slot: server, -1)
     }
 
+    @inline(__always) mutating func endWatch(_ slot: ExchangeSlot, _ link: LinkSlot) {
+        dispatcher.endWatch(exchanges[slot].dispatched, call: links[link].channel.stream?.call)
+    }
+
     /// Closes the exchange's link, if it has one.
-    mutating func dropLink(_ slot: ExchangeSlot) {
+    /// - Parameter keepingPermit: `endAttempt` follows, which may reconnect to the same server.
+    mutating func dropLink(_ slot: ExchangeSlot, keepingPermit: Bool = false) {
         let link = exchanges[slot].link
         guard link.isThere else { return }
         detach(slot, link)
         closeLink(link)
-        releasePermit(slot)
+        if !keepingPermit { dispatcher.releasePermit(exchanges[slot].dispatched) }
     }
 
     /// Puts the exchange's link into its server's pool, or closes it when it can't carry another request.
@@ -294,7 +225,7 @@ extension Worker {
         let link = exchanges[slot].link
         guard link.isThere else { return }
         detach(slot, link)
-        defer { releasePermit(slot) }
+        defer { dispatcher.releasePermit(exchanges[slot].dispatched) }
         if links[link].parent.isThere { return closeLink(link) }
         let server = Int(links[link].server)
         // If the last receive filled its buffer exactly, more bytes may be waiting. Check the socket.
@@ -304,7 +235,7 @@ extension Worker {
         let isGood =
             exchanges[slot].linkIsReusable && exchanges[slot].requestDone && !links[link].channel.peerClosed
             && !links[link].channel.isReadable && !links[link].hasHeader
-        guard isGood, servers[server].isUsable, servers[server].epoch == links[link].epoch else {
+        guard isGood, dispatcher.isUsable(server), servers[server].epoch == links[link].epoch else {
             return closeLink(link)
         }
         if links[link].isBound { keepOwn(connection, link) } else { pool(link, server) }

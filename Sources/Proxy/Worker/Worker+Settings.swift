@@ -13,6 +13,7 @@ extension Worker {
             sentFields = FieldTable(max: settings.limits.sentFieldsMax)
         }
         limits = settings.limits
+        dispatcher.limits = limits
         http2.limitHeads(to: limits.headBytesMax)
         bodyBytesMax = limits.bodyBytesMax(ofAny: settings.backends.lazy.map(\.settings.rules))
         log.isOn = settings.accessLog != nil
@@ -34,8 +35,8 @@ extension Worker {
     private mutating func install(_ entry: BackendEntry, _ timeouts: ProxyTimeouts) {
         while backends.count <= entry.slot { addBackend(entry.settings) }
         retireLinks(of: entry.slot, unlessFitFor: entry.settings.rules)
-        backends[entry.slot].assign(to: entry.settings, nowMs: nowMs)
-        backends[entry.slot].adopt(entry.settings, timeouts, workers: limits.nominalWorkers)
+        backends[entry.slot].adopt(entry.settings, timeouts)
+        dispatcher.adopt(entry.settings, slot: entry.slot, backends[entry.slot].timeouts, seed: .random(in: 0...(.max)))
         backends[entry.slot].bodyBytesMax = limits.bodyBytesMax(of: entry.settings.rules)
         tables.adopt(entry)
         secure(backend: entry.slot, entry.settings.tls)
@@ -50,11 +51,10 @@ extension Worker {
     private mutating func addBackend(_ settings: BackendSettings) {
         let size = 3 * Self.nameBytesMax
         let start = Int32(backends.count % (buffers.smallBytes / size) * size)
-        var state = BackendState(settings, slot: backends.count, balancing, nowMs: nowMs)
+        var state = BackendState(rules: settings.rules)
         let buffer = start == 0 ? buffers.acquire() : backends[backends.count - 1].host.buffer
         state.host = BufferRange(buffer: buffer, start: start, end: start)
         backends.append(state)
-        waiting.addBackend()
     }
 
     private static var nameBytesMax: Int { 256 }
@@ -81,7 +81,7 @@ extension Worker {
             stopListening(entry.slot)
             listeners[entry.slot] = entry.socket
             frontends[entry.slot].listener = entry.socket.descriptor
-            if !listenersPaused { listen(entry.slot) }
+            if !accepting.listenersPaused { listen(entry.slot) }
         }
     }
 
@@ -96,7 +96,7 @@ extension Worker {
         guard !frontends[slot].isLeaving else { return }
         frontends[slot].isLeaving = true
         frontends[slot].leaveMs = nowMs + ProxyLimits.leaveMs
-        nextLeaveMs = min(nextLeaveMs, frontends[slot].leaveMs)
+        accepting.nextLeaveMs = min(accepting.nextLeaveMs, frontends[slot].leaveMs)
     }
 
     private mutating func stopListening(_ slot: Int) {
@@ -110,16 +110,16 @@ extension Worker {
 
     /// Closes the sockets and the idle clients of frontends that were removed long enough ago.
     mutating func endLeaving() {
-        nextLeaveMs = .max
+        accepting.nextLeaveMs = .max
         for slot in frontends.indices where frontends[slot].leaveMs != .max {
             guard frontends[slot].leaveMs <= nowMs else {
-                nextLeaveMs = min(nextLeaveMs, frontends[slot].leaveMs)
+                accepting.nextLeaveMs = min(accepting.nextLeaveMs, frontends[slot].leaveMs)
                 continue
             }
             // At a connection limit or out of descriptors: keep the socket open until its accept queue can be emptied.
             guard acceptQueued(slot) else {
                 frontends[slot].leaveMs = nowMs + ProxyLimits.acceptPauseMs
-                nextLeaveMs = min(nextLeaveMs, frontends[slot].leaveMs)
+                accepting.nextLeaveMs = min(accepting.nextLeaveMs, frontends[slot].leaveMs)
                 continue
             }
             frontends[slot].leaveMs = .max
@@ -131,7 +131,7 @@ extension Worker {
     /// Empties the frontend's accept queue. Returns false if that is not possible now.
     private mutating func acceptQueued(_ slot: Int) -> Bool {
         guard frontends[slot].listener >= 0 else { return true }
-        for _ in 0..<(Int(ProxyLimits.backlog) / ProxyLimits.acceptsPerTurnMax + 1) where !listenersPaused {
+        for _ in 0..<(Int(ProxyLimits.backlog) / ProxyLimits.acceptsPerTurnMax + 1) where !accepting.listenersPaused {
             if acceptClients(slot) { return true }
         }
         return false

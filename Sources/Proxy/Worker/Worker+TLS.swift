@@ -10,16 +10,29 @@ struct FrontendTLS {
     let server: TLSServer
 }
 
+struct WorkerTLS {
+    /// TLS contexts by frontend slot and by backend slot; nil for cleartext.
+    var secured: ContiguousArray<FrontendTLS?> = []
+    var securedBackends: ContiguousArray<BackendTLS?> = []
+    /// By connection slot: what servers are told about the client's certificate.
+    var certificates: ContiguousArray<ClientCertificate> = []
+    /// Pending ACME http-01 challenges; usually empty.
+    var challenges: [HTTPChallenge] = []
+    /// Clients whose TLS handshake is queued, and the time spent on handshakes in this turn of the loop.
+    var handshakes = FIFO<Token>()
+    var handshakeNs: UInt64 = 0
+}
+
 extension Worker {
     /// Applies a frontend's TLS settings. Open connections keep their old settings.
     mutating func secure(_ frontend: Int, _ settings: TLSServerSettings?) {
-        while secured.count <= frontend { secured.append(nil) }
+        while tls.secured.count <= frontend { tls.secured.append(nil) }
         frontends[frontend].isSecure = settings != nil
         frontends[frontend].asksForCertificates = settings.map { $0.clientCertificates != .ignored } ?? false
-        if secured[frontend]?.settings == settings { return }
+        if tls.secured[frontend]?.settings == settings { return }
         // The settings were validated when the configuration was loaded, so this can only fail for lack of memory. Then
         // clients are refused.
-        secured[frontend] = settings.flatMap { settings in
+        tls.secured[frontend] = settings.flatMap { settings in
             (try? TLSServer(settings)).map { FrontendTLS(settings: settings, server: $0) }
         }
     }
@@ -27,7 +40,7 @@ extension Worker {
     /// Begins the TLS handshake of a new client.
     mutating func openTLS(_ slot: ConnectionSlot) {
         let frontend = Int(connections[slot].frontend)
-        guard let session = secured[frontend]?.server.open(connections[slot].channel.descriptor) else {
+        guard let session = tls.secured[frontend]?.server.open(connections[slot].channel.descriptor) else {
             return closeConnection(slot)
         }
         connections[slot].channel.secure(by: session)
@@ -45,15 +58,15 @@ extension Worker {
 
     /// Continues a handshake, or queues it if others are waiting or the turn's budget is used up. State: handshake.
     mutating func shakeHands(_ slot: ConnectionSlot) {
-        if handshakes.isEmpty, handshakeNs < ProxyLimits.handshakeNsPerTurn { return continueHandshake(slot) }
+        if tls.handshakes.isEmpty, tls.handshakeNs < ProxyLimits.handshakeNsPerTurn { return continueHandshake(slot) }
         guard !connections[slot].isPending else { return }
         connections[slot].isPending = true
-        handshakes.append(token(slot))
+        tls.handshakes.append(token(slot))
     }
 
     /// Continues queued handshakes, oldest first, until the turn's time budget is used up.
     mutating func serveHandshakes() {
-        while handshakeNs < ProxyLimits.handshakeNsPerTurn, let token = handshakes.popFirst() {
+        while tls.handshakeNs < ProxyLimits.handshakeNsPerTurn, let token = tls.handshakes.popFirst() {
             let slot = ConnectionSlot(token.slot)
             guard connections.isCurrent(slot, token.generation) else { continue }
             connections[slot].isPending = false
@@ -66,7 +79,7 @@ extension Worker {
         // Skip the handshake if the client disconnected while it was queued.
         let hasLeft = connections[slot].channel.peerClosed && connections[slot].channel.session?.hasBegun == false
         let outcome = hasLeft ? .failed(.closed) : connections[slot].channel.shakeHands()
-        handshakeNs += System.bootNanoseconds() - begunNs
+        tls.handshakeNs += System.bootNanoseconds() - begunNs
         switch outcome {
         case .pending: awaitClient(slot)
         case .complete:
@@ -113,7 +126,7 @@ extension Worker {
         counters.add(metric, frontend: Int(connections[slot].frontend))
         counters.add(.served, of: connections[slot].peer, frontend: Int(connections[slot].frontend))
         guard frontends[Int(connections[slot].frontend)].asksForCertificates, let peer = session.peer else { return }
-        let includesDER = secured[Int(connections[slot].frontend)]?.settings.forwardsCertificate == true
+        let includesDER = tls.secured[Int(connections[slot].frontend)]?.settings.forwardsCertificate == true
         var certificate = ClientCertificate(peer, includesDER: includesDER)
         if tables.rules.writesCertificates { certificate.encode(peer, chain: session.peerChain) }
         keepCertificate(slot, certificate)
@@ -121,7 +134,7 @@ extension Worker {
     }
 
     mutating func keepCertificate(_ slot: ConnectionSlot, _ certificate: ClientCertificate) {
-        while certificates.count <= slot.index { certificates.append(ClientCertificate()) }
-        certificates[slot.index] = certificate
+        while tls.certificates.count <= slot.index { tls.certificates.append(ClientCertificate()) }
+        tls.certificates[slot.index] = certificate
     }
 }

@@ -36,14 +36,14 @@ extension Worker {
         counters.add(.requests)
         counters.add(.inFlight)
         counters.add(.inFlight, backend: backend)
-        backends[backend].budget.request()
+        dispatcher.countRequest(to: backend)
         sampleConnection(slot, backend: exchanges[exchange].backend, hello: hello)
         findKey(exchange)
         beginLog(exchange, isConnection: true)
         awaitClient(slot)
         guard connections[slot].isRegistered else { return }
         awaitOutcome(exchange)
-        findServer(exchange)
+        requestServer(exchange)
     }
 
     /// Gracefully closes a TCP connection for which no server is available, because clients interpret a reset as a
@@ -137,7 +137,7 @@ extension Worker {
         let connection = exchanges[slot].connection
         if let server {
             counters.add(.errors)
-            blame(server, for: .interrupted, slot)
+            blame(server, for: .interrupted, exchanges[slot].dispatched)
             notice(slot, .error(.serverTimeout), server: server)
         }
         closeConnection(connection, server == nil ? .tunnelTimeout : .serverTimeout)
@@ -195,7 +195,7 @@ extension Worker {
         links[link].channel = ends.source
         connections[connection].channel = ends.sink
         counters.add(.bytesOut, ends.sent)
-        if ends.sent > 0 { recordSuccess(Int(links[link].server)) }
+        if ends.sent > 0 { dispatcher.noteSuccess(Int(links[link].server)) }
         log.update(exchanges[slot].logEntry) { $0.bytesOut += UInt64(ends.sent) }
         switch stop {
         case .waits: return false
@@ -243,7 +243,7 @@ extension Worker {
             if serverBroke {
                 let server = Int(links[link].server)
                 counters.add(.errors)
-                blame(server, for: .interrupted, slot)
+                blame(server, for: .interrupted, exchanges[slot].dispatched)
                 recordCause(slot, .serverAborted)
             } else {
                 counters.add(.aborted)

@@ -64,38 +64,16 @@ struct Worker: ~Copyable {
 
     // Balancing and queues
     let concurrency: ConcurrencyLimits
-    let balancing: SharedBalancing
-    let adaptive: Adaptive
+    var dispatcher: Dispatcher
     /// This worker's index, and the eventfd that wakes each worker.
     let index: Int
     let wakes: [Int32]
-    var waiting = RequestQueues()
-    /// When to look again at the requests that may block a server; `.max`: never.
-    var reviewBlockersMs = UInt64.max
-    /// The number of frontends paused at their connection limit, and whether to check if they can resume.
-    var pausedFrontends = 0
-    var mustResume = false
 
-    // TLS
-    /// TLS contexts by frontend slot; nil for cleartext frontends.
-    var secured: ContiguousArray<FrontendTLS?> = []
-    /// TLS contexts by backend slot; nil for cleartext backends.
-    var securedBackends: ContiguousArray<BackendTLS?> = []
-    /// By connection slot: what servers are told about the client's certificate.
-    var certificates: ContiguousArray<ClientCertificate> = []
-    /// Pending ACME http-01 challenges; usually empty.
-    var challenges: [HTTPChallenge] = []
-    /// Clients whose TLS handshake is queued, and the time spent on handshakes in this turn of the loop.
-    var handshakes = FIFO<Token>()
-    var handshakeNs: UInt64 = 0
-
-    // Listeners
+    // Listeners and TLS
     /// Keeps the sockets of `frontends` open, by slot.
     var listeners: ContiguousArray<ListenerSocket?> = []
-    /// The time at which the next removed frontend stops listening; `.max` if there is none.
-    var nextLeaveMs = UInt64.max
-    var listenersPaused = false
-    var resumeAcceptMs: UInt64 = 0
+    var accepting = AcceptState()
+    var tls = WorkerTLS()
 
     // Connections and requests in progress
     var connections: Slab<Connection>
@@ -122,11 +100,7 @@ struct Worker: ~Copyable {
     var backends: ContiguousArray<BackendState> = []
     /// The latest server lists from the control thread.
     var serverTable: [BackendSlots] = []
-    /// The end of the `SessionLease` (`.max` without one), and its number.
-    var sessionLeaseEndMs = UInt64.max
-    var sessionLeaseNumber = 0
-    /// The slots of the servers whose connections have yet to be reset.
-    var excludedServers: [Int] = []
+    var selection = SelectionState()
 
     // Buffers, parsed heads and timeouts
     let buffers: BufferPool
@@ -182,8 +156,6 @@ struct Worker: ~Copyable {
 
     // Start and end
     var isDraining = false
-    /// The node doesn't know yet which servers are up, so a request without a server waits.
-    var isStarting = false
     var isStopping = false
 
     /// - Parameters:
@@ -210,8 +182,9 @@ struct Worker: ~Copyable {
         served = shared.served.requests
         passwordThread = shared.passwords
         concurrency = shared.concurrency.limits
-        balancing = shared.balancing.shared
-        adaptive = shared.adaptive.handle
+        dispatcher = Dispatcher(
+            worker: index, capacity: settings.limits.connectionSlots, settings.limits, shared.balancing.shared,
+            shared.adaptive.handle, counters.writer)
         self.index = index
         var generator = SystemRandomNumberGenerator()
         idStart = generator.next()
@@ -248,6 +221,7 @@ struct Worker: ~Copyable {
         fields = FieldTable(max: settings.limits.fieldsMax)
         sentFields = FieldTable(max: settings.limits.sentFieldsMax)
         timers = TimerWheel(nowMs: nowMs, capacity: 2 * connections)
+        dispatcher.advance(toUs: nowUs)
         pending.reserveCapacity(2 * connections)
         unwatched.reserveCapacity(ProxyLimits.unwatchedMax)
     }
@@ -272,23 +246,25 @@ struct Worker: ~Copyable {
     ///   - timeUs: the boot clock, or a test's simulated clock.
     @inline(__always) mutating func turn(_ count: Int, of most: Int? = nil, atUs timeUs: UInt64) {
         let askedMs = nowMs
-        handshakeNs = 0
+        tls.handshakeNs = 0
         compressionLoad.beginTurn(isFull: count == reactor.eventsMax)
         nowUs = timeUs
         nowMs = nowUs / 1_000
+        dispatcher.advance(toUs: timeUs)
         if nowMs >= dateDueMs { eachSecond() }
-        if nowMs >= sessionLeaseEndMs { expireSessionLease() }
+        if nowMs >= selection.leaseEndMs { expireSessionLease() }
         for index in 0..<count {
             let (token, readiness) = reactor.event(at: index)
             dispatch(token, readiness)
         }
         servePending()
-        if !handshakes.isEmpty { serveHandshakes() }
+        if !tls.handshakes.isEmpty { serveHandshakes() }
         seen.took(
             count, askedMs: askedMs, isAll: count < most ?? reactor.eventsMax,
             most: connections.count + links.count + frontends.count + 1)
         expireTimers()
-        if waiting.isDue || mustResume { serveQueues() }
+        if dispatcher.hasDueQueues { serveQueues() }
+        if accepting.mustResume { resumeFrontends() }
         if http2.hasUnsent || gatherUntilUs > 0, !gathers(count) { flushSessions() }
         if log.hasNewRecords, log.mustWake() { System.signal(logWake) }
     }

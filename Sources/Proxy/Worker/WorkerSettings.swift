@@ -62,7 +62,7 @@ struct FrontendState: BitwiseCopyable {
     var backend: Int32 = 0
     var hasDefaultBackend = true
     var rules = FrontendRules()
-    /// Whether clients use TLS (see `Worker.secured`), and whether they are asked for certificates.
+    /// Whether clients use TLS (see `WorkerTLS.secured`), and whether they are asked for certificates.
     var isSecure = false
     var asksForCertificates = false
     /// The frontend has been removed from the settings, so each response closes its connection.
@@ -112,19 +112,9 @@ struct FrontendState: BitwiseCopyable {
     }
 }
 
-extension BackendRules {
-    /// Each server connection serves only the client that it was opened for.
-    @inline(__always) var isBound: Bool { reuse == .never }
-    /// The number of consecutive errors that makes a server an outlier; 0: outlier detection is off.
-    @inline(__always) var outlierErrors: Int { outlier?.errors ?? 0 }
-}
-
 /// A worker's state for one backend. A removed backend's state is kept until its requests have ended.
 struct BackendState {
-    /// The hash of the backend's name.
-    private var key: UInt64
-    private(set) var rules: BackendRules
-    var balancer: Balancer
+    var rules: BackendRules
     var ruleList = RuleList()
     /// The backend's entry in `tables.compressions`; -1: the frontend decides.
     var compression: Int32 = -1
@@ -137,77 +127,21 @@ struct BackendState {
     /// The name of the sticky cookie, stored in `host`'s buffer. Has no buffer if the backend has no sticky cookie.
     var stickName = BufferRange()
     var stickAttributes = (isSecure: false, sameSite: SameSite.lax)
-    /// The servers use TLS: see `Worker.securedBackends`.
+    /// The servers use TLS: see `WorkerTLS.securedBackends`.
     var isSecure = false
     var stickKeys: ContiguousArray<StickKey> = []
     var stick = StickTable()
-    /// Requests may have to wait: a server has a connection limit, or `isSingle`.
-    var isLimited = false
-    /// The backend uses one server at a time, and no connection to it is opened before `reconnectAtMs`.
-    var isSingle = false
-    var reconnectAtMs: UInt64 = 0
-    /// As in `BackendServers`.
-    var awaitsChecks = false
-    /// During a deploy: the share of clients that belong to the new cohort. Otherwise 0.
-    var newPercent: UInt8 = 0
     var takeovers = TakeoverBudget()
-
-    /// The settings ask for adaptive balancing, and the backend may use several servers.
-    var isAdaptive = false
-    /// Set while the balancer's servers all fail their health check: since when. See Worker+LastResort.
-    var failingSinceMs: UInt64?
-    var failsOpen: Bool { failingSinceMs != nil }
-    var hasHealthyServer: Bool { !balancer.candidates.isEmpty && !failsOpen }
-
-    var budget: RetryBudget
     /// The timeouts that apply to servers.
     var timeouts = ProxyTimeouts()
     /// The backend's own limit on request bodies, or else the common one.
     var bodyBytesMax = UInt64.max
 
-    init(_ settings: BackendSettings, slot: Int, _ shared: SharedBalancing, nowMs: UInt64) {
-        key = StableHash.of(settings.name.utf8)
-        rules = settings.rules
-        balancer = Self.balancer(settings, slot, shared)
-        budget = RetryBudget(settings.retries, nowMs: nowMs)
-    }
-
-    /// Discards what the worker has learned in this slot, if the slot was another backend's.
-    mutating func assign(to settings: BackendSettings, nowMs: UInt64) {
-        let newKey = StableHash.of(settings.name.utf8)
-        guard newKey != key else { return }
-        key = newKey
-        balancer = Self.balancer(settings, balancer.backend, balancer.shared)
-        budget = RetryBudget(settings.retries, nowMs: nowMs)
-        failingSinceMs = nil
-    }
-
-    mutating func setSharedServers(_ shared: SharedServers?) { rules.sharedServers = shared }
-
-    /// Requests no longer wait for a server to come up, until the next `adopt`.
-    mutating func stopAwaitingServers() { rules.serverWaitMs = 0 }
-
-    /// Creates a balancer with a random seed. With equal seeds, all workers would choose the same servers.
-    private static func balancer(_ settings: BackendSettings, _ slot: Int, _ shared: SharedBalancing) -> Balancer {
-        var generator = SystemRandomNumberGenerator()
-        return Balancer(settings.balance, backend: slot, shared: shared, seed: generator.next())
-    }
-
-    /// Applies new settings, starting with the next request. The server list is installed separately.
     /// - Parameter common: the timeouts to use if the backend has none of its own.
-    mutating func adopt(_ settings: BackendSettings, _ common: ProxyTimeouts, workers: Int) {
+    mutating func adopt(_ settings: BackendSettings, _ common: ProxyTimeouts) {
         rules = settings.rules
-        if balancer.balance != settings.balance {
-            balancer = Self.balancer(settings, balancer.backend, balancer.shared)
-        }
-        balancer.boundPercent = settings.hashBoundPercent
-        // A key may name a session or a room, and keeps its server while it has few requests on each worker.
-        balancer.boundFloor = Balancer.boundFloorPerWorker * workers
-        balancer.usesOneBackup = settings.usesOneBackup
         timeouts = settings.timeouts ?? common
-        balancer.setSlowStart(ms: UInt64(max(settings.slowStartMs, 0)))
         keyKind = settings.balance.usesKey ? RequestKey(settings.hashOn) : .none
-        budget.adopt(settings.retries)
         stickAttributes.isSecure = settings.stickCookie?.isSecure ?? false
         stickAttributes.sameSite = settings.stickCookie?.sameSite ?? .lax
         stickKeys = ContiguousArray(settings.stickCookie?.keys ?? [])

@@ -277,7 +277,7 @@ final class WorkerStage {
         (found.connections, found.exchanges) = (thread.worker.connections.count, thread.worker.exchanges.count)
         (found.links, found.tunnels) = (thread.worker.links.count, thread.worker.tunnels.count)
         (found.pipes, found.buffers) = (thread.worker.pipes.inUse, thread.worker.buffers.inUse)
-        found.waits = thread.worker.waiting.forAny.count + thread.worker.waiting.forOne.count
+        found.waits = thread.worker.dispatcher.requests.count
         found.pending = thread.worker.pending.count
         return found
     }

@@ -10,6 +10,10 @@ extension Balancer {
         update(ContiguousArray(servers), nowMs: nowMs, wallMs: wallMs)
     }
 
+    func failed(_ slot: Int, nowMs: UInt64) { shared.backOff(slot, backend: backend, nowMs: nowMs) }
+
+    func connected(_ slot: Int) { shared.endBackoff(slot) }
+
     mutating func next(_ count: Int, nowMs: UInt64 = 0) -> [Int: Int] {
         var found: [Int: Int] = [:]
         for _ in 0..<count { found[choose(nowMs: nowMs, tried: TriedServers()) ?? -1, default: 0] += 1 }

@@ -423,14 +423,18 @@ final class Valve: Sendable {
         var expected: [(slot: Int, sinceUs: UInt64)] = []
         for slot in 0..<500 {
             let sinceUs = UInt64(1 + slot * slot % 97)
-            waiting.insert(ExchangeSlot(slot), into: 0, sinceUs: sinceUs)
+            waiting.insert(RequestSlot(slot), into: 0, sinceUs: sinceUs)
             expected.insert((slot, sinceUs), at: expected.firstIndex { $0.sinceUs > sinceUs } ?? expected.count)
             if slot % 3 == 0 {
-                waiting.remove(ExchangeSlot(expected.remove(at: slot * 7 % expected.count).slot), from: 0)
+                waiting.remove(RequestSlot(expected.remove(at: slot * 7 % expected.count).slot), from: 0)
             }
         }
-        let forward = sequence(first: waiting.oldest(of: 0)) { waiting.next(after: $0) }.prefix { $0.isThere }
-        let backward = sequence(first: waiting.newest(of: 0)) { waiting.previous(before: $0) }.prefix { $0.isThere }
+        let forward = sequence(first: waiting.end(of: 0, newest: false)) { waiting.next(after: $0) }.prefix {
+            $0.isThere
+        }
+        let backward = sequence(first: waiting.end(of: 0, newest: true)) { waiting.previous(before: $0) }.prefix {
+            $0.isThere
+        }
         #expect(
             forward.map(\.index) == expected.map(\.slot) && backward.reversed().map(\.index) == expected.map(\.slot))
     }
@@ -439,27 +443,27 @@ final class Valve: Sendable {
         var waiting = WaitingRequests()
         for _ in 0..<2 { waiting.addQueue() }
         for (slot, sinceUs) in [(4, 4), (1, 6), (9, 6), (2, 7)] {
-            waiting.insert(ExchangeSlot(slot), into: 0, sinceUs: UInt64(sinceUs))
+            waiting.insert(RequestSlot(slot), into: 0, sinceUs: UInt64(sinceUs))
         }
-        waiting.insert(ExchangeSlot(3), into: 1, sinceUs: 5)
+        waiting.insert(RequestSlot(3), into: 1, sinceUs: 5)
         func order() -> [Int] {
-            var (order, slot) = ([Int](), waiting.oldest(of: 0))
+            var (order, slot) = ([Int](), waiting.end(of: 0, newest: false))
             while slot.isThere {
                 order.append(slot.index)
                 slot = waiting.next(after: slot)
             }
             return order
         }
-        func since(_ backend: Int) -> UInt64 { waiting.sinceUs(waiting.oldest(of: backend)) }
+        func since(_ backend: Int) -> UInt64 { waiting.sinceUs(waiting.end(of: backend, newest: false)) }
         #expect(order() == [4, 1, 9, 2] && since(0) == 4 && waiting.count == 5)
-        waiting.remove(ExchangeSlot(9), from: 0)
+        waiting.remove(RequestSlot(9), from: 0)
         #expect(order() == [4, 1, 2])
-        waiting.remove(ExchangeSlot(4), from: 0)
+        waiting.remove(RequestSlot(4), from: 0)
         #expect(order() == [1, 2] && since(0) == 6)
-        waiting.remove(ExchangeSlot(2), from: 0)
-        waiting.insert(ExchangeSlot(7), into: 0, sinceUs: 8)
+        waiting.remove(RequestSlot(2), from: 0)
+        waiting.insert(RequestSlot(7), into: 0, sinceUs: 8)
         #expect(order() == [1, 7] && waiting.count(of: 0) == 2)
-        for slot in order() { waiting.remove(ExchangeSlot(slot), from: 0) }
+        for slot in order() { waiting.remove(RequestSlot(slot), from: 0) }
         #expect(order() == [] && since(0) == 0 && since(1) == 5 && waiting.count == 1)
         let oldest: [UInt64?] = [7, 7, 7, 7, nil, nil, 7, 7, 7, 7, 7, 8]
         #expect(oldest.indices.filter { waiting.isHeldUp(1, byRequestSince: oldest[$0]) } == [10])

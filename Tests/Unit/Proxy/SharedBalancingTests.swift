@@ -122,12 +122,17 @@ import Testing
 
     @Test func aClientsRequestsAreSplitNoSoonerThanOneWorkerWouldHaveSixteen() {
         let shared = Balancer(.hash).shared
+        let tables = AdaptiveTables()
+        let counters = Counters()
+        var limits = ProxyLimits()
+        limits.nominalWorkers = 8
         for key in [HashOn.source, .cookie("session"), .uri] {
             var settings = BackendSettings(name: "api", balance: .hash)
             settings.hashOn = key
-            var backend = BackendState(settings, slot: 0, shared, nowMs: 0)
-            backend.adopt(settings, ProxyTimeouts(), workers: 8)
-            #expect(backend.balancer.boundFloor == 128)
+            var dispatcher = Dispatcher(worker: 0, capacity: 1, limits, shared, tables.handle, counters.writer)
+            dispatcher.adopt(settings, slot: 0, ProxyTimeouts(), seed: 1)
+            let floor = dispatcher.backends[0].balancer.boundFloor
+            #expect(floor == 128)
         }
     }
 }

@@ -67,6 +67,15 @@ import Testing
         #expect(Self.components.map(\.name).filter { !listed.contains($0) || !tested.contains("\($0)Tests") } == [])
     }
 
+    @Test func theDispatcherIsPureAndHidesItsState() {
+        let proxy = SourceTree.files.filter { $0.isSource && $0.module == "Proxy" }
+        let inside = proxy.filter { $0.folder == "Dispatch" }.flatMap(\.tokens).map(\.text)
+        #expect(inside.contains("Dispatcher") && Rules.inputOutputTypes.isDisjoint(with: inside))
+        let outside = proxy.filter { $0.folder != "Dispatch" }.flatMap(\.tokens).map(\.text)
+        let members = outside.indices.dropLast(2).filter { outside[$0] == "dispatcher" && outside[$0 + 1] == "." }
+        #expect(Set(members.map { outside[$0 + 2] }) == Rules.dispatcherInterface)
+    }
+
     @Test func theLoopHasNoExtension() { #expect(Self.types.count { $0.name == "ControlLoop" } == 1) }
 
     @Test func threadsStartOnlyInTheListedFiles() {

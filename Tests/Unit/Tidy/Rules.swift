@@ -53,9 +53,8 @@ enum Rules {
     /// folder (settings, metrics, its door) may use all, and be used by all.
     static let layers: [String: [String]] = [
         "Proxy": [
-            "Text", "TLS", "HTTP2", "Transport", "Memory", "Protection", "Balancing", "HTTP", "ProxyProtocol",
-            "Compression", "Log", "History", "Checks",
-            "Worker",
+            "Text", "TLS", "HTTP2", "Transport", "Memory", "Protection", "Balancing", "HTTP", "Dispatch",
+            "ProxyProtocol", "Compression", "Log", "History", "Checks", "Worker",
         ]
     ]
 
@@ -139,15 +138,30 @@ enum Rules {
         "Sources/Proxy/Worker/WorkerThread.swift",  // pthread_create's argument
     ]
 
+    /// The members of `Dispatcher` that other folders may use. Swift can't hide the others, because it spans several files.
+    static let dispatcherInterface: Set<String> = [
+        "adopt", "adoptHealth", "advance", "attempts", "balance", "beginAttempt", "beginTable", "changesHealth",
+        "chosenUs", "close", "countPresent", "countRequest", "deadline", "dropServers", "endWatch", "hasDueQueues",
+        "hasQueuedRequests", "healthReviewMs", "isAdaptive", "isInBurst", "isSingle", "isStarting", "isUsable",
+        "leaveDownServer", "limits", "mayRepeat", "mayReplaceResponse", "noteConnected", "noteResponse", "noteSuccess",
+        "noteTunnel", "open", "owner", "record", "releasePermit", "remove", "reportIfDown", "retriesError", "review",
+        "reviewHealth", "reweigh", "scheduleQueues", "serves", "silenceMs", "withdrawReport",
+    ]
+
+    /// What the dispatcher must not know: system calls, sockets, buffers and timers.
+    static let inputOutputTypes: Set<String> = [
+        "System", "Channel", "Reactor", "BufferPool", "BufferRange", "TimerWheel",
+    ]
+
     static let storedPropertiesMax = 20
 
     /// The types that have more, each with its limit. Prefer giving a part of such a type its own state to raising that.
     static let largeTypes: [String: Int] = [
-        "BackendRules": 21, "BackendState": 24, "Balancer": 24, "Configuration": 32, "ConfigurationReader": 22,
-        "Connection": 28, "Exchange": 66, "FenceLink": 23, "FenceProcess": 33, "FenceState": 37, "FlowKeeper": 23,
+        "BackendRules": 21, "Balancer": 24, "Configuration": 32, "ConfigurationReader": 22,
+        "Connection": 28, "Exchange": 60, "FenceLink": 23, "FenceProcess": 33, "FenceState": 37, "FlowKeeper": 23,
         "FrontendState": 24, "GateState": 34, "HAProxyProxy": 44, "HAProxyScope": 25, "HAProxyServerOptions": 24,
         "ImportDraft": 22, "LogRecord": 42, "Member": 54, "Outputs": 26, "RequestHead": 24, "ServerLink": 21,
-        "StatusConnection": 27, "StatusReport": 49, "Worker": 90,
+        "StatusConnection": 27, "StatusReport": 49, "Worker": 75,
     ]
 
     /// Files that may start a thread. All other work is a `BackgroundTask`.

@@ -34,6 +34,9 @@ final class Agenda {
         now = end
     }
 
+    /// Drops the remaining events, which hold on to their simulation.
+    func cancel() { heap = [] }
+
     private func removeFirst() {
         heap.swapAt(0, heap.count - 1)
         heap.removeLast()

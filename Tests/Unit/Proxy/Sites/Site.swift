@@ -12,6 +12,7 @@ struct Site {
         var threads = 16
         /// Pages take this many times as long.
         var slowdown = 1.0
+        var isBackup = false
     }
 
     enum Paths {
@@ -39,6 +40,17 @@ struct Site {
     /// `maxConnections` equals the threads.
     var isLimited = false
     var serverTimeout = 30.0
+    var queueTimeout = 5.0
+    var connectTimeout = 1.0
+    /// `waitForServer`.
+    var serverWait = 0.0
+    var retries = 2
+    var outlier: OutlierSettings?
+    var keepsAlive = true
+    /// Each connection serves one user, as with NTLM.
+    var bindsConnections = false
+    /// The time after which health checks notice an outage, or its end; nil: they don't.
+    var checkDelay: Double?
     var isGRPC = false
     /// Files need no thread, as with nginx before php-fpm.
     var hasFileServer = false
@@ -59,6 +71,10 @@ struct Site {
     var posts = 0.1
     var redirects = 0.0
     var broken = 0.0
+    /// Links that work once, requests on which every server closes the connection, and those that meet an idle close.
+    var oneTimeLinks = 0.0
+    var dropped = 0.0
+    var idleCloses = 0.0
     var patience = 60.0
     /// The users at one time, if they have sticky cookies.
     var users: Int?
@@ -71,6 +87,7 @@ struct Site {
     /// The first server is drained for three seconds from this time on.
     var restartAt = Double.infinity
     var trouble: Trouble?
+    var outages: [Outage] = []
     var fault: Fault?
     /// The fault of the second server.
     var secondFault: Fault?
@@ -88,6 +105,7 @@ extension Site {
         drawTraffic(&dice)
         drawServers(&dice)
         drawIncidents(&dice)
+        if users != nil, polls == 0 { isLimited = dice.chance(0.35) }
     }
 
     /// The same site with a fault, without the healthy site's incidents, and with clients who wait ten seconds.
@@ -183,7 +201,9 @@ struct SiteRequest {
     let work: Double
     var status = 200
     var path: UInt64 = 0
-    var isSafe = true
+    var method = Method.get
+    var isDropped = false
+    var meetsIdleClose = false
     var cacheKey = 0
     var user: UInt32 = 1
     var worker = 0
@@ -211,6 +231,12 @@ extension Site {
         }
         requests.sort { $0.time < $1.time }
         for index in requests.indices { complete(&requests[index], &dice) }
+        for index in requests.indices where requests[index].kind == .page && !isGRPC {
+            if requests[index].method == .post, dice.chance(0.5) { requests[index].method = .put }
+            if dice.chance(oneTimeLinks) { requests[index].path = StableHash.mix(~UInt64(index)) }
+            requests[index].isDropped = dice.chance(dropped)
+            requests[index].meetsIdleClose = dice.chance(idleCloses)
+        }
         return requests
     }
 
@@ -226,7 +252,7 @@ extension Site {
             path = paths == .many && dice.chance(0.5) ? UInt64(dice.below(1 << 40)) : 100 + UInt64(pow(30, dice.roll()))
         }
         request.path = StableHash.mix(path)
-        request.isSafe = !isGRPC && !(kind == .page && dice.chance(posts))
+        if isGRPC || kind == .page && dice.chance(posts) { request.method = .post }
         request.cacheKey = dice.below(cachedPages)
         if let users, kind != .brokenPage {
             // A user stays for about a minute.

@@ -1,4 +1,7 @@
 // SiteResult: what a site's clients got, and in which ways that is worse than without `adaptive`.
+// A broken invariant fails the test that runs the site.
+
+import Testing
 
 @testable import Proxy
 
@@ -22,6 +25,8 @@ struct SiteResult {
 
     init(_ site: Site, seed: UInt64, isAdaptive: Bool) {
         let run = SiteRun(site, site.requests(seed: seed), isAdaptive: isAdaptive)
+        let violations = run.invariants.violations
+        #expect(violations.isEmpty, "seed \(seed), adaptive \(isAdaptive)")
         let counted = run.exchanges.filter {
             $0.request.time >= 0 && $0.request.status < 500 && $0.request.patience > 0.5
         }
@@ -31,7 +36,7 @@ struct SiteResult {
         p99 = times.isEmpty ? 0 : times[times.count * 99 / 100]
         pages = counted.count { $0.request.kind == .page }
         slowPages = counted.count { $0.request.kind == .page && $0.took > 2 }
-        repeated = run.exchanges.count { $0.works.count { $0 >= 1 } > 1 }
+        repeated = run.exchanges.count { $0.attempts.count { $0.work >= 1 } > 1 }
         lostSessions = run.exchanges.count(where: \.hasLostSession)
         alarms = run.alarms
     }

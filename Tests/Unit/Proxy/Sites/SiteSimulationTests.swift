@@ -1,4 +1,4 @@
-// SiteSimulationTests: compares simulated sites with and without `adaptive`, on the same requests.
+// SiteSimulationTests: compares simulated sites with and without `adaptive`, on the same requests, and checks invariants.
 
 import Testing
 
@@ -60,6 +60,12 @@ import Testing
         let margin = Seeds.requested != nil && seeds.count > 1 ? 3 : 0
         #expect(worse.count <= seeds.count * 3 / 100 + margin, "\(worse)")
         #expect(failures.on < failures.off || seeds.count < faults.count)
+    }
+
+    @Test func invariantsHoldOnTroubledSites() {
+        for seed in Seeds.requested ?? Array(1...40) {
+            _ = SiteResult(Site(troubledBy: seed), seed: seed, isAdaptive: seed % 4 != 0)
+        }
     }
 
     // MARK: faults that clients shouldn't notice

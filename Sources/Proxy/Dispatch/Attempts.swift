@@ -1,18 +1,4 @@
-// Attempts: decides what follows a failed attempt of one request. Pure.
-//
-//   failure           the request                                      next step
-//   notConnected      any                                              another server
-//                     any, to a backend that waits for its servers     another server, free until the queue timeout
-//                     any, to a backend with one server at a time      the queue, until the queue timeout
-//   staleConnection   repeatable                                       the same server, free eight times
-//   closed            repeatable                                       another server
-//   moved             safe, and its server is found down               another server, once
-//                     GET or HEAD, after a 5xx or silence (Adaptive)   another server, once
-//
-// With `waitForServer`, that timeout replaces the queue's once a request has found no server, or has been refused.
-// Every other case gives up. A step that isn't free counts against `retries.max` and the retry budget. A request is
-// repeatable if it is still complete in its buffer, and is safe, hasn't reached the server, or passes `mayRepeatWrite`.
-// A server timeout is never retried, because the server may be working on the request.
+// Attempts: counts the attempts of one request, and decides what follows a failed one, by the table in DESIGN.md. Pure.
 
 /// An attempt on a server that gave the client no response.
 struct FailedAttempt: BitwiseCopyable {
@@ -85,8 +71,7 @@ struct Attempts: BitwiseCopyable {
     /// The request's wait ends after `Policy.serverWaitMs`.
     private(set) var awaitsServer = false
 
-    /// Whether a PUT or DELETE that may have reached a server can be sent again (RFC 9110, 9.2.2). It is repeated only
-    /// once, because it may be what crashes the servers, and each of them may execute it.
+    /// Whether a PUT or DELETE that may have reached a server can be sent again (RFC 9110, 9.2.2).
     func mayRepeatWrite(_ policy: Policy) -> Bool { !hasRepeatedWrite && policy.retriesMax > 0 }
 
     /// Like `mayRepeatWrite`, for a write that is about to be repeated.
@@ -130,8 +115,7 @@ struct Attempts: BitwiseCopyable {
         return .otherServer(isFree: false)
     }
 
-    /// Whether `next(after: .moved)` would lead to another server. A request moves only once, because it may be the
-    /// cause of the fault.
+    /// Whether `next(after: .moved)` would lead to another server.
     /// - Parameter hasResponse: the client can get an error response instead, so the budget's reserve isn't used.
     func mayMove(hasResponse: Bool, _ policy: Policy, _ budget: inout RetryBudget, nowMs: UInt64) -> Bool {
         !hasMoved && !policy.isSingle && hasRetry(policy, servers: tried.count + 1)
