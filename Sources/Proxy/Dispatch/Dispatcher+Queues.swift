@@ -135,8 +135,20 @@ extension Dispatcher {
 
     /// Another worker has freed room, or the servers have changed.
     mutating func scheduleQueues() {
-        forAny.markAllDue()
-        forOne.markAllDue()
+        guard hasQueuedRequests else { return }
+        for backend in backends.indices where forAny.count(of: backend) > 0 {
+            let waiterUs = otherWorkersTurn(in: .backend(backend), of: backend)
+            forAny.markDue(backend, onceFor: waiterUs)
+        }
+        for server in servers.indices where forOne.count(of: server) > 0 {
+            let waiterUs = otherWorkersTurn(in: .server(server), of: Int(servers[server].backend))
+            forOne.markDue(server, onceFor: waiterUs)
+        }
+    }
+
+    /// Since when the queue's next request has waited, if another worker has it.
+    private func otherWorkersTurn(in line: ConcurrencyLimits.Line, of backend: Int) -> UInt64? {
+        concurrency.next(line, servingOrder(backend)).flatMap { $0.worker == worker ? nil : $0.sinceUs }
     }
 
     /// nil if this worker leaves the queue alone. False if the node's oldest request has left a free server unused: its

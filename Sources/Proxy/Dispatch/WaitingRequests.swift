@@ -15,6 +15,7 @@ struct WaitingRequests {
         var moved = RequestSlot.missing
         var count = 0
         var isDue = false
+        var relayedForUs: UInt64 = 0
         /// See `isHeldUp`.
         var holderSinceUs: UInt64 = 0
         var heldTicks = 0
@@ -93,9 +94,10 @@ struct WaitingRequests {
         due.append(Int32(backend))
     }
 
-    mutating func markAllDue() {
-        guard count > 0 else { return }
-        for backend in queues.indices where queues[backend].count > 0 { markDue(backend) }
+    /// Passes a wake-up on only once for another worker's request. Two workers would otherwise wake each other forever.
+    mutating func markDue(_ backend: Int, onceFor waiterUs: UInt64?) {
+        if waiterUs == nil || waiterUs != queues[backend].relayedForUs { markDue(backend) }
+        queues[backend].relayedForUs = waiterUs ?? 0
     }
 
     /// The backend whose queue has been due for the longest time.

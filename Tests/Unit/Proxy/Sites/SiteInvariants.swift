@@ -18,6 +18,8 @@ final class SiteInvariants {
     /// The URLs that have had a good response within 500 ms.
     private var quickURLs: Set<UInt64> = []
     private var deniedRetries = 0
+    /// The wake-ups between workers since the last step, within one tick.
+    private var wakes = (since: 0.0, count: 0)
 
     private var now: Double { run.now }
 
@@ -104,6 +106,12 @@ final class SiteInvariants {
 
     // MARK: no request waits while a server that it may use has room
 
+    func noteWake() {
+        if now > wakes.since + 0.02 { wakes = (now, 0) }
+        wakes.count += 1
+        require(wakes.count < 50, "workers keep waking each other")
+    }
+
     func noteTable() { for server in freeSince.indices { freeSince[server] = now } }
 
     /// Whether the server is in service, has room, and isn't avoided.
@@ -136,6 +144,7 @@ final class SiteInvariants {
     // MARK: every request ends within its timeouts, and not before its retries
 
     func check(_ step: DispatchStep, _ exchange: SiteExchange) {
+        wakes.count = 0
         if let queuedAt = exchange.queuedAt {
             require(
                 now < queuedAt + site.queueTimeout + site.serverWait + 0.01, "a wait outlasts its timeout", exchange)

@@ -172,6 +172,7 @@ final class SiteWorker: DispatchShell {
         // An eventfd merges the signals that it gets before it is read.
         guard !other.isWoken else { return }
         other.isWoken = true
+        run.invariants.noteWake()
         other.at(now + 0.0002) {
             other.isWoken = false
             other.dispatcher.scheduleQueues()
