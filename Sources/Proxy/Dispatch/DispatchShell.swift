@@ -114,9 +114,20 @@ extension DispatchShell where Self: ~Copyable {
                 serve(dispatcher.forOne.end(of: server, newest: true), awaiting: server)
             {}
             while serve(dispatcher.forOne.end(of: server, newest: false), awaiting: server) {}
+            serveRetries(awaiting: server)
             dispatcher.moveToShorterQueue(from: server)
         }
         return true
+    }
+
+    /// A retry may use room on another server, which those ahead of it can't.
+    private mutating func serveRetries(awaiting server: Int) {
+        var slot = dispatcher.forOne.end(of: server, newest: false)
+        while slot.isThere {
+            let next = dispatcher.forOne.next(after: slot)
+            if !dispatcher.requests[slot].attempts.tried.isEmpty { _ = serve(slot, awaiting: server) }
+            slot = next
+        }
     }
 
     private mutating func serve(_ backend: Int, inOrder: Bool) {

@@ -131,12 +131,7 @@ final class SiteInvariants {
             for case let exchange? in worker.exchanges where now > (exchange.queuedAt ?? now) + Self.grace {
                 let isSticky = exchange.cookie.map { $0 != server && run.table.servers[$0].usable } ?? false
                 let hasTried = exchange.attempts.contains { $0.server == server }
-                // A known limit: see "Waiting" in Dispatch/DESIGN.md.
-                let isRetryBehindOthers =
-                    !exchange.attempts.isEmpty && worker.dispatcher.requests[exchange.slot].awaitedServer >= 0
-                    && worker.dispatcher.forOne.previous(before: exchange.slot).isThere
-                let isExcused = isSticky || hasTried || isRetryBehindOthers
-                require(isExcused, "a request waits while server \(server) has room", exchange)
+                require(isSticky || hasTried, "a request waits while server \(server) has room", exchange)
             }
         }
     }
