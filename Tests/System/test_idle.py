@@ -102,3 +102,31 @@ def test_a_node_without_peers_and_vip_wakes_only_for_its_summaries(cluster):
     time.sleep(3)
     # Heartbeats would cause 33 a second.
     assert (wakeups() - before) / (time.monotonic() - start) < 25
+
+
+def test_waiting_requests_keep_no_worker_busy(cluster, request):
+    def wakeups():
+        tasks = Path(f"/proc/{node.process.popen.pid}/task").glob("*/status")
+        return sum(int(re.search(r"^voluntary_ctxt_switches:\s+(\d+)", task.read_text(), re.M)[1]) for task in tasks)
+
+    node, ports = cluster.add_nodes(1)[0], range(81, 85)
+    with node.entered():
+        silent = socket.create_server(("127.0.0.1", 8001), backlog=1000)
+    request.addfinalizer(silent.close)
+    limited = {"servers": ["127.0.0.1:8001"], "maxConnections": 1, "timeouts": {"queue": "5m", "server": "5m"}}
+    cluster.start(
+        vip=None,
+        workers=4,
+        frontends=[{"name": f"f{port}", "port": port, "backend": f"b{port}"} for port in ports],
+        backends=[{"name": f"b{port}"} | limited for port in ports],
+    )
+    for port in list(ports) * 10:
+        with node.entered():
+            client = socket.create_connection(("127.0.0.1", port))
+        request.addfinalizer(client.close)
+        client.sendall(b"GET / HTTP/1.1\r\nHost: example.com\r\n\r\n")
+    wait("the queues", lambda: sum(backend["queue"]["length"] for backend in node.status()["backends"]) == 36)
+    before, start = wakeups(), time.monotonic()
+    time.sleep(2)
+    # Each worker polls its queues 50 times a second. Workers that wake each other reach tens of thousands.
+    assert (wakeups() - before) / (time.monotonic() - start) < 2000
