@@ -20,6 +20,7 @@ import faults
 import floating
 import gray
 import last_node
+import pair
 import picture
 import systems
 from network import Failure, Network
@@ -49,6 +50,9 @@ def arguments():
         "--last-node", action="store_true",
         help="most machines fail, or their messages are blocked; the system triad-serve has leadership.withoutQuorum: "
         '"serve"; the faults are ' + ", ".join(fault.name for fault in last_node.FAULTS))
+    modes.add_argument(
+        "--pair", action="store_true",
+        help="both systems have two machines; the faults are " + ", ".join(fault.name for fault in pair.FAULTS))
     parser.add_argument("--rounds", type=int, default=3, help="how often each fault (default 3)")
     parser.add_argument("--only", metavar="NAMES", help=f"of the faults {names} (default: all; comma-separated)")
     parser.add_argument(
@@ -60,7 +64,7 @@ def arguments():
     given.faults = chosen(parser, mode.FAULTS if mode else faults.ALL, given.only)
     given.systems = chosen(parser, mode.SYSTEMS if mode else systems.ALL, given.systems)
     if own_mode(given) and given.svg:
-        parser.error("--svg can't draw the faults of --gray, --clients or --last-node")
+        parser.error("--svg can't draw the faults of --gray, --clients, --last-node or --pair")
     if given.rounds < 1:
         parser.error("rounds must be at least 1")
     if not given.binary or not os.access(given.binary, os.X_OK):
@@ -73,7 +77,7 @@ def arguments():
 
 def own_mode(given):
     """The chosen module, if it has its own `measure` and `table`."""
-    return gray if given.gray else clients if given.clients else last_node if given.last_node else None
+    return gray if given.gray else clients if given.clients else last_node if given.last_node else pair if given.pair else None
 
 
 def chosen(parser, known, names):

@@ -17,7 +17,7 @@ import record
 from network import Network, wait
 from record import Window, ms
 from scene import Scene
-from systems import NODES, Keepalived, Triad
+from systems import Keepalived, Triad
 
 #: How long each situation is measured.
 SECONDS = 12
@@ -37,7 +37,7 @@ class Site(gray.TwoSites):
     def roles(self) -> list[str]:
         """The owner, and then the other nodes."""
         owner = wait("one owner", self.owner)
-        return [owner, *faults.others_than(owner)]
+        return [owner, *(node for node in self.system.nodes if node != owner)]
 
     def crash(self, *nodes: str) -> None:
         for node in nodes:
@@ -102,13 +102,13 @@ def standby_reboots(site: Site) -> Event:
 
 def one_machine_boots(site: Site) -> Event:
     standby = site.roles()[-1]
-    site.crash(*NODES)
+    site.crash(*site.system.nodes)
     time.sleep(REBOOT_SECONDS)
     return lambda: site.boot(standby)
 
 
 def all_are_blocked(site: Site) -> Event:
-    return lambda: site.block_messages(*NODES)
+    return lambda: site.block_messages(*site.system.nodes)
 
 
 def owner_is_blocked(site: Site) -> Event:

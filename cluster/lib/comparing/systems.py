@@ -35,13 +35,14 @@ class System:
     """What both have in common. `network` has the nodes, the APIs and the clients already."""
 
     name = ""
+    nodes = NODES
     sites = [Site("http", 80, "api", APIS)]
 
     def __init__(self, network, binary):
         self.network, self.binary = network, binary
 
     def start(self):
-        for node in NODES:
+        for node in self.nodes:
             self.start_node(node)
 
     def write(self, name, text):
@@ -67,8 +68,8 @@ class Triad(System):
 
     def start(self):
         key = subprocess.run([self.binary, "keygen"], capture_output=True, text=True, check=True).stdout
-        members = ", ".join(f'{{ id: "{node}", address: "{address(node)}" }}' for node in NODES)
-        for node in NODES:
+        members = ", ".join(f'{{ id: "{node}", address: "{address(node)}" }}' for node in self.nodes)
+        for node in self.nodes:
             self.write(f"{node}/gossip.key", key)
             self.write(f"{node}/triad.json5", f"""{{
                 cluster: "comparison", nodes: [{members}], data: "data",
