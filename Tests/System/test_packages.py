@@ -13,6 +13,8 @@ from harness import ROOT, SERVERS, VIP, wait
 from harness.inbox import SECRET, Inbox
 from harness.machine import Machine
 from harness.network import run
+from test_pair import wait_until_well
+from test_survivor import ROUTER, has_tested
 
 pytestmark = [pytest.mark.slow, pytest.mark.needs("systemd-nspawn", "dpkg-deb", "rpmbuild", "objdump", "nft", "logrotate")]
 ARCHIVE_SETTINGS = """install -dm750 /etc/triad; cd /usr/local/share/doc/triad/examples; cp triad.json5 /etc/triad
@@ -266,6 +268,51 @@ def test_a_new_cluster_serves_https_and_fails_over_without_root(cluster, package
     wait("another owner", lambda: any(vip["heldHere"] for node in nodes if node is not owner for vip in node.status()["vips"]))
     wait("HTTPS after the failover", lambda: serves_https(cluster))
     assert all(users(node) == {"triad"} for node in nodes)
+
+
+def test_a_pair_outlives_power_cuts_an_upgrade_and_a_lost_machine(cluster, packages):
+    def add_second_machine(number):
+        machine = install(cluster, packages, "deb", number)
+        machine.ip(f"route add default via {ROUTER}")
+        with cluster.no_request_fails():
+            machine.triad("join", "-", stdin=n1.triad("invite", "--pair").out).expect(f"is node n{number}")
+            wait_until_well(n1, machine)
+        wait("the test of the link", lambda: all(has_tested(node, [n1, machine]) for node in (n1, machine)))
+        return machine
+
+    def serves_alone(node):
+        wait(f"{node} to serve alone", lambda: node.reports(f"node {node} serves alone", "triad forget"))
+        wait(f"HTTPS from {node}", lambda: serves_https(cluster))
+
+    cluster.host("router", ROUTER)
+    (n1,) = found_cluster(cluster, [install(cluster, packages, "deb")])
+    n1.ip(f"route add default via {ROUTER}")
+    n2 = add_second_machine(2)
+    n1.sh(f"cd /root; {CERTIFY} -days 90 -addext subjectAltName=DNS:shop.example -keyout site.key -out site.crt").expect()
+    n1.triad("apply", changed(n1, HTTPS), "--with-files").expect("is in use on n1 and n2")
+    for node, other in ((n2, n1), (n1, n2)):
+        with node.without_power():
+            serves_alone(other)
+        wait_until_well(n1, n2)
+
+    with cluster.no_request_fails():
+        for node in (n1, n2):
+            node.sh(COMMANDS["deb"]["upgrade"]).expect()
+        n1.triad("restart").expect()
+        wait_until_well(n1, n2)
+    assert not any("(deleted)" in node.sh(f"readlink /proc/{main_pid(node).strip()}/exe").expect("/triad") for node in (n1, n2))
+
+    cluster.handover(n1)
+    with cluster.no_request_fails():
+        cluster.cable(n2, "down")
+        n2.kill()
+        serves_alone(n1)
+        n1.triad("forget", "n2", "--yes").expect("continues as a cluster of one")
+        wait_until_well(n1)
+    n3 = add_second_machine(3)
+    with n1.without_power():
+        serves_alone(n3)
+    wait_until_well(n1, n3)
 
 
 def test_an_installation_that_runs_as_root_stays_so_until_it_is_switched(cluster, packages):

@@ -1,7 +1,8 @@
 """A host with a real systemd (systemd-nspawn). Its root is this system's, under an overlay that is discarded afterwards."""
 
 import os
-from contextlib import suppress
+from collections.abc import Iterator
+from contextlib import contextmanager, suppress
 from pathlib import Path
 
 from harness.cluster import Cluster, Node
@@ -48,12 +49,32 @@ class Machine(Node):
         wait(f"{self} to boot", lambda: self.sh("systemctl is-system-running --wait").out.strip() in ("running", "degraded"))
         self.journal = self.background("journal", "journalctl", "--follow", "--unit", "triad")
 
+    @property
+    def data(self) -> Path:
+        return self.root / "var/lib/triad"
+
     def reboot(self) -> None:
-        # The shutdown would wait for this process, whose parent is outside.
+        with self.booted_afterwards():
+            self.sh("systemctl reboot")
+
+    @contextmanager
+    def without_power(self) -> Iterator[None]:
+        """The machine loses its power, and boots after the block. Unlike a real disk, its own loses no unsynced write."""
+        with self.booted_afterwards():
+            self.freeze()
+            self.cluster.cable(self, "down")
+            self.kill()
+            yield
+            self.run("nft", "flush ruleset").expect()
+            self.cluster.cable(self, "up")
+
+    @contextmanager
+    def booted_afterwards(self) -> Iterator[None]:
+        # A shutdown would wait for this process, whose parent is outside.
         self.journal.kill()
         # The open namespace keeps the overlay. With --keep-unit, systemd-nspawn exits and leaves the new start to its caller.
         with Path(f"/proc/{self.process.popen.pid}/ns/mnt").open() as mounts:
-            self.sh("systemctl reboot")
+            yield
             wait(f"{self} to shut down", lambda: not self.process.running)
             self.remove_cgroups()
             self.boot("nsenter", f"--mount=/proc/{os.getpid()}/fd/{mounts.fileno()}", "sh", "-ec", BOOT)
