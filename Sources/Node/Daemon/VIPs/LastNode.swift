@@ -36,7 +36,7 @@ final class LastNode: Component {
         scout = drivers.scout
         disk = drivers.journals
         saving = BackgroundTask("survivor", on: drivers.tasks)
-        if start.configuration.leadership.servesWithoutQuorum {
+        if start.configuration.leadership.servesWithoutQuorum || start.core.isPair {
             stored = SurvivorRecord((try? disk.read(Self.fileName, limit: SurvivorRecord.bytesMax)) ?? [])
         }
     }
@@ -46,13 +46,13 @@ final class LastNode: Component {
         case .started:
             feed(.survivorRecord(stored))
             configure(view)
-        case .fileAdopted, .configurationChanged(.vips): configure(view)
+        case .fileAdopted, .configurationChanged(.vips), .core(.membersChanged): configure(view)
         case .core(.link(let order)): send(order, view)
         case .tick where isEnabled:
             watchCarriers(view)
             if view.core.awaitsServerResponse { reportAnsweredCheck() }
         case .secondElapsed where isEnabled:
-            machine.fence?.watchLinks(routers: view.linkRouters)
+            configure(view)
             learnTests(view)
             timeObstacles(view)
             save(view.core.survivorRecord)
@@ -65,7 +65,7 @@ final class LastNode: Component {
     }
 
     override func addFacts(to situation: inout Situation, _ view: NodeView) {
-        guard isEnabled else { return }
+        guard isEnabled, !view.core.wasForgotten else { return }
         // The operator of a new pair may pull the plug as soon as all is well.
         if view.roster.voters.count == 1, view.members.count == 2, view.file.nodes.count == 2 {
             let learners = view.members.filter { !view.roster.votes($0) }
@@ -90,7 +90,10 @@ final class LastNode: Component {
     }
 
     private func configure(_ view: NodeView) {
-        if assign(view.configuration.allowsServingAlone, to: &isEnabled) { feed(.withoutQuorum(serves: isEnabled)) }
+        // A file for one or three nodes needs no key, but the members are a pair until they have changed.
+        let isPair = view.core.isPair || view.core.servesAlone && view.roster.voters == [view.me]
+        let serves = view.configuration.allowsServingAlone || isPair && view.configuration.canAskLinks
+        if assign(serves, to: &isEnabled) { feed(.withoutQuorum(serves: isEnabled)) }
         machine.fence?.watchLinks(routers: isEnabled ? view.linkRouters : nil)
     }
 

@@ -29,7 +29,7 @@ extension NodeSnapshot {
         let drifted = driftedFrom > 0 ? driftedFrom : nil
         let target = order.isRollback ? try Self.rollbackTarget(order.revision ?? drifted, in: log) : nil
         var text = try target.map { try content($0.text, .text, from: $0.node) } ?? order.text
-        if case .forget(let node) = order.origin { text = try textInUse(without: node) }
+        if order.origin == .forget { text = try textForThisNodeAlone() }
         if order.origin != .join { try requireNoForgottenNode(in: text) }
         var proposal = Proposal(
             text: try file.history.keep(text, as: .text), coordinator: id,
@@ -51,9 +51,10 @@ extension NodeSnapshot {
         return proposal
     }
 
-    private func textInUse(without node: String) throws -> [UInt8] {
-        guard let text = NodeList.text(try SavedText.decode(configuration.source.text), without: node) else {
-            throw ChangeError(description: "`nodes` can't be edited automatically; delete \(node) with `triad edit`")
+    private func textForThisNodeAlone() throws -> [UInt8] {
+        guard let text = NodeList.text(try SavedText.decode(configuration.source.text), keepingOnly: id) else {
+            throw ChangeError(
+                description: "`nodes` can't be edited automatically; leave only \(id) there with `triad edit`")
         }
         return Array(text.utf8)
     }

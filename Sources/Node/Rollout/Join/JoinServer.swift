@@ -79,6 +79,7 @@ package struct JoinServer: Sendable {
             own.address = listed.first { $0.id == snapshot.id }?.address ?? own.address
             if own.gossipAddress?.isLoopback == true { throw ChangeError(description: Self.stepsToGrow(own)) }
         }
+        try requirePartner()
         if makesPair, configuration.members.count > 1 {
             let cause = "the cluster has \(configuration.members.count) nodes, and --pair adds the second"
             let remedy = "To replace a lost node of a pair, run `triad forget` first; otherwise omit --pair"
@@ -228,11 +229,15 @@ package struct JoinServer: Sendable {
         }
     }
 
+    private func requirePartner() throws(ChangeError) {
+        guard !snapshot.hasQuorum, snapshot.peers.count == 1, let partner = snapshot.peers.first, !partner.isAlive
+        else { return }
+        throw ChangeError(description: "on \(snapshot.id): \(Member.pairProblem(without: partner.id))")
+    }
+
     private func agreedAdmissions(_ vault: Vault) throws(ChangeError) -> Admissions {
         guard snapshot.hasQuorum else {
-            if snapshot.peers.count == 1, let partner = snapshot.peers.first, !partner.isAlive {
-                throw ChangeError(description: "on \(snapshot.id): \(Member.pairProblem(without: partner.id))")
-            }
+            try requirePartner()
             throw ChangeError(
                 description:
                     "the node in the code has no quorum (it can't reach a majority of its cluster): run `triad status` there"

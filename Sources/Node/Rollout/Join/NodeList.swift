@@ -30,11 +30,11 @@ enum NodeList {
     }
 
     /// - Returns: nil if the text has no such list.
-    static func text(_ text: String, without node: String) -> String? {
+    static func text(_ text: String, keepingOnly node: String) -> String? {
         guard var editor = try? JSON5Editor(text), !editor.root["nodes"].elements.isEmpty else { return nil }
         let listed = nodes(in: text)
         editor.edit(
-            list: editor.root["nodes"], removing: Set(listed.indices.filter { listed[$0].id == node }), appending: [])
+            list: editor.root["nodes"], removing: Set(listed.indices.filter { listed[$0].id != node }), appending: [])
         return editor.text
     }
 }

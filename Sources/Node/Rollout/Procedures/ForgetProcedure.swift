@@ -11,6 +11,7 @@ import NodeSupport
 package struct PairView: Sendable {
     package var obstacle: ForgetObstacle? = .noPair
     package var absentPartner: String?
+    /// The forgotten node, while this one is the only voter.
     package var forgotten: String?
     /// This node has nothing left to do for the last revision.
     package var hasTakenRevision = true
@@ -39,7 +40,7 @@ package struct ForgetProcedure: ChangeProcedure {
         hasConsent = order.acceptsPlan
         self.order = order
         self.order.acceptsPlan = true
-        self.order.origin = .forget(node)
+        self.order.origin = .forget
         self.order.name = "the file without \(node)"
         self.order.note = "\(node) was forgotten"
         self.order.isAtOnce = true
@@ -65,12 +66,11 @@ package struct ForgetProcedure: ChangeProcedure {
         let recheckAt = now.advanced(by: ApplyProcedure.Timeout.poll)
         switch phase {
         case .new:
-            if view.pair.forgotten != node {
-                if let refusal = refusal(view) {
-                    return effects.append(.finish(ChangeOutcome(nothingChanged: ChangeError(description: refusal))))
-                }
-                effects.append(.forgetPartner)
+            let isRepeated = view.pair.forgotten == node
+            if let refusal = (isRepeated ? nil : obstacle(view)) ?? lackOfConsent(view) {
+                return effects.append(.finish(ChangeOutcome(nothingChanged: ChangeError(description: refusal))))
             }
+            if !isRepeated { effects.append(.forgetPartner) }
             phase = .committing(until: now.advanced(by: ApplyProcedure.Timeout.nodes), recheckAt: recheckAt)
         case .committing(let until, _):
             if view.pair.forgotten == node, view.hasQuorum, view.pair.hasTakenRevision {
@@ -84,7 +84,7 @@ package struct ForgetProcedure: ChangeProcedure {
         }
     }
 
-    private func refusal(_ view: ChangeView) -> String? {
+    private func obstacle(_ view: ChangeView) -> String? {
         let own = view.node
         if node == own { return "this is \(node) itself; run the command on the node that is to continue" }
         guard view.peers.contains(where: { $0.id == node }) else {
@@ -92,16 +92,20 @@ package struct ForgetProcedure: ChangeProcedure {
         }
         switch view.pair.obstacle {
         case .noPair: return "the cluster isn't a pair; to remove nodes, delete them from `nodes` with `triad edit`"
-        case .partnerIsReachable: return "\(node) is reachable; to remove it, delete it from `nodes` with `triad edit`"
+        case .partnerIsReachable:
+            return "\(node) is reachable; delete it from `nodes` with `triad edit`, or stop Triad there first"
         case .recovering:
             return "\(own) has started with an empty data directory, and only \(node) has the cluster's state"
         case .notServing: return "\(own) doesn't own the VIP, so \(node) may be serving; `triad status` says why"
         case .diskFails: return "the disk of \(own) can't be written; free disk space or repair the disk"
         case nil where view.pair.absentPartner != node: return "\(node) isn't the other node of the pair"
-        case nil: break
+        case nil: return nil
         }
-        return hasConsent
-            ? nil : "\(own) would continue alone; \(Self.consequence(for: node)). To consent, add --yes"
+    }
+
+    private func lackOfConsent(_ view: ChangeView) -> String? {
+        hasConsent
+            ? nil : "\(view.node) would continue alone; \(Self.consequence(for: node)). To consent, add --yes"
     }
 
     private mutating func apply(_ procedure: ApplyProcedure, _ event: ProcedureEvent, _ view: ChangeView, now: Instant)

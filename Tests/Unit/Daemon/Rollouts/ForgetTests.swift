@@ -47,6 +47,23 @@ import Testing
         #expect(try send(.change(.rollback, ["yes": true])).text.contains("which was forgotten"))
     }
 
+    @Test(arguments: [1, 3]) func aFileWithoutTheKeyLeavesThePairServing(nodes: Int) throws {
+        let others =
+            nodes == 1
+            ? ""
+            : ", {id: '\(lost)', address: '10.0.0.1\(lost.suffix(1))'}, {id: 'n3', address: '10.0.0.13', votesOnly: true}"
+        let list = "{id: '\(survivor)', address: '10.0.0.1\(survivor.suffix(1))'}\(others)"
+        try loseStandby()
+        let text = SimulatedCluster.text(nodes: 1).replacing("{id: 'n1', address: '10.0.0.11'}", with: list)
+        cluster[survivor].write("triad.json5", text)
+        #expect(try send(.reload).status == 200)
+        try cluster.run(for: .seconds(2))
+        #expect(try send(request()).status == 200)
+        try cluster.run(for: .seconds(2))
+        #expect(cluster[survivor].view.file.nodes.map(\.id) == [survivor])
+        #expect(cluster[survivor].events(.vipReleased).isEmpty)
+    }
+
     @Test func theForgottenNodeLearnsOfItsRemoval() throws {
         try loseStandby()
         #expect(try send(request()).status == 200)
