@@ -125,7 +125,8 @@ extension DispatchShell where Self: ~Copyable {
         var slot = dispatcher.forOne.end(of: server, newest: false)
         while slot.isThere {
             let next = dispatcher.forOne.next(after: slot)
-            if !dispatcher.requests[slot].attempts.tried.isEmpty { _ = serve(slot, awaiting: server) }
+            let isRetry = !dispatcher.requests[slot].attempts.tried.isEmpty
+            if isRetry, dispatcher.hasRoom(for: slot, avoids: true) { _ = serve(slot, awaiting: server) }
             slot = next
         }
     }

@@ -56,9 +56,13 @@ extension Dispatcher {
     /// Whether a request that waits for its cookie's server may take room that nobody waits for.
     private mutating func mayTakeSpareRoom(_ slot: RequestSlot, _ backend: Int, insteadOf server: Int) -> Bool {
         guard requests[slot].isQueued, !concurrency.isAwaited(.backend(backend)) else { return false }
-        guard hasWaited(percent: 50, slot, for: server) else { return false }
-        // Cheaper than a choice that finds nothing, which walks the whole ring of `hash`.
-        let full = Closed(tried: requests[slot].attempts.tried, avoids: false, concurrency: concurrency)
+        return hasWaited(percent: 50, slot, for: server) && hasRoom(for: slot, avoids: false)
+    }
+
+    /// Cheaper than a choice that finds nothing, which walks the whole ring of `hash`.
+    mutating func hasRoom(for slot: RequestSlot, avoids: Bool) -> Bool {
+        let backend = requests[slot].backend
+        let full = Closed(tried: requests[slot].attempts.tried, avoids: avoids, concurrency: concurrency)
         return backends[backend].balancer.hasServers(1, outside: full, nowMs: nowMs)
     }
 
