@@ -167,7 +167,7 @@ import Testing
         let before = "{ nodes: [{ id: 'n1', address: '10.0.0.1' }], \(leadership) }"
         let text = try #require(NodeList.text(before, with: [second], makesPair: true))
         #expect(JSONValue(JSON5.parse(Array(text.utf8)).value)["leadership"]["withoutQuorum"].text == "serve")
-        #expect(NodeList.nodes(in: NodeList.text(text, keepingOnly: "n2") ?? "").map(\.id) == ["n2"])
+        #expect(NodeList.nodes(in: NodeList.text(text, without: ["n1"]) ?? "").map(\.id) == ["n2"])
     }
 
     @Test func waitingMachinesMakeAnOddNumberOrAPair() {

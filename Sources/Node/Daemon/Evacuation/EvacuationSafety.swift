@@ -118,7 +118,7 @@ struct EvacuationSafety {
 
     private func clusterHazard(without machine: MachineContents, remaining: [MemberID]) -> String? {
         // The node that remains gets the VIP by a handover, and then carries on.
-        let carriesOn = view.core.isPair && !remaining.isEmpty
+        let carriesOn = view.core.isPair && view.configuration.pairObstacle == nil && !remaining.isEmpty
         guard carriesOn || view.roster.isMajority(remaining.contains) else {
             let voters = StatusText.count(view.roster.voters.count, "node")
             return "\(remaining.count(where: view.roster.votes)) of \(voters) would be left, which is no quorum"

@@ -36,7 +36,7 @@ extension NodeView {
         (view.canServe, view.index) = (unready == nil, core.appliedIndex)
         view.pair.obstacle = core.forgetObstacle(now: now)
         view.pair.absentPartner = core.absentPartner(now: now).map(name)
-        view.pair.forgotten = roster.voters == [me] ? forgottenNode?.id : nil
+        view.pair.forgotten = forgottenNode?.id
         view.pair.hasTakenRevision = revisions.isSettled
         return view
     }

@@ -29,7 +29,7 @@ extension NodeSnapshot {
         let drifted = driftedFrom > 0 ? driftedFrom : nil
         let target = order.isRollback ? try Self.rollbackTarget(order.revision ?? drifted, in: log) : nil
         var text = try target.map { try content($0.text, .text, from: $0.node) } ?? order.text
-        if order.origin == .forget { text = try textForThisNodeAlone() }
+        if case .forget(let node) = order.origin { text = try textInUse(without: node) }
         if order.origin != .join { try requireNoForgottenNode(in: text) }
         var proposal = Proposal(
             text: try file.history.keep(text, as: .text), coordinator: id,
@@ -51,10 +51,18 @@ extension NodeSnapshot {
         return proposal
     }
 
-    private func textForThisNodeAlone() throws -> [UInt8] {
-        guard let text = NodeList.text(try SavedText.decode(configuration.source.text), keepingOnly: id) else {
+    /// Nodes that have yet to join stay in the file, unless they can't make a cluster without the forgotten one.
+    private func textInUse(without node: String) throws -> [UInt8] {
+        let inUse = try SavedText.decode(configuration.source.text)
+        let listed = NodeList.nodes(in: inUse).map(\.id)
+        let remaining = listed.count { $0 != node }
+        let allowsPair =
+            configuration.leadership.servesWithoutQuorum && configuration.pairObstacle == nil
+            && !NodeList.hasWitness(in: inUse)
+        let isValid = remaining == 2 ? allowsPair : Limits.isClusterSize(remaining)
+        guard let text = NodeList.text(inUse, without: isValid ? [node] : listed.filter { $0 != id }) else {
             throw ChangeError(
-                description: "`nodes` can't be edited automatically; leave only \(id) there with `triad edit`")
+                description: "`nodes` can't be edited automatically; delete \(node) with `triad edit`")
         }
         return Array(text.utf8)
     }

@@ -13,6 +13,10 @@ enum NodeList {
         return root["nodes"].elements.map { Machine(id: $0["id"].text ?? "", address: $0["address"].text ?? "") }
     }
 
+    static func hasWitness(in text: String) -> Bool {
+        JSONValue(JSON5.parse(Array(text.utf8)).value)["nodes"].elements.contains { $0["votesOnly"].flag }
+    }
+
     /// The text with more nodes at the end of their list. Comments and all else stay as they are.
     /// - Parameter makesPair: also sets the key that a pair needs.
     /// - Returns: nil if the text has no such list.
@@ -30,11 +34,12 @@ enum NodeList {
     }
 
     /// - Returns: nil if the text has no such list.
-    static func text(_ text: String, keepingOnly node: String) -> String? {
+    static func text(_ text: String, without ids: [String]) -> String? {
         guard var editor = try? JSON5Editor(text), !editor.root["nodes"].elements.isEmpty else { return nil }
         let listed = nodes(in: text)
         editor.edit(
-            list: editor.root["nodes"], removing: Set(listed.indices.filter { listed[$0].id != node }), appending: [])
+            list: editor.root["nodes"], removing: Set(listed.indices.filter { ids.contains(listed[$0].id) }),
+            appending: [])
         return editor.text
     }
 }

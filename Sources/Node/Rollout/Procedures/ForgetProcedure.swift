@@ -11,7 +11,6 @@ import NodeSupport
 package struct PairView: Sendable {
     package var obstacle: ForgetObstacle? = .noPair
     package var absentPartner: String?
-    /// The forgotten node, while this one is the only voter.
     package var forgotten: String?
     /// This node has nothing left to do for the last revision.
     package var hasTakenRevision = true
@@ -40,7 +39,7 @@ package struct ForgetProcedure: ChangeProcedure {
         hasConsent = order.acceptsPlan
         self.order = order
         self.order.acceptsPlan = true
-        self.order.origin = .forget
+        self.order.origin = .forget(node)
         self.order.name = "the file without \(node)"
         self.order.note = "\(node) was forgotten"
         self.order.isAtOnce = true
@@ -118,9 +117,10 @@ package struct ForgetProcedure: ChangeProcedure {
                 continue
             }
             outcome.plan = nil
+            let manner = view.peers.isEmpty ? "as a cluster of one" : "without \(node)"
             outcome.text =
                 outcome.status == 200
-                ? "\(view.node) continues as a cluster of one\n\(Self.consequence(for: node)): `triad invite --pair`"
+                ? "\(view.node) continues \(manner)\n\(Self.consequence(for: node)): `triad invite --pair`"
                 : "\(node) is forgotten, but the configuration still lists it (\(outcome.text)). Then repeat this command"
             effects.append(.finish(outcome))
         }

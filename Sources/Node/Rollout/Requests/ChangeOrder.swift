@@ -12,8 +12,8 @@ package struct ChangeOrder: Sendable {
         case `operator`
         /// Only a join may list a forgotten node again.
         case join
-        /// The text is the configuration in use, with the coordinator as its only node.
-        case forget
+        /// The text is the configuration in use without this node.
+        case forget(String)
     }
 
     /// Why a change that can do harm is refused. The plan, which has the reasons, comes with it.

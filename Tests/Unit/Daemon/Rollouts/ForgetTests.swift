@@ -64,6 +64,16 @@ import Testing
         #expect(cluster[survivor].events(.vipReleased).isEmpty)
     }
 
+    @Test func aReplacementInTheFileStaysThere() throws {
+        try loseStandby()
+        let text = SimulatedCluster.text(nodes: 2, Self.site).replacing(
+            "{id: '\(lost)', address: '10.0.0.1\(lost.suffix(1))'}", with: "{id: 'n3', address: '10.0.0.13'}")
+        cluster[survivor].write("triad.json5", text)
+        #expect(try send(.reload).status == 200)
+        #expect(try send(request()).status == 200)
+        #expect(cluster[survivor].view.file.nodes.map(\.id) == [survivor, "n3"])
+    }
+
     @Test func theForgottenNodeLearnsOfItsRemoval() throws {
         try loseStandby()
         #expect(try send(request()).status == 200)
