@@ -284,6 +284,7 @@ def test_the_survivor_forgets_its_partner_which_returns_only_by_a_join(cluster, 
     power_off(cluster, lost)
     wait_until_alone(cluster, survivor)
     with unnoticed(cluster, survivor):
+        wait("the remedy", lambda: survivor.reports("triad forget"))
         survivor.triad("forget", lost.name).expect("switched off", "--yes", code=1)
         survivor.triad("forget", survivor.name, "--yes").expect("itself", code=1)
         survivor.triad("forget", "n7", "--yes").expect("there is no node n7", code=1)
