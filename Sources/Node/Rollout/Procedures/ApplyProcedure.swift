@@ -207,12 +207,7 @@ struct ApplyProcedure: ChangeProcedure {
         _ editor: LogEditor, _ problem: ChangeError, _ event: ProcedureEvent, _ view: ChangeView, now: Instant
     ) {
         var editor = editor
-        editor.step(event, view, now: now)
-        while let effect = editor.nextEffect() {
-            guard case .finish(var outcome) = effect else {
-                effects.append(effect)
-                continue
-            }
+        if var outcome = editor.step(event, view, now: now, forwardingTo: &effects) {
             if outcome.result == .done {
                 // Before the first revision, stopping the change is all that a rollback can mean.
                 let status = order.revision == nil && base == nil ? 200 : problem.status
@@ -322,11 +317,7 @@ struct ApplyProcedure: ChangeProcedure {
 
     private mutating func awaitRollout(_ rollout: Rollout, _ event: ProcedureEvent, _ view: ChangeView, now: Instant) {
         var rollout = rollout
-        rollout.step(event, view, now: now)
-        while let effect = rollout.nextEffect() {
-            if case .finish(let outcome) = effect { return finish(outcome, view) }
-            effects.append(effect)
-        }
+        if let outcome = rollout.step(event, view, now: now, forwardingTo: &effects) { return finish(outcome, view) }
         phase = .awaiting(rollout)
     }
 

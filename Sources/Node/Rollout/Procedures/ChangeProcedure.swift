@@ -12,6 +12,21 @@ package protocol ChangeProcedure: Sendable {
     var deadline: Instant? { get }
 }
 
+extension ChangeProcedure {
+    /// Steps a procedure that is part of another one, which takes over all effects but `finish`.
+    /// - Returns: the outcome, if this step was the last.
+    mutating func step(
+        _ event: ProcedureEvent, _ view: ChangeView, now: Instant, forwardingTo effects: inout [ProcedureEffect]
+    ) -> ChangeOutcome? {
+        step(event, view, now: now)
+        while let effect = nextEffect() {
+            if case .finish(let outcome) = effect { return outcome }
+            effects.append(effect)
+        }
+        return nil
+    }
+}
+
 package indirect enum ProcedureEvent: Sendable {
     case tick
     /// The operator pressed Ctrl-C or lost the terminal.

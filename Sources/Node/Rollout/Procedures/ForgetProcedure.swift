@@ -110,12 +110,7 @@ package struct ForgetProcedure: ChangeProcedure {
     private mutating func apply(_ procedure: ApplyProcedure, _ event: ProcedureEvent, _ view: ChangeView, now: Instant)
     {
         var procedure = procedure
-        procedure.step(event, view, now: now)
-        while let effect = procedure.nextEffect() {
-            guard case .finish(var outcome) = effect else {
-                effects.append(effect)
-                continue
-            }
+        if var outcome = procedure.step(event, view, now: now, forwardingTo: &effects) {
             outcome.plan = nil
             let manner = view.peers.isEmpty ? "as a cluster of one" : "without \(node)"
             outcome.text =
