@@ -23,7 +23,7 @@ package enum AdminCommands {
         details: ["Works through any node. The command returns when the new leader owns the VIP."],
         run: { (arguments) throws(UsageError) in
             let node = arguments["to"]
-            if let node, !Limits.isName(node) { throw UsageError("\"\(node)\" isn't a valid node id") }
+            if let node { try checkNodeID(node) }
             return try send(.handover(to: node), "handover", arguments)
         })
 
@@ -64,12 +64,16 @@ package enum AdminCommands {
         ],
         run: { (arguments) throws(UsageError) in
             let node = arguments.required("node")
-            if !Limits.isName(node) { throw UsageError("\"\(node)\" isn't a valid node id") }
+            try checkNodeID(node)
             guard arguments.has("i-accept-two-owners") else {
                 throw UsageError("--i-accept-two-owners is missing: \(AdminRequest.forceMeaning)")
             }
             return try send(.forceLeader(node: node), "force-leader", arguments)
         })
+
+    static func checkNodeID(_ node: String) throws(UsageError) {
+        if !Limits.isName(node) { throw UsageError("\"\(node)\" isn't a valid node id") }
+    }
 
     package static func send(
         _ request: AdminRequest, _ name: String, _ arguments: Arguments

@@ -17,7 +17,7 @@ package enum ForgetCommand {
         ],
         run: { (arguments) throws(UsageError) in
             let node = arguments.required("NODE")
-            if !Limits.isName(node) { throw UsageError("\"\(node)\" isn't a valid node id") }
+            try AdminCommands.checkNodeID(node)
             let isPrompted = !arguments.has("yes") && Console.canAsk
             if isPrompted, !Console.ask("\(ForgetProcedure.consequence(for: node)). Forget \(node)? [y/N] ") {
                 Console.error("triad forget: nothing was changed")
