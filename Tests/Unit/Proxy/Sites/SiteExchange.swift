@@ -41,8 +41,9 @@ final class SiteExchange {
     var queuedAt: Double?
     /// Missing before its arrival and after its end.
     var slot = RequestSlot.missing
-    /// Counts the ends of attempts and of waits, so that their events are ignored afterwards. Likewise for the timer.
+    /// Incremented when an attempt or a wait ends. An event that was scheduled with an earlier value is ignored.
     var step = 0
+    /// Incremented when the timer is set. An expiry that was scheduled with an earlier value is ignored.
     var timer = 0
 
     init(_ request: SiteRequest) { self.request = request }
