@@ -26,7 +26,8 @@ extension Balancer {
     }
 
     /// Whether the method ties a request with this key to one server.
-    func pins(key: UInt64) -> Bool { balance == .first || balance == .hash && key != 0 }
+    /// WHY `mutating`: for a method that only reads, the compiler copies the whole backend and retains its arrays.
+    mutating func pins(key: UInt64) -> Bool { balance == .first || balance == .hash && key != 0 }
 
     /// Like `choose`, but uses a server that the filter rejects only if no other is left.
     /// - Parameter pinnedForMs: the length of a silence after which a server loses its pinned requests.

@@ -304,12 +304,12 @@ struct Balancer {
     }
 
     /// The slot of the first server that is excluded only because it is full.
-    func firstFull(_ closed: Closed) -> Int? {
+    mutating func firstFull(_ closed: Closed) -> Int? {
         candidates.indices.first { isInUse($0) && obstacle($0, closed) == .full }.map { Int(slots[$0]) }
     }
 
     /// The slot of the first backup that a retry could use, whether it is full or not.
-    func firstReserve(after tried: TriedServers) -> Int? {
+    mutating func firstReserve(after tried: TriedServers) -> Int? {
         guard !tried.isEmpty else { return nil }
         let closed = Closed(tried: tried, avoids: false)
         return candidates.indices.first { !isInUse($0) && isOpen($0, closed) }.map { Int(slots[$0]) }
