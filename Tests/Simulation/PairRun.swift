@@ -10,6 +10,7 @@ import Gossip
 final class PairRun {
     private enum Fault: CaseIterable {
         case standbyDies, standbyStalls, firewall, ownerDies, ownerStalls, ownerIsUnplugged, powerCut, splitAtBoot
+        case loneOwnerPauses
     }
 
     private enum Ending: CaseIterable { case oldDiskReturns, emptyDiskJoins, splitHeals, bothForget }
@@ -103,6 +104,7 @@ final class PairRun {
         case .ownerIsUnplugged: unplug(first)
         case .powerCut: return cutPower()
         case .splitAtBoot: return splitAtBoot()
+        case .loneOwnerPauses: return pauseLoneOwner()
         }
         let keepsOwner = [.standbyDies, .standbyStalls, .firewall].contains(fault)
         expect("\(fault)", gapAtMost: keepsOwner ? .zero : .seconds(1), within: .seconds(random.within(2...6)))
@@ -150,6 +152,18 @@ final class PairRun {
         expect("one machine boots", gapAtMost: .seconds(3), within: .seconds(4))
         repair()
         expect("the other machine boots", gapAtMost: .zero)
+    }
+
+    /// The owner's hold lapses while it carries on, so it must ask the link before it serves again.
+    private func pauseLoneOwner() {
+        let first = owner
+        world.crash(1 - first)
+        run(.milliseconds(random.below(2_000)))
+        world.stall(first)
+        run(world.nodes[first].timing.lease + .milliseconds(random.below(100)))
+        world.thaw(first)
+        expect("a lone owner resumes", gapAtMost: .seconds(3), within: .seconds(4))
+        repair()
     }
 
     /// Both find the VIP vacant, so neither has carried on.
