@@ -7,6 +7,8 @@ extension DataPlane {
         var listenerWatch = ListenerWatch()
         /// The most recently published table.
         var table: ServerTable?
+        /// The most recently published sites, by backend name.
+        var sites: [String: PublishedSite] = [:]
         /// As in `Mail`.
         var tableVersion = 0
         var isRunning = false

@@ -266,6 +266,11 @@ public final class DataPlane: Sendable {
         }
     }
 
+    /// Replaces all sites, by backend name. They outlast `apply`. A backend with `files` but no site responds with 503.
+    public func publish(sites: [String: PublishedSite]) {
+        shared.withLock { $0.sites = sites }
+    }
+
     private func limitConcurrency(_ servers: [ServerSlot]) {
         for number in servers.indices {
             concurrency.limits.limit(.server(servers[number].slot), to: servers[number].connectionsMax)

@@ -164,6 +164,8 @@ public struct BackendSettings: Sendable, Equatable {
     /// them chooses a backend.
     public var requestRules: [RequestRule] = []
     public var compression = BackendCompression.inherited
+    /// The backend serves a published site (`DataPlane.publish(sites:)`); nil: it has servers.
+    public var files: FileSettings?
     public var rules = BackendRules()
     /// The operator has chosen `rules.queueMax`: see `DefaultLimits`.
     public var isQueueExplicit = false

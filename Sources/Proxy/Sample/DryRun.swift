@@ -22,7 +22,7 @@ public final class DryRun {
         case accepted
         /// Triad responds in place of a server.
         case response(status: Int, location: String?)
-        /// `path` is the path that the server gets if a rule rewrites it.
+        /// `path` is the path that the server gets if a rule rewrites it. See also `Trace.servesFiles`.
         case forwarded(backend: String, path: String?)
     }
 
@@ -57,6 +57,8 @@ public final class DryRun {
         public var backend: Int?
         public var matchingBackendRules: [Int] = []
         public var backendCheckpoints: [Int] = []
+        /// The outcome is `forwarded` to a backend that looks the path up in its published site.
+        public var servesFiles = false
     }
 
     private struct Tables {
@@ -284,6 +286,12 @@ public final class DryRun {
             if let edit = verdict.path {
                 path = self.path(try rules.rewrite(edit, seen, sentFields, scratch: scratch, pool), seen)
             }
+        }
+        if settings.backends[backend].files != nil {
+            guard request.head.method == .get || request.head.method == .head else {
+                return trace.outcome = .response(status: 405, location: nil)
+            }
+            trace.servesFiles = true
         }
         trace.outcome = .forwarded(backend: settings.backends[backend].name, path: path == original ? nil : path)
     }
