@@ -60,6 +60,7 @@ let nodeModules = [
     node("Fence", on: ["NodeNetlink"]),
     node("Storage", on: ["NodeSupport"]),
     node("HTTPClient", on: ["NodeSupport", "Proxy"]),
+    node("Sites", on: ["NodeSupport", "Proxy"]),
     node("Configuration", on: ["NodeSupport", "Proxy"]),
     node("Certificates", on: ["NodeConfiguration", "NodeHTTPClient"]),
     node("Scout", on: ["NodeCertificates", "NodeStorage"]),
@@ -74,9 +75,12 @@ let nodeModules = [
     node("Containers", on: ["NodeAdminAPI", "NodeStatus"]),
     node(
         "Daemon",
-        on: ["NodeAdminServer", "NodeAlerts", "NodeContainers", "NodeFirewall", "NodePlatform", "NodeRollout"],
+        on: [
+            "NodeAdminServer", "NodeAlerts", "NodeContainers", "NodeFirewall", "NodePlatform", "NodeRollout",
+            "NodeSites",
+        ],
         level: controlPlane + [simulated]),
-    node("Commands", on: ["NodeAlerts", "NodeFirewall", "NodePlatform", "NodeRollout"]),
+    node("Commands", on: ["NodeAlerts", "NodeFirewall", "NodePlatform", "NodeRollout", "NodeSites"]),
     node("DockerAgent", on: ["NodeCommands", "NodeContainers"]),
     node("Import", on: ["NodeConfiguration"], level: [tool]),
     node("Demo", on: ["NodeStatus"], level: [tool]),

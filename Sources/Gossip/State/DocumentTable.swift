@@ -71,6 +71,9 @@ public struct DocumentTable: Equatable, Sendable {
     /// published document.
     static let vips = "vips"
 
+    /// Precedes a backend's name in the name of its list of releases. These documents hold no secret, and aren't encrypted.
+    public static let releasesPrefix = "releases."
+
     func bytes(ofUnfinished name: String) -> [UInt8]? { staged.first { $0.name == name }?.bytes }
 
     var isEmpty: Bool { published.isEmpty && staged.isEmpty }

@@ -25,6 +25,8 @@ package enum AdminRequest: Sendable, Equatable {
     case deploy(DeployRequest)
     /// The report of a Docker host. It may be large, so a background task parses it.
     case docker([UInt8])
+    /// A `PublishRequest`.
+    case publish([UInt8])
     case forgetContainers(String, hasConsent: Bool)
     /// Re-enables work that this node has quarantined.
     case retry(String)
@@ -39,13 +41,13 @@ package enum AdminRequest: Sendable, Equatable {
             "drain", "ready", "maint", "weight", "add", "remove", "handover", "reload", "force-leader",
             "certificate-add", "certificate-remove", "certificate-renew", "retry", "ban", "unban", "deploy",
             "evacuate", "restore",
-            "docker", "containers-forget", RequestSearch.verb,
+            "docker", "publish", "containers-forget", RequestSearch.verb,
         ], ChangeRequest.Verb.admin,
     ].flatMap(\.self)
 
     /// By verb, the permission that a scoped token needs. All other verbs need the admin token.
     package static let permissions: [String: TokenScope.Permission] = [
-        "deploy": .deploy, "docker": .docker, "evacuate": .evacuate, "restore": .evacuate,
+        "deploy": .deploy, "docker": .docker, "evacuate": .evacuate, "restore": .evacuate, "publish": .publish,
     ]
 
     package static let forceMeaning =
@@ -67,8 +69,8 @@ package enum AdminRequest: Sendable, Equatable {
             self = .configuration(ChangeRequest(verb: verb, body: body))
             return
         }
-        if verb == "docker" {
-            self = .docker(body)
+        if verb == "docker" || verb == "publish" {
+            self = verb == "docker" ? .docker(body) : .publish(body)
             return
         }
         var fields = try AdminFields(body)
@@ -118,6 +120,7 @@ package enum AdminRequest: Sendable, Equatable {
         case .bans(let request): request.action == .unban ? "/admin/unban" : "/admin/ban"
         case .forceLeader: "/admin/force-leader"
         case .docker: "/admin/docker"
+        case .publish: "/admin/publish"
         case .forgetContainers: "/admin/containers-forget"
         case .retry: "/admin/retry"
         case .search: "/admin/\(RequestSearch.verb)"
@@ -132,6 +135,7 @@ package enum AdminRequest: Sendable, Equatable {
     package var body: [UInt8] {
         if case .configuration(let request) = self { return request.body }
         if case .docker(let report) = self { return report }
+        if case .publish(let request) = self { return request }
         var writer = JSONWriter()
         writer.object { writer in
             switch self {
@@ -148,7 +152,7 @@ package enum AdminRequest: Sendable, Equatable {
                 if let node { writer.field("to", node) }
             case .deploy(let request): request.write(to: &writer)
             case .search(let search): search.write(to: &writer)
-            case .reload, .configuration, .docker: break
+            case .reload, .configuration, .docker, .publish: break
             case .forgetContainers(let name, let hasConsent):
                 writer.field("name", name)
                 if hasConsent { writer.field("yes", true) }

@@ -45,7 +45,7 @@ package struct StatusRequest: Sendable, Equatable {
         case refused(status: Int, text: String)
     }
 
-    static let uploadPaths = ["/admin/apply", "/admin/plan", "/admin/docker"]
+    static let uploadPaths = ["/admin/apply", "/admin/plan", "/admin/docker", "/admin/publish"]
 
     /// Looks for a request at the start of `bytes`.
     /// - Parameter searched: bytes that earlier calls have searched for the head's end, so that a head that comes byte by

@@ -47,7 +47,7 @@ package struct AgreedState: Sendable {
     init(_ documents: [Document], _ vault: Vault, former: AgreedState) {
         self.vault = vault
         let aged = Set(former.aged.map(\.document.name))
-        for document in documents {
+        for document in documents where !document.name.hasPrefix(DocumentTable.releasesPrefix) {
             revisions[document.name] = document.revision
             // The configuration's revision history isn't needed to serve clients, and a single node without a key
             // doesn't encrypt it.

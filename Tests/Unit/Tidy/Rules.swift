@@ -15,6 +15,7 @@ enum Rules {
         "NodeFence": ["NodeNetlink"],
         "NodeStorage": ["NodeSupport"],
         "NodeHTTPClient": ["NodeSupport", "Proxy"],
+        "NodeSites": ["NodeSupport", "Proxy"],
         "NodeConfiguration": ["NodeSupport", "Proxy"],
         "NodeCertificates": ["NodeConfiguration", "NodeHTTPClient"],
         "NodeScout": ["NodeCertificates", "NodeStorage"],
@@ -29,8 +30,9 @@ enum Rules {
         "NodeContainers": ["NodeAdminAPI", "NodeStatus"],
         "NodeDaemon": [
             "NodeAdminServer", "NodeAlerts", "NodeContainers", "NodeFirewall", "NodePlatform", "NodeRollout",
+            "NodeSites",
         ],
-        "NodeCommands": ["NodeAlerts", "NodeFirewall", "NodePlatform", "NodeRollout"],
+        "NodeCommands": ["NodeAlerts", "NodeFirewall", "NodePlatform", "NodeRollout", "NodeSites"],
         "NodeDockerAgent": ["NodeCommands", "NodeContainers"],
         "NodeImport": ["NodeConfiguration"],
         "NodeDemo": ["NodeStatus"],

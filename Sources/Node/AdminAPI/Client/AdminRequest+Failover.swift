@@ -13,7 +13,7 @@ extension AdminRequest {
     /// The request may be sent again although a node may have carried it out: it only reads, or the cluster recognizes it.
     var isRepeatable: Bool {
         switch self {
-        case .deploy, .evacuate, .restore, .docker, .search: true
+        case .deploy, .evacuate, .restore, .docker, .publish, .search: true
         case .configuration(let change): [.plan, .show, .explain].contains(change.verb)
         case .setAdmin, .setWeight, .add, .remove, .handover, .reload, .forceLeader, .certificate, .bans,
             .forgetContainers, .retry:

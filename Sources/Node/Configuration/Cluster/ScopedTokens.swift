@@ -8,7 +8,7 @@ package import Proxy
 /// What the holder of a scoped token may do.
 package struct TokenScope: Sendable, Hashable {
     package enum Permission: String, Sendable, CaseIterable {
-        case deploy, docker, evacuate
+        case deploy, docker, evacuate, publish
     }
 
     package var name: String
@@ -54,13 +54,14 @@ package struct ScopedToken: Sendable, Equatable {
                 \.rawValue
             ) {
                 $0.choice(TokenScope.Permission.self, instead: [:], "a permission", &$1.report)
-            }, "The commands that the token allows: `\"deploy\"`, `\"docker\"`, and `\"evacuate\"` (with `restore`).",
+            },
+            "The commands that the token allows: `\"deploy\"`, `\"publish\"`, `\"docker\"`, and `\"evacuate\"` (with `restore`).",
             onChange: .untested, required: "what the token allows: may: [\"deploy\"]")
         Key(
             "backends", \.scope.backends,
             .list("NAME", "a list of backends, such as [\"web\"]", \.self) { $0.name("a backend", &$1.report) },
-            "For `deploy`: the backends that the token may deploy.", onChange: .untested
-        ).defaultInMeaning.unless(lacks(.deploy))
+            "For `deploy` and `publish`: the backends that the token may change.", onChange: .untested
+        ).defaultInMeaning.unless(lacks(.deploy, .publish))
         Key(
             "networks", \.scope.networks, .networks("a list of networks, such as [\"10.0.0.0/24\"]"),
             "For `deploy`: the networks of the new servers. For `evacuate` without `address`: those of the machines.",
@@ -110,6 +111,10 @@ extension ConfigurationReader {
         let needsAddress = may.contains(.docker) || may.contains(.evacuate) && fields.optional("networks") == nil
         for (isNeeded, key, example) in [
             (may.contains(.deploy), "backends", "the backends that it may deploy: backends: [\"web\"]"),
+            (
+                may.contains(.publish) && !may.contains(.deploy), "backends",
+                "the backends that it may publish: backends: [\"site\"]"
+            ),
             (may.contains(.deploy), "networks", "the networks of new servers: networks: [\"10.0.0.0/24\"]"),
             (needsAddress, "address", "the machine that it stands for: address: \"10.0.0.40\""),
         ] where isNeeded && fields.optional(key) == nil {
