@@ -424,6 +424,10 @@ ssize_t clinux_splice(int from, int to, size_t length, int more) {
                 SPLICE_F_MOVE | SPLICE_F_NONBLOCK | (more ? SPLICE_F_MORE : 0));
 }
 
+int clinux_contains(const void *bytes, size_t length, const void *part, size_t part_length) {
+    return memmem(bytes, length, part, part_length) != NULL;
+}
+
 ssize_t clinux_write_at_once(int descriptor, const void *bytes, size_t length) {
     struct stat status;
     // A regular file blocks only on the disk, and a non-blocking write would fail whenever it needs a new page.

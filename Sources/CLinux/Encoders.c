@@ -17,6 +17,7 @@ enum { BLOCKS_MAX = 32, ARENA_BYTES = 2560 << 10 };
 
 struct clinux_encoder {
     enum clinux_library library;
+    int is_thorough;
     // The library's stream.
     void *state;
     // For Brotli: `blocks` divide the first `arena_used` bytes of `arena`.
@@ -53,8 +54,9 @@ static struct clinux_progress zstd_run(
 static int zstd_begin(struct clinux_encoder *encoder) {
     if (!encoder->state && !(encoder->state = ZSTD_createCCtx())) return 0;
     ZSTD_CCtx_reset(encoder->state, ZSTD_RESET_SESSION);
-    ZSTD_CCtx_setParameter(encoder->state, ZSTD_LEVEL, 1);
-    ZSTD_CCtx_setParameter(encoder->state, ZSTD_WINDOW_LOG, 16);
+    ZSTD_CCtx_setParameter(encoder->state, ZSTD_LEVEL, encoder->is_thorough ? 9 : 1);
+    ZSTD_CCtx_setParameter(encoder->state, ZSTD_WINDOW_LOG, encoder->is_thorough ? 20 : 16);
+    if (encoder->is_thorough) return 1;
     // An empty write fixes the parameters. Otherwise zstd would resize its memory to fit a body that it gets whole.
     uint8_t none = 0;
     return zstd_run(encoder->state, CLINUX_WRITE, &none, 0, &none, 0).state >= 0;
@@ -104,8 +106,8 @@ static int brotli_begin(struct clinux_encoder *encoder) {
     if (!encoder->arena && !(encoder->arena = malloc(ARENA_BYTES))) return 0;
     if (encoder->state) BrotliEncoderDestroyInstance(encoder->state);
     encoder->state = BrotliEncoderCreateInstance(take_block, give_block, encoder);
-    return encoder->state && BrotliEncoderSetParameter(encoder->state, BROTLI_QUALITY, 2) &&
-           BrotliEncoderSetParameter(encoder->state, BROTLI_WINDOW_LOG, 16);
+    return encoder->state && BrotliEncoderSetParameter(encoder->state, BROTLI_QUALITY, encoder->is_thorough ? 5 : 2) &&
+           BrotliEncoderSetParameter(encoder->state, BROTLI_WINDOW_LOG, encoder->is_thorough ? 20 : 16);
 }
 
 static struct clinux_progress brotli_run(
@@ -190,8 +192,9 @@ static int (*deflate)(struct zlib_stream *, int);
 static int zlib_begin(struct clinux_encoder *encoder) {
     if (encoder->state) return deflateReset(encoder->state) == 0;
     struct zlib_stream *stream = encoder->state = calloc(1, sizeof *stream);
+    int level = encoder->is_thorough ? 6 : 1;
     return stream &&
-           deflateInit2_(stream, 1, ZLIB_DEFLATE, ZLIB_GZIP_WINDOW, ZLIB_MEMORY_LEVEL, 0, "1", sizeof *stream) == 0;
+           deflateInit2_(stream, level, ZLIB_DEFLATE, ZLIB_GZIP_WINDOW, ZLIB_MEMORY_LEVEL, 0, "1", sizeof *stream) == 0;
 }
 
 static struct clinux_progress zlib_run(
@@ -239,6 +242,12 @@ const char *clinux_encoder_load(enum clinux_library library) {
 struct clinux_encoder *clinux_encoder_create(enum clinux_library library) {
     struct clinux_encoder *encoder = calloc(1, sizeof *encoder);
     if (encoder) encoder->library = library;
+    return encoder;
+}
+
+struct clinux_encoder *clinux_encoder_create_thorough(enum clinux_library library) {
+    struct clinux_encoder *encoder = clinux_encoder_create(library);
+    if (encoder) encoder->is_thorough = 1;
     return encoder;
 }
 

@@ -173,6 +173,9 @@ ssize_t clinux_splice(int from, int to, size_t length, int more);
 /// errno (EAGAIN if it is full). Before Linux 6.4, a write to a pipe can still block.
 ssize_t clinux_write_at_once(int descriptor, const void *bytes, size_t length);
 
+/// Whether `part` occurs in `bytes` (memmem).
+int clinux_contains(const void *bytes, size_t length, const void *part, size_t part_length);
+
 /// Requests a pipe capacity of `bytes` (F_SETPIPE_SZ). Returns the actual capacity, even if denied, or -1 with errno.
 int clinux_set_pipe_size(int pipe, int bytes);
 

@@ -27,6 +27,8 @@ const char *clinux_encoder_load(enum clinux_library library);
 
 /// Returns NULL if memory is short. An encoder belongs to one thread at a time.
 struct clinux_encoder *clinux_encoder_create(enum clinux_library library);
+/// The same for content that is compressed once: smaller output for more time and memory. ISA-L has only one level.
+struct clinux_encoder *clinux_encoder_create_thorough(enum clinux_library library);
 void clinux_encoder_destroy(struct clinux_encoder *encoder);
 
 /// Abandons the previous stream and begins a new one in the same memory. Returns 0 if the library failed.
