@@ -7,7 +7,7 @@ extension DataPlane {
         var listenerWatch = ListenerWatch()
         /// The most recently published table.
         var table: ServerTable?
-        /// The most recently published sites, by backend name.
+        /// The most recently published sites, by backend name. Held here so that replacing unread mail closes no file.
         var sites: [String: PublishedSite] = [:]
         /// As in `Mail`.
         var tableVersion = 0

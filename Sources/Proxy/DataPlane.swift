@@ -17,8 +17,6 @@ public final class DataPlane: Sendable {
     /// The totals of all workers at startup: the most clients, and the default length of a backend's queue.
     public let capacity: (clients: Int, queue: Int)
 
-    /// The largest error page. Fixed at startup, like the buffer size.
-    private let pageBytesMax: Int
     private let mailboxes: [Mailbox]
     private let counters: [Counters]
     private let suspicions: SuspicionBox
@@ -31,6 +29,7 @@ public final class DataPlane: Sendable {
     private let balancing: BalancingTable
     let adaptive = AdaptiveTables()
     private let sample = SampleStore()
+    private let disk = DiskQueue()
     private let histories: [HistoryStore]
     /// Tells the cursors of this data plane from those of an earlier process.
     private let run = UInt64.random(in: 1 ... .max)
@@ -43,7 +42,6 @@ public final class DataPlane: Sendable {
     public init(_ configured: ProxySettings, cores: Int? = nil) throws(ProxyError) {
         let workers = min(max(configured.workers, 1), ProxyLimits.workersMax)
         histories = (0..<workers).map { _ in HistoryStore() }
-        pageBytesMax = configured.limits.bufferBytes - ProxyLimits.errorPageRoom
         budget = DescriptorBudget(descriptors: System.raiseDescriptorLimit(), workers: workers)
         defaults = DefaultLimits(workers: workers, cores: cores)
         let scaled = defaults.applied(to: configured)
@@ -64,7 +62,7 @@ public final class DataPlane: Sendable {
                 log: log, concurrency: concurrency, balancing: balancing,
                 idleLinks: IdleLinkTable(workers: workers, linksMax: settings.limits.linkSlots),
                 bodyMemory: BodyMemoryTable(bytesMax: settings.limits.bodyMemoryBytes / 4 * max(workers, 4)),
-                adaptive: adaptive, passwords: Passwords(), sample: sample, histories: histories,
+                adaptive: adaptive, passwords: Passwords(), sample: sample, disk: disk, histories: histories,
                 wakes: mailboxes.map(\.descriptor))
             var counters: [Counters] = []
             var threads: [WorkerThread] = []
@@ -106,7 +104,6 @@ public final class DataPlane: Sendable {
             })
         let ruled = settings.backends.indices.flatMap { settings.backends[$0].requestRules.flatMap(\.backends) }
         precondition(ruled.allSatisfy(settings.backends.indices.contains))
-        try checkPages(settings)
         try install(settings, table, opensPorts: shared.withLock { $0.arePortsOpen })
     }
 
@@ -164,7 +161,6 @@ public final class DataPlane: Sendable {
     public func objection(to settings: ProxySettings) -> ProxyError? {
         let usage = usage
         do throws(ProxyError) {
-            try checkPages(settings)
             try shared.withLock { shared throws(ProxyError) in try shared.slots.rehearse(settings, usage: usage) }
             return nil
         } catch {
@@ -228,22 +224,6 @@ public final class DataPlane: Sendable {
         }
     }
 
-    private func checkPages(_ settings: ProxySettings) throws(ProxyError) {
-        let owners =
-            settings.frontends.map { ("frontend", $0.name, $0.errorPages + $0.requestRules.compactMap(\.body)) }
-            + settings.backends.filter { !$0.requestRules.isEmpty }
-            .map { ("backend", $0.name, $0.requestRules.compactMap(\.body)) }
-        for (kind, name, pages) in owners {
-            for page in pages where page.body.count > pageBytesMax {
-                throw ProxyError(
-                    "\(kind) \(name): the error page for \(page.status) has \(page.body.count) bytes, but the "
-                        + "buffers allocated at startup have room for \(pageBytesMax): apply the larger limits.buffer first, "
-                        + "without the page, and run `triad restart`"
-                )
-            }
-        }
-    }
-
     /// Makes the workers use `table` from their next turn on. A table that is not newer than the current one is
     /// ignored.
     public func publish(_ table: ServerTable) {
@@ -268,7 +248,12 @@ public final class DataPlane: Sendable {
 
     /// Replaces all sites, by backend name. They outlast `apply`. A backend with `files` but no site responds with 503.
     public func publish(sites: [String: PublishedSite]) {
-        shared.withLock { $0.sites = sites }
+        var replaced = sites
+        shared.withLock { shared in
+            swap(&shared.sites, &replaced)
+            for mailbox in mailboxes { mailbox.post { $0.sites = sites } }
+        }
+        if !replaced.isEmpty { disk.release(consume replaced) }
     }
 
     private func limitConcurrency(_ servers: [ServerSlot]) {

@@ -3,7 +3,8 @@
 //
 // Without a budget, clients would use up all descriptors. Then no server connection could be opened, the status port
 // would not respond, and storage could not write. An eighth of the descriptors, between 64 and 512, is reserved for the
-// rest of the node (status, gossip, storage, VIP management). Listeners count against the workers' share.
+// rest of the node (status, gossip, storage, VIP management). Listeners and published files count against the workers'
+// share.
 //
 // A client needs one descriptor, and a second while a server handles its request. A sixteenth of the workers' share is
 // reserved for server connections. If that is not enough, idle clients are closed (Worker+Descriptors).
@@ -21,7 +22,7 @@ struct DescriptorBudget: Sendable, Equatable {
         let share = max(descriptors - kept, 0) / max(workers, 1)
         pipes = min(share / 16, ProxyLimits.pipesMax)
         connections = max(share - 2 * pipes, 2)
-        clients = max(connections - max(connections / 16, 1), 1)
+        clients = Self.clients(among: connections)
     }
 
     func applied(to settings: ProxySettings) -> ProxySettings {
@@ -32,4 +33,15 @@ struct DescriptorBudget: Sendable, Equatable {
         settings.limits.workerPipesMax = pipes
         return settings
     }
+
+    /// The limits of a worker that gives up some of its descriptors for the open files of published sites.
+    static func reserving(_ count: Int, of limits: ProxyLimits) -> ProxyLimits {
+        guard count > 0 else { return limits }
+        var limits = limits
+        limits.descriptorsMax = max(limits.descriptorsMax - count, 2)
+        limits.connectionsMax = min(limits.connectionsMax, clients(among: limits.descriptorsMax))
+        return limits
+    }
+
+    private static func clients(among connections: Int) -> Int { max(connections - max(connections / 16, 1), 1) }
 }

@@ -12,6 +12,8 @@ public enum ErrorCause: Int, CaseIterable, Sendable, BitwiseCopyable {
     case serverClosed, serverTimeout, serverAborted, serverDown, invalidResponse, serverError
     // The node.
     case tunnelTimeout, outOfResources, compressionFailed, nodeStopped, bodyMemoryFull
+    // Published sites.
+    case notPublished, fileUnreadable
 
     public init?(name: String) {
         guard let cause = Self.allCases.first(where: { $0.name == name }) else { return nil }
@@ -63,6 +65,8 @@ public enum ErrorCause: Int, CaseIterable, Sendable, BitwiseCopyable {
         case .compressionFailed: "compression-failed"
         case .nodeStopped: "node-stopped"
         case .bodyMemoryFull: "body-memory-full"
+        case .notPublished: "not-published"
+        case .fileUnreadable: "file-unreadable"
         }
     }
 
@@ -84,7 +88,8 @@ public enum ErrorCause: Int, CaseIterable, Sendable, BitwiseCopyable {
         case .banned: "403, or reset"
         case .ruleLimit: "400, 500"
         case .authDenied: "the service's"
-        case .authFailed, .noServer, .queueFull, .queueTimeout, .bodyMemoryFull: "503"
+        case .authFailed, .noServer, .queueFull, .queueTimeout, .bodyMemoryFull, .notPublished: "503"
+        case .fileUnreadable: "503, or truncated"
         case .connectFailed, .serverHandshake: "502, 503"
         case .connectTimeout: "504, 503"
         case .serverClosed: "502"
@@ -132,6 +137,8 @@ public enum ErrorCause: Int, CaseIterable, Sendable, BitwiseCopyable {
         case .compressionFailed: "the response couldn't be compressed"
         case .nodeStopped: "the node stopped or gave up the address"
         case .bodyMemoryFull: "too many uploads are being collected, and this one was slow or waited too long"
+        case .notPublished: "this node has no release of the backend's site"
+        case .fileUnreadable: "a published file is damaged on this node, or its disk failed or didn't respond in time"
         }
     }
 
@@ -173,6 +180,8 @@ public enum ErrorCause: Int, CaseIterable, Sendable, BitwiseCopyable {
         case .compressionFailed: "check the node's free memory, or turn compression off"
         case .nodeStopped: "retry the request; the node's log says why"
         case .bodyMemoryFull: "lower bufferBody, or limit each client with perSource"
+        case .notPublished: "run triad publish, or see in triad status why this node lacks the release"
+        case .fileUnreadable: "check the node's disk and the kernel's log"
         }
     }
 
@@ -188,7 +197,7 @@ public enum ErrorCause: Int, CaseIterable, Sendable, BitwiseCopyable {
         case .authDenied, .serverError: .none
         case .authFailed, .noServer, .connectFailed, .serverHandshake, .serverClosed, .serverAborted, .serverDown:
             .server
-        case .queueFull, .outOfResources, .bodyMemoryFull: .resource
+        case .queueFull, .outOfResources, .bodyMemoryFull, .notPublished, .fileUnreadable: .resource
         case .queueTimeout, .connectTimeout, .serverTimeout: .serverTimeout
         case .nodeStopped: .killed
         }
@@ -199,11 +208,11 @@ public enum ErrorCause: Int, CaseIterable, Sendable, BitwiseCopyable {
         switch self {
         case .invalidRequest, .requestTooLarge, .http2Error, .requestTimeout, .clientTimeout, .clientClosed, .banned,
             .ruleLimit, .authDenied, .authFailed, .serverTimeout, .serverAborted, .serverDown, .invalidResponse,
-            .serverError, .tunnelTimeout, .compressionFailed, .nodeStopped, .bodyMemoryFull:
+            .serverError, .tunnelTimeout, .compressionFailed, .nodeStopped, .bodyMemoryFull, .fileUnreadable:
             nil
         case .noRoute, .denied, .unauthorized, .passwordsBusy, .rateLimited, .connectionLimited, .clientHandshake:
             .request
-        case .noServer, .connectFailed, .connectTimeout, .serverHandshake, .outOfResources: .connect
+        case .noServer, .connectFailed, .connectTimeout, .serverHandshake, .outOfResources, .notPublished: .connect
         case .queueFull, .queueTimeout: .queue
         case .serverClosed: .head
         }
@@ -219,7 +228,7 @@ public enum ErrorCause: Int, CaseIterable, Sendable, BitwiseCopyable {
             .banned, .tunnelTimeout, .nodeStopped:
             .requestDenied
         case .noServer, .queueFull, .queueTimeout, .connectFailed, .connectTimeout, .serverClosed, .serverAborted,
-            .serverDown, .outOfResources, .compressionFailed, .bodyMemoryFull:
+            .serverDown, .outOfResources, .compressionFailed, .bodyMemoryFull, .notPublished, .fileUnreadable:
             .requestFailed
         }
     }

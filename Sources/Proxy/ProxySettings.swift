@@ -458,8 +458,10 @@ public struct ProxyLimits: Sendable, Equatable {
     /// Bytes reserved for adding CRs to a response head whose lines end with a bare LF. A head that needs more and does
     /// not fit becomes 502.
     static let missingEndsMax = 128
-    /// Bytes of a buffer that are reserved for the response head of an error page.
-    public static let errorPageRoom = 1_024
+    /// A page is stored in a pooled buffer if that leaves this many bytes for its head. A larger one is streamed.
+    static let errorPageRoom = 1_024
+    /// The largest error page, or body of a rule.
+    public static let pageBytesMax = 1 << 20
     /// More than the cores of any machine this runs on.
     public static let workersMax = 256
     /// Servers across all backends at one time. Each has a fixed slot for its metrics. Twice what a configuration may
@@ -511,6 +513,8 @@ public struct ProxyLimits: Sendable, Equatable {
     static let flowRoundsMax = 16
     /// Bytes of one response that are sent before it yields to other connections.
     static let bytesPerTurn = 256 << 10
+    /// The same for sendfile(2), which copies nothing.
+    static let fileBytesPerTurn = 2 << 20
     /// Connections that are accepted in one batch before the worker handles other events.
     static let acceptsPerTurnMax = 64
     /// How long a client may take to send its ClientHello on a frontend that routes by SNI, in milliseconds. A client

@@ -13,15 +13,6 @@ public struct FileSettings: Sendable, Equatable {
     }
 }
 
-/// An open file that holds the bytes of many contents. It closes its descriptor when no site and no download needs it.
-public final class ContentFile: Sendable {
-    public let descriptor: Int32
-
-    public init(descriptor: Int32) { self.descriptor = descriptor }
-
-    deinit { System.close(descriptor) }
-}
-
 /// The bytes of a file in one encoding.
 public struct SiteContent: Sendable {
     /// nil: the content is damaged, and a request for it gets 503.

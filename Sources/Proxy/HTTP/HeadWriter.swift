@@ -64,6 +64,16 @@ struct HeadWriter {
         bytes.withUnsafeBytes { UnsafeMutableRawBufferPointer(start: target, count: $0.count).copyMemory(from: $0) }
     }
 
+    @inline(__always) mutating func append(_ pool: borrowing BufferPool, _ bytes: Span<UInt8>) {
+        guard let target = claim(bytes.count, pool) else { return }
+        bytes.withUnsafeBytes { UnsafeMutableRawBufferPointer(start: target, count: $0.count).copyMemory(from: $0) }
+    }
+
+    /// - Parameter word: eight bytes, the lowest first.
+    @inline(__always) mutating func append(_ pool: borrowing BufferPool, word: UInt64) {
+        claim(8, pool)?.storeBytes(of: word.littleEndian, as: UInt64.self)
+    }
+
     /// Copies bytes of a received head.
     /// - Parameter range: offsets in it.
     @inline(__always) mutating func append(_ pool: borrowing BufferPool, _ head: BufferRange, _ range: Range<Int>) {
@@ -114,11 +124,17 @@ struct HeadWriter {
 
     /// - Parameter number: not negative.
     mutating func append(_ pool: borrowing BufferPool, number: Int) {
-        var divisor = 1
-        while number / divisor >= 10 { divisor *= 10 }
-        while divisor > 0 {
-            append(pool, byte: Self.digit(UInt64(number / divisor % 10)))
-            divisor /= 10
+        var count = 1
+        var rest = UInt64(number)
+        while rest >= 10 {
+            rest /= 10
+            count += 1
+        }
+        guard let target = claim(count, pool) else { return }
+        rest = UInt64(number)
+        for offset in (0..<count).reversed() {
+            target.storeBytes(of: Self.digit(rest % 10), toByteOffset: offset, as: UInt8.self)
+            rest /= 10
         }
     }
 

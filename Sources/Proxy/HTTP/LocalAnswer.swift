@@ -157,17 +157,15 @@ enum LocalAnswer: Int, CaseIterable {
     }
 
     /// Returns the head, up to where `Date` and `Connection` follow, and the body.
-    func texts(html isHTML: Bool, _ page: ErrorPage?) -> (head: ContiguousArray<UInt8>, body: ContiguousArray<UInt8>) {
+    func texts(html isHTML: Bool, _ page: ErrorPage?) -> (head: ContiguousArray<UInt8>, body: [UInt8]) {
         let isEmpty = self == .ok && page == nil || self == .noContent
         let own = isEmpty ? "" : isHTML ? html : json
-        let body = page.map { ContiguousArray($0.body) } ?? ContiguousArray(own.utf8)
+        let body = page?.body ?? Array(own.utf8)
         let type = page?.contentType ?? (isHTML ? "text/html; charset=utf-8" : "application/json")
         var head = statusLine
         // RFC 9110, 8.6.
         if self != .noContent { head += "Content-Length: \(body.count)\r\n" }
         if !isEmpty { head += "Content-Type: \(type)\r\n" }
-        // RFC 9110, 15.5.6 requires Allow, but only the rule's author knows which methods are allowed.
-        if self == .methodNotAllowed { head += "Allow: \r\n" }
         if status >= 400 { head += "Cache-Control: no-store\r\n" }
         return (ContiguousArray(head.utf8), body)
     }
@@ -187,6 +185,9 @@ struct LocalResponse {
 
     static func error(_ answer: LocalAnswer, _ cause: ErrorCause) -> Self { Self(answer, cause) }
 
+    /// The response of a published site that has no file for a request. Like a server's 404, it is no error of Triad.
+    static func ofSite(_ answer: LocalAnswer) -> Self { Self(answer, nil) }
+
     /// The response or redirect that a rule specifies.
     static func ruled(_ answer: LocalAnswer) -> Self { Self(answer, answer.status >= 400 ? .denied : nil) }
 }
@@ -196,7 +197,7 @@ public struct ErrorPage: Sendable, Equatable {
     public var status: Int
     /// The value of Content-Type.
     public var contentType: String
-    /// At most a buffer less `ProxyLimits.errorPageRoom`.
+    /// At most `ProxyLimits.pageBytesMax`.
     public var body: [UInt8]
 
     public init(status: Int, contentType: String, body: [UInt8]) {
@@ -215,6 +216,24 @@ struct AnswerText: BitwiseCopyable {
     var body = BufferRange()
     /// nil unless this is a built-in error page.
     var idPlace: IDPlace?
+    /// Replaces `body` if that is too large for a buffer: an index into `TextStore.pages`, and the page's length.
+    var page: (number: Int32, count: Int32)?
+
+    /// - Parameter texts: the result of `LocalAnswer.texts`.
+    init(_ texts: (head: ContiguousArray<UInt8>, body: [UInt8]), _ store: inout TextStore, _ pool: borrowing BufferPool)
+    {
+        head = store.store(texts.head, pool)
+        if texts.body.count <= pool.smallBytes - ProxyLimits.errorPageRoom {
+            body = store.store(ContiguousArray(texts.body), pool)
+        } else {
+            page = (store.store(page: texts.body), Int32(texts.body.count))
+        }
+    }
+
+    init(head: BufferRange, body: BufferRange) {
+        self.head = head
+        self.body = body
+    }
 
     /// Where a page shows the request ID, which has no byte that could end a JSON string or begin an HTML tag.
     struct IDPlace: BitwiseCopyable {
@@ -265,7 +284,7 @@ struct AnswerWriter {
                     continue
                 }
                 let text = answer.texts(html: html, page)
-                var stored = AnswerText(head: store.store(text.head, pool), body: store.store(text.body, pool))
+                var stored = AnswerText(text, &store, pool)
                 if page == nil { stored.idPlace = answer.idPlace(html: html, bodyBytes: text.body.count) }
                 texts.append(stored)
             }

@@ -127,8 +127,7 @@ extension RuleTable {
         case .status(let status):
             guard let answer = LocalAnswer(status: status) else { return nil }
             guard let body = rule.body else { return Answer(answer: answer) }
-            let text = answer.texts(html: false, body)
-            bodies.append(AnswerText(head: texts.store(text.head, pool), body: texts.store(text.body, pool)))
+            bodies.append(AnswerText(answer.texts(html: false, body), &texts, pool))
             return Answer(answer: answer, body: Int32(clamping: bodies.count - 1))
         case .redirection(let redirection):
             guard let answer = LocalAnswer(status: redirection.status) else { return nil }

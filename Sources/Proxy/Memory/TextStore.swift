@@ -4,6 +4,14 @@ struct TextStore {
     /// Taken from the pool.
     private(set) var buffers: [Int32] = []
     private var end = 0
+    /// The bodies that are too large for a buffer. They share their memory with the settings.
+    private(set) var pages: ContiguousArray<[UInt8]> = []
+
+    /// Returns the index in `pages`.
+    mutating func store(page: [UInt8]) -> Int32 {
+        pages.append(page)
+        return Int32(pages.count - 1)
+    }
 
     /// - Precondition: `bytes` fits into a small buffer.
     mutating func store(_ bytes: ContiguousArray<UInt8>, _ pool: borrowing BufferPool) -> BufferRange {

@@ -3,7 +3,7 @@
 //
 // The parser, the route and rule tables and the choice of certificates are those that workers use, in the order of
 // `Worker+Phases`.
-// Rate limits, login services and the state of servers are not considered. One thread at a time may use a dry run.
+// Rate limits, login services, the state of servers and the files of a published site are not considered. One thread at a time may use a dry run.
 
 public final class DryRun {
     /// Why a frontend ends a connection before it serves a request.
@@ -92,7 +92,7 @@ public final class DryRun {
         bodyBytesMax = settings.limits.bodyBytesMax(ofAny: settings.backends.lazy.map(\.rules))
         fields = FieldTable(max: settings.limits.fieldsMax)
         sentFields = FieldTable(max: settings.limits.sentFieldsMax)
-        pool = BufferPool(smallBytes: max(settings.limits.bufferBytes, 16 << 10), smallMax: RuleTable.buffersMax + 15)
+        pool = BufferPool(smallBytes: max(settings.limits.bufferBytes, 16 << 10), smallMax: RuleTable.buffersMax + 18)
         (input, scratch, output) = (pool.acquire(), pool.acquire(), pool.acquire())
         (sent, verified, withheld) = (pool.acquire(), pool.acquire(), pool.acquire())
         var texts = TextStore()
@@ -274,7 +274,9 @@ public final class DryRun {
             try request.spellPlainly(asked, scratch: scratch, pool)
             path = text(request.pathStart)
         }
+        var views = [GuardView(list: tables.rules, asked: asked, received: original, rewritten: path)]
         if !backendRules[backend].isEmpty {
+            let received = path
             var seen = try send(&request, asked, tables.rules, certificate: certificate, to: backend)
             let (list, pass) = (
                 backendRules[backend], Pass(listsRules: pass.listsRules, identity: pass.identity, original: asked)
@@ -286,14 +288,68 @@ public final class DryRun {
             if let edit = verdict.path {
                 path = self.path(try rules.rewrite(edit, seen, sentFields, scratch: scratch, pool), seen)
             }
+            views.append(GuardView(list: list, asked: seen, received: received, rewritten: path, isOfBackend: true))
         }
         if settings.backends[backend].files != nil {
             guard request.head.method == .get || request.head.method == .head else {
                 return trace.outcome = .response(status: 405, location: nil)
             }
+            for view in views {
+                let configured = view.isOfBackend ? settings.backends[backend].requestRules : frontend.requestRules
+                guard passesIndexGuards(view, configured, path: path, pass, &trace, admits) else { return }
+            }
             trace.servesFiles = true
         }
         trace.outcome = .forwarded(backend: settings.backends[backend].name, path: path == original ? nil : path)
+    }
+
+    /// A request as one list of rules has seen it.
+    private struct GuardView {
+        let list: RuleList
+        let asked: RuleRequest
+        /// The path before and after the list's rewrite.
+        let received: String
+        let rewritten: String
+        var isOfBackend = false
+    }
+
+    /// Applies the guards of the other path of a folder's `index.html`, as if the site had that file. Returns false if
+    /// Triad responds itself, which the trace then says.
+    private func passesIndexGuards(
+        _ view: GuardView, _ configured: [RequestRule], path: String, _ pass: Pass, _ trace: inout Trace,
+        _ admits: (UserList) -> Bool
+    ) -> Bool {
+        let buffers = (received: pool.acquire(), rewritten: pool.acquire())
+        defer {
+            pool.release(buffers.received)
+            pool.release(buffers.rewritten)
+        }
+        guard let file = FilePath.read(stored(path), into: buffers.received, pool),
+            FilePath.endsWithSlash(file, pool) || FilePath.isIndex(file, pool),
+            let received = FilePath.read(stored(view.received), into: buffers.received, pool),
+            let rewritten = FilePath.read(stored(view.rewritten), into: buffers.rewritten, pool)
+        else { return true }
+        let spellings = FileSpellings(received: received, rewritten: rewritten, isIndex: true, pool)
+        let checkpoints: WritableKeyPath<Trace, [Int]> = view.isOfBackend ? \.backendCheckpoints : \.checkpoints
+        let matching: WritableKeyPath<Trace, [Int]> = view.isOfBackend ? \.matchingBackendRules : \.matchingRules
+        var admitted = -1
+        while true {
+            let verdict = rules.evaluateGuards(
+                view.list, view.asked, spellings, view.isOfBackend ? sentFields : fields, admitted: admitted, pool)
+            admitted = verdict.asking
+            guard admitted >= 0 || verdict.decider >= 0 else { return true }
+            let number = (admitted >= 0 ? admitted : Int(verdict.decider)) - Int(view.list.rules.first)
+            if pass.listsRules { trace[keyPath: matching] = Set(trace[keyPath: matching] + [number]).sorted() }
+            if admitted >= 0 {
+                if trace[keyPath: checkpoints].contains(number) { continue }
+                trace[keyPath: checkpoints].append(number)
+                if configured[number].users.map(admits) ?? true { continue }
+            }
+            let status = verdict.isExhausted ? 400 : verdict.answer?.answer.status ?? 401
+            trace.outcome = .response(status: status, location: nil)
+            trace.cause = view.isOfBackend ? .backendRule(number) : .rule(number)
+            return false
+        }
     }
 
     /// The backend of a route, or else the frontend's default one.

@@ -13,13 +13,14 @@
 //   head ─▶ connecting ─▶ exchanging ─▶ over
 //    │          ▲  │          │  └──▶ tunnel ─▶ over
 //    │          └──┴──────────┘ retry: connect failed, closed before a response byte, or redispatched
-//    └─▶ exchanging without a server: a local response is being sent
+//    └─▶ exchanging without a server: a local response or a published file is being sent
 //   After a login service has allowed a request, its exchange returns from exchanging to head (Worker+Logins).
 //   collecting follows head if the backend has `bufferBody` (Worker+Bodies).
 //   queued precedes connecting when the dispatcher says so. A TCP connection starts in connecting.
 //
 // In state exchanging, the first of these that applies sets the timeout: the client must read response bytes (client),
 // the client must send more of its body (client), the server must act (server). Each event restarts the timeout.
+// A published file that waits for the disk has the server's timeout.
 // An idle two-way stream (`isIdleStream`) gets the longer of the two.
 
 enum ExchangeState: UInt8 {
@@ -88,6 +89,7 @@ struct Exchange: BitwiseCopyable {
     var waitingSinceMs: UInt64 = 0
 
     // The response.
+    var source = ResponseSource.link
     /// Bytes for the client. The first `ready` bytes can be sent; the rest is an incomplete response head.
     var response = BufferRange()
     var ready: Int32 = 0
@@ -158,6 +160,9 @@ struct Exchange: BitwiseCopyable {
 
     /// Bytes of the response are ready to be sent.
     @inline(__always) var owesClient: Bool { ready > 0 || !piped.isEmpty }
+
+    /// The response can continue as soon as the client reads.
+    var waitsForReader: Bool { owesClient || source.stored != nil }
 
     /// With `waitsForClient`: the server has begun its response before the request has ended, and nothing is to be
     /// sent. Either side may send next.

@@ -10,6 +10,8 @@ struct FrontendTables {
     private(set) var rules = RuleTable()
     private(set) var connectionRules = ConnectionRuleTable()
     private(set) var answers: ContiguousArray<AnswerText> = []
+    /// The bodies of local responses that are too large for a buffer.
+    private(set) var pages: ContiguousArray<[UInt8]> = []
     /// The settings of the backends that override their frontends' compression.
     private(set) var compressions: ContiguousArray<CompressionRules> = []
     /// Indexed by frontend slot.
@@ -75,6 +77,18 @@ struct FrontendTables {
         rules.replacements.adopt(list, from: earlier, &adopted, pool)
     }
 
+    /// Keeps a page of the previous settings until the next `rebuild`. Returns its index in `pages`.
+    mutating func adopt(page: [UInt8]) -> Int32 {
+        pages.append(page)
+        return Int32(pages.count - 1)
+    }
+
+    func copy(page: Int32, _ range: Range<Int>, to buffer: Int32, at start: Int, _ pool: borrowing BufferPool) {
+        var writer = HeadWriter(pool, buffer, at: start)
+        let bytes = pages[Int(page)]
+        writer.append(pool, bytes.span.extracting(range))
+    }
+
     private mutating func version(_ kept: Int32?) -> Int32 {
         if let kept { return kept }
         version = version % (.max - 1) + 1
@@ -123,6 +137,7 @@ struct FrontendTables {
             frontends[slot].identityNames = TablePart(rules.append(identityNames: Array(names), &texts, pool))
         }
         answers = writer.texts
+        pages = texts.pages
         for buffer in buffers { pool.release(buffer) }
         buffers = texts.buffers
     }

@@ -43,6 +43,10 @@ struct Mail: Sendable {
     var abandoned: [SocketAddress] = []
     /// The results of password checks.
     var passwords: [PasswordAnswer] = []
+    /// By backend name; nil if unchanged.
+    var sites: [String: PublishedSite]?
+    /// The blocks of published files that the worker has waited for.
+    var loadedBlocks: [LoadedBlock] = []
     var stop = false
 
     /// Replaces settings that the worker has not read yet. Frontends that only the replaced settings had are still
@@ -109,6 +113,8 @@ final class Mailbox: Sendable {
             $0.content.wantsWaiting = false
             $0.content.abandoned = []
             $0.content.passwords = []
+            $0.content.sites = nil
+            $0.content.loadedBlocks = []
             return taken
         }
     }

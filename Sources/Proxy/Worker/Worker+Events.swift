@@ -208,6 +208,10 @@ extension Worker {
             if exchanges[slot].link.isThere, let step = dispatcher.review(exchanges[slot].dispatched, progress(slot)) {
                 return carryOut(step, for: slot)
             }
+            if awaitsDisk(slot) {
+                failStored(slot)
+                return
+            }
             if !exchanges[slot].waitsForClient { return serverTimedOut(slot) }
             if extendTimeoutIfReading(slot) { return }
             reportClientTimeout(slot)
@@ -266,6 +270,7 @@ extension Worker {
         installFirst(mail.sessionLease)
         for entry in mail.leaving { installLeaving(entry) }
         if let settings = mail.settings { install(settings) }
+        if let sites = mail.sites { install(sites: sites) }
         if mail.refreshesLists { rebuildTables() }
         if let bans = mail.bans { install(bans: bans) }
         if let servers = mail.servers { install(servers) }
@@ -275,6 +280,7 @@ extension Worker {
         install(mail.sessionLease)
         if mail.servers != nil || mail.changes.contains(where: { dispatcher.changesHealth($0.entry) }) { applyHealth() }
         if !mail.passwords.isEmpty { applyPasswordResults(mail.passwords) }
+        if !mail.loadedBlocks.isEmpty { resumeStored(after: mail.loadedBlocks) }
         if mail.closeIdle { closeIdleClients() }
         if mail.endsStreams { endStreams() }
         if mail.wantsSample { sampleOpenConnections() }

@@ -53,6 +53,7 @@ extension Worker {
         buffers.release(&exchanges[slot].request)
         buffers.release(&exchanges[slot].response)
         if exchanges[slot].filter == .compress { endCompression(slot) }
+        if let body = exchanges[slot].source.stored { endStored(slot, body) }
         if exchanges[slot].rules.isActive { exchanges[slot].rules.release(buffers) }
         releasePipe(slot)
         timers.rest(slot.timer)

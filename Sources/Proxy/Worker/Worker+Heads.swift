@@ -139,32 +139,14 @@ extension Worker {
         if let cause = response.cause { recordCause(slot, cause) }
         let answer = exchanges[slot].login.isPending ? failLogin(slot) : response.answer
         let id = exchanges[slot].id
-        let keeps =
-            keepingAlive && exchanges[slot].keepsAlive && !isEnding(slot) && exchanges[slot].requestFramer.isDone
-            && exchanges[slot].framed == 0
-        exchanges[slot].keepsAlive = keeps
-        exchanges[slot].state = .exchanging
-        buffers.release(&exchanges[slot].request)
-        exchanges[slot].requestSent = 0
-        if exchanges[slot].filter == .compress { endCompression(slot) }
-        if !exchanges[slot].response.hasBuffer { exchanges[slot].response.buffer = buffers.acquire() }
-        var writer = HeadWriter(buffers, exchanges[slot].response.buffer)
-        let rules = frontends[Int(exchanges[slot].frontend)].rules
+        var writer = beginLocalResponse(slot, keepingAlive: keepingAlive)
         let first = Int(frontends[Int(exchanges[slot].frontend)].firstAnswer)
         let text = text ?? tables.answers[first + answer.textIndex(html: exchanges[slot].prefersHTML)]
         text.writeHead(id: id, buffers, into: &writer)
         if answer.invitesRetry, line.isEmpty { writer.append(buffers, "Retry-After: 1\r\n") }
-        writer.append(buffers, "Date: ")
-        writer.append(buffers, date)
-        writer.append(buffers, "\r\n")
-        if rules.hstsSeconds > 0 { Rewrite.appendTransportSecurity(buffers, rules.hstsSeconds, &writer) }
-        writer.append(buffers, line)
-        if !keeps {
-            writer.append(buffers, "Connection: close\r\n")
-        } else if exchanges[slot].isVersion10 {
-            writer.append(buffers, "Connection: keep-alive\r\n")
-        }
-        writer.append(buffers, "\r\n")
+        // RFC 9110, 15.5.6 requires Allow, but only a rule's author knows which methods are allowed.
+        if answer == .methodNotAllowed, line.isEmpty { writer.append(buffers, "Allow: \r\n") }
+        endLocalHead(slot, &writer, line: line)
         changeAnswer(slot, &writer, bodyBytes: exchanges[slot].isHeadMethod ? 0 : text.bodyBytes(id: id))
         if !exchanges[slot].isHeadMethod { text.writeBody(id: id, buffers, into: &writer) }
         exchanges[slot].response.start = 0
@@ -176,6 +158,39 @@ extension Worker {
         countResponse(slot, status: answer.status)
         log.update(exchanges[slot].logEntry) { $0.status = UInt16(answer.status) }
         if answer.status >= 502 && answer.status <= 504 { counters.add(.errors) }
-        pumpResponse(slot)
+        guard let page = text.page, !exchanges[slot].isHeadMethod else { return pumpResponse(slot) }
+        sendStored(slot, StoredBody(origin: .page(page.number), offset: 0, remaining: Int(page.count)))
+    }
+
+    /// Prepares an exchange without a link for a response of this node. Returns the writer for its head.
+    /// - Parameter keepingAlive: as in `answer`.
+    @inline(__always) mutating func beginLocalResponse(_ slot: ExchangeSlot, keepingAlive: Bool) -> HeadWriter {
+        exchanges[slot].keepsAlive =
+            keepingAlive && exchanges[slot].keepsAlive && !isEnding(slot) && exchanges[slot].requestFramer.isDone
+            && exchanges[slot].framed == 0
+        exchanges[slot].state = .exchanging
+        buffers.release(&exchanges[slot].request)
+        exchanges[slot].requestSent = 0
+        if exchanges[slot].filter == .compress { endCompression(slot) }
+        if !exchanges[slot].response.hasBuffer { exchanges[slot].response.buffer = buffers.acquire() }
+        return HeadWriter(buffers, exchanges[slot].response.buffer)
+    }
+
+    /// Writes the lines that all responses of this node have, and the empty one.
+    @inline(__always) mutating func endLocalHead(
+        _ slot: ExchangeSlot, _ writer: inout HeadWriter, line: BufferRange = BufferRange()
+    ) {
+        let hstsSeconds = frontends[Int(exchanges[slot].frontend)].rules.hstsSeconds
+        writer.append(buffers, "Date: ")
+        writer.append(buffers, date)
+        writer.append(buffers, "\r\n")
+        if hstsSeconds > 0 { Rewrite.appendTransportSecurity(buffers, hstsSeconds, &writer) }
+        writer.append(buffers, line)
+        if !exchanges[slot].keepsAlive {
+            writer.append(buffers, "Connection: close\r\n")
+        } else if exchanges[slot].isVersion10 {
+            writer.append(buffers, "Connection: keep-alive\r\n")
+        }
+        writer.append(buffers, "\r\n")
     }
 }

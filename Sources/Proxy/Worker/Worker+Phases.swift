@@ -37,6 +37,8 @@ extension Worker {
             admitRoute(slot, &request),
             // Refuse a body whose length exceeds the backend's limit.
             admitBodyLength(slot, &request),
+            // If the backend has a published site, the request ends there (Worker+Files).
+            answerFromFiles(slot, &request),
             // Write the head for the server, with the frontend's header changes.
             var head = writeHead(slot, &request),
             // Apply the backend's rules to that head.
@@ -217,7 +219,7 @@ extension Worker {
         return false
     }
 
-    private mutating func writeHead(_ slot: ExchangeSlot, _ request: inout IncomingRequest) -> HeadWriter? {
+    mutating func writeHead(_ slot: ExchangeSlot, _ request: inout IncomingRequest) -> HeadWriter? {
         guard request.hasBackend else {
             answer(slot, .error(.notFound, .noRoute), request)
             return nil

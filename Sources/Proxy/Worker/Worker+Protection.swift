@@ -118,7 +118,7 @@ extension Worker {
     /// reports a socket as writable only when much of its buffer is free, which can take a slow client longer than the
     /// timeout.
     mutating func extendTimeoutIfReading(_ slot: ExchangeSlot) -> Bool {
-        guard exchanges[slot].owesClient else { return false }
+        guard exchanges[slot].waitsForReader else { return false }
         let unsent = connections[exchanges[slot].connection].channel.unsentBytes
         let moved = exchanges[slot].unsent - unsent
         guard moved > 0 else { return false }
@@ -132,7 +132,7 @@ extension Worker {
     /// Reports the limit that ends an exchange which has waited too long for its client.
     mutating func reportClientTimeout(_ slot: ExchangeSlot) {
         if exchanges[slot].isIdleStream { return notice(slot, .timeout(.stream)) }
-        counters.add(exchanges[slot].owesClient ? .slowReaders : .slowBodies)
+        counters.add(exchanges[slot].waitsForReader ? .slowReaders : .slowBodies)
         exchanges[slot].minimumRate.rest(nowMs: nowMs)
         notice(slot, .timeout(exchanges[slot].minimumRate.leftMs == 0 ? .rate : .client))
     }

@@ -50,7 +50,9 @@ extension Worker {
     /// Rebuilds the tables for new settings. Requests in flight keep the replacements that they have noted.
     mutating func rebuildTables() {
         let earlier = tables.rules.replacements
+        let pages = tables.pages
         tables.rebuild(&frontends, &backends, buffers)
+        adoptPages(from: pages)
         var adopted: [Int: Int] = [:]
         for slot in exchanges.slots where exchanges.isOccupied(slot) && !exchanges[slot].rules.replacements.isEmpty {
             tables.adopt(replacements: exchanges[slot].rules.replacements, from: earlier, &adopted, buffers)
@@ -72,6 +74,16 @@ extension Worker {
         if isRedirect, !isRepairedByRule { repairRedirects(slot, &head, status: status) }
         changeHeaders(slot, &head)
         return true
+    }
+
+    /// Applies the rules to the head of a published file's response. Returns false if that has been replaced with an
+    /// error.
+    mutating func changeFileResponse(_ slot: ExchangeSlot, _ head: inout HeadWriter) -> Bool {
+        guard exchanges[slot].rules.replacements.isEmpty || replaceValues(slot, &head) else { return false }
+        changeHeaders(slot, &head)
+        guard head.overflowed else { return true }
+        answer(slot, .error(LocalAnswer(.ruleHeaders), .ruleLimit), keepingAlive: true)
+        return false
     }
 
     /// A replacement may protect a cookie, so the client doesn't get a response to which it can't be applied.

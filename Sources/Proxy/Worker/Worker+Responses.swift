@@ -19,7 +19,10 @@ extension Worker {
             }
             if exchanges[slot].responseDone { return finishExchange(slot) }
             let link = exchanges[slot].link
-            guard link.isThere, links[link].isConnected else { return }
+            guard link.isThere, links[link].isConnected else {
+                if let body = exchanges[slot].source.stored { pumpStored(slot, body) }
+                return
+            }
             if exchanges[slot].filter == .compress, hasCompressionWork(slot) {
                 guard continueCompression(slot) else { return }
                 continue
@@ -51,7 +54,8 @@ extension Worker {
     }
 
     /// Sends all that is ready; false to stop pumping.
-    @inline(__always) private mutating func sendResponse(_ slot: ExchangeSlot) -> Bool {
+    /// - Parameter more: the body follows at once.
+    @inline(__always) mutating func sendResponse(_ slot: ExchangeSlot, more: Bool = false) -> Bool {
         let connection = exchanges[slot].connection
         guard connections[connection].channel.isWritable else {
             awaitClient(connection)
@@ -59,8 +63,8 @@ extension Worker {
         }
         let count = Int(exchanges[slot].ready)
         // If the connection closes next, let the FIN travel in the same segment.
-        let isLast = exchanges[slot].responseDone && !exchanges[slot].keepsAlive
-        switch buffers.send(&connections[connection].channel, exchanges[slot].response, count: count, more: isLast) {
+        let more = more || exchanges[slot].responseDone && !exchanges[slot].keepsAlive
+        switch buffers.send(&connections[connection].channel, exchanges[slot].response, count: count, more: more) {
         case .moved(let moved):
             recordSent(slot, moved)
             exchanges[slot].response.start += Int32(moved)
@@ -76,14 +80,14 @@ extension Worker {
         return false
     }
 
-    @inline(__always) private mutating func recordSent(_ slot: ExchangeSlot, _ count: Int) {
+    @inline(__always) mutating func recordSent(_ slot: ExchangeSlot, _ count: Int) {
         counters.add(.bytesOut, count)
         clientMoved(slot, count)
         log.update(exchanges[slot].logEntry) { $0.bytesOut += UInt64(count) }
     }
 
     /// Waits until the client's socket is writable again.
-    private mutating func awaitRoom(_ slot: ExchangeSlot) {
+    mutating func awaitRoom(_ slot: ExchangeSlot) {
         let connection = exchanges[slot].connection
         connections[connection].channel.isWritable = false
         recordBlocked(slot)

@@ -15,6 +15,8 @@ struct RuleProgress: BitwiseCopyable {
     /// The request has waited at a checkpoint, and started again.
     var hasWaited = false
     var dropsTrailers = false
+    /// A rule of the backend has replaced the whole path, not only a prefix.
+    var isPathReplaced = false
     private var checkpoints = InlineArray<2, PassedCheckpoints>(repeating: PassedCheckpoints())
     /// The response's header changes, as `HeaderEdits`: the backend's, followed by the frontend's.
     var responseEdits = BufferRange()
@@ -217,6 +219,7 @@ extension Worker {
             var decision = Decision()
             if let stop = recordResponseEdits(slot, of: list, &asked) { return stop }
             if let stop = decide(slot, by: list, .backend, &asked, original: original, &decision) { return stop }
+            exchanges[slot].rules.isPathReplaced = decision.isPathReplaced
             return change(slot, &head, by: list, asked, target: decision.target)
         }
     }
@@ -314,7 +317,7 @@ extension Worker {
         return false
     }
 
-    private mutating func perform(
+    mutating func perform(
         _ slot: ExchangeSlot, _ stop: RuleStop, of stage: RuleStage, _ request: IncomingRequest
     ) {
         switch stop {

@@ -12,8 +12,8 @@ extension Worker {
             fields = FieldTable(max: settings.limits.fieldsMax)
             sentFields = FieldTable(max: settings.limits.sentFieldsMax)
         }
-        limits = settings.limits
-        dispatcher.limits = limits
+        files.configuredLimits = settings.limits
+        reserveFileDescriptors()
         http2.limitHeads(to: limits.headBytesMax)
         bodyBytesMax = limits.bodyBytesMax(ofAny: settings.backends.lazy.map(\.settings.rules))
         log.isOn = settings.accessLog != nil
@@ -29,6 +29,7 @@ extension Worker {
         for entry in settings.frontends { install(entry, settings.timeouts) }
         countPresent()
         rebuildTables()
+        files.rebuild(buffers)
         counters.set(.generation, settings.generation)
     }
 
@@ -39,6 +40,7 @@ extension Worker {
         dispatcher.adopt(entry.settings, slot: entry.slot, backends[entry.slot].timeouts, seed: .random(in: 0...(.max)))
         backends[entry.slot].bodyBytesMax = limits.bodyBytesMax(of: entry.settings.rules)
         tables.adopt(entry)
+        files.adopt(entry)
         secure(backend: entry.slot, entry.settings.tls)
         let (buffer, start) = (backends[entry.slot].host.buffer, Int(backends[entry.slot].host.start))
         backends[entry.slot].host = keep(entry.settings.name, buffer, at: start)

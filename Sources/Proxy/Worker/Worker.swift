@@ -101,6 +101,7 @@ struct Worker: ~Copyable {
     /// The latest server lists from the control thread.
     var serverTable: [BackendSlots] = []
     var selection = SelectionState()
+    var files: WorkerFiles
 
     // Buffers, parsed heads and timeouts
     let buffers: BufferPool
@@ -205,6 +206,7 @@ struct Worker: ~Copyable {
         exchanges = Slab(capacity: connections)
         links = Slab(capacity: settings.limits.linkSlots)
         tunnels = Slab(capacity: connections)
+        files = WorkerFiles(settings.limits, disk: shared.disk)
         pipes = PipePool(max: settings.limits.workerPipesMax)
         let encoders = EncoderPool(workers: max(shared.wakes.count, 1))
         compressedBodies = Slab(capacity: encoders.capacity)
@@ -228,6 +230,8 @@ struct Worker: ~Copyable {
 
     /// Runs the event loop until the control thread stops it.
     mutating func run() {
+        // sendfile(2) has no MSG_NOSIGNAL.
+        System.blockBrokenPipes()
         while !isStopping {
             clinux_leave_request()
             let most = ProcessorShare.isLimited ? min(ProcessorShare.eventsMax, reactor.eventsMax) : reactor.eventsMax

@@ -31,6 +31,7 @@ struct WorkerShares: Sendable {
     let adaptive: AdaptiveTables
     let passwords: Passwords
     let sample: SampleStore
+    let disk: DiskQueue
     let served = ServedRequestsTable()
     /// By worker.
     let histories: [HistoryStore]
@@ -116,6 +117,8 @@ struct FrontendState: BitwiseCopyable {
 struct BackendState {
     var rules: BackendRules
     var ruleList = RuleList()
+    /// The backend has an entry in `WorkerFiles.sites` instead of servers.
+    var servesFiles = false
     /// The backend's entry in `tables.compressions`; -1: the frontend decides.
     var compression: Int32 = -1
     /// The Host for HTTP/1.0 requests that have none: the backend's name, in a buffer that is never released.
@@ -140,6 +143,7 @@ struct BackendState {
     /// - Parameter common: the timeouts to use if the backend has none of its own.
     mutating func adopt(_ settings: BackendSettings, _ common: ProxyTimeouts) {
         rules = settings.rules
+        servesFiles = settings.files != nil
         timeouts = settings.timeouts ?? common
         keyKind = settings.balance.usesKey ? RequestKey(settings.hashOn) : .none
         stickAttributes.isSecure = settings.stickCookie?.isSecure ?? false

@@ -9,7 +9,7 @@ struct FuzzFinding: Error, CustomStringConvertible {
 }
 
 enum FuzzTarget: String, CaseIterable {
-    case request, response, chunked, encodings, configuration, gossip, proxy, hello, hpack, frames
+    case request, response, chunked, encodings, ranges, configuration, gossip, proxy, hello, hpack, frames
     case checks, answers, authority, names, metrics, documents, imports
     case status, rules, rewrites, worker, calls, entries, storage, files, samples
     case lists, containers, traefik, hour, journal
@@ -32,6 +32,7 @@ enum FuzzTarget: String, CaseIterable {
         case .response: try ResponseFuzz.run(input)
         case .chunked: try ChunkedFuzz.run(input)
         case .encodings: try EncodingFuzz.run(input)
+        case .ranges: try RangeFuzz.run(input)
         case .configuration: try ConfigurationFuzz.run(input)
         case .gossip: try GossipFuzz.run(input)
         case .proxy: try ProxyHeaderFuzz.run(input)

@@ -27,7 +27,7 @@ for tree in /sys/fs/cgroup /sys/fs/cgroup/unified /sys/fs/cgroup/systemd; do
 done
 exec systemd-nspawn --quiet --boot --directory $layer/root --machine $name --register no --keep-unit --console pipe \\
     --link-journal no --resolv-conf off --capability CAP_NET_ADMIN \\
-    --system-call-filter 'landlock_create_ruleset landlock_add_rule landlock_restrict_self'
+    --system-call-filter 'mincore landlock_create_ruleset landlock_add_rule landlock_restrict_self'
 """
 PATH = "PATH=/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin"
 

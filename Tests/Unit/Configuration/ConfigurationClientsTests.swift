@@ -88,19 +88,9 @@ import Testing
             plain.changes(to: try least.with(frontend: variants[4]).load()) == "frontend http: changed trustedProxies")
     }
 
-    @Test func pagesFitABuffer() throws {
-        scratch.write("busy.html", [UInt8](repeating: 97, count: 15_361))
-        let paged = least.with(frontend: "errorPages: { \"503\": \"busy.html\" }")
-        let large = try paged.with(top: "limits: { buffer: \"32KiB\" }").load()
-        scratch.write("busy.html", [UInt8](repeating: 97, count: 15_360))
-        let fitting = try paged.load()
-        #expect(fitting.frontends[0].errorPages[0].body.count == 15_360)
-        // Buffers are as they were at start: a page that is too large for them is refused, and nothing else changes.
-        var settings = fitting.proxySettings(workers: 1)
-        settings.frontends[0].address = try #require(SocketAddress("127.0.0.1:0"))
-        let plane = try DataPlane(settings)
-        settings.frontends[0].errorPages = large.frontends[0].errorPages
-        let problem = #expect(throws: ProxyError.self) { try plane.apply(settings) }
-        #expect(problem?.description.contains("apply the larger limits.buffer first") == true)
+    @Test func pagesMayBeLargerThanABuffer() throws {
+        scratch.write("busy.html", [UInt8](repeating: 97, count: 1 << 20))
+        let paged = try least.with(frontend: "errorPages: { \"503\": \"busy.html\" }").load()
+        #expect(paged.frontends[0].errorPages[0].body.count == 1 << 20)
     }
 }

@@ -15,7 +15,7 @@ import Testing
 
     @Test func eachCaseGetsItsMessages() throws {
         let site = try SiteFiles()
-        site.scratch.write("large.html", [UInt8](repeating: 97, count: 15_361))
+        site.scratch.write("large.html", [UInt8](repeating: 97, count: 1 << 20 + 1))
         site.scratch.write("nine.key", String(repeating: Examples.key + "\n", count: 9))
         try #require(mkdir(site.scratch.file("empty"), 0o700) == 0)
         let path = Project.file(Self.fixture)

@@ -134,6 +134,8 @@ enum Readers {
         "Proxy/Checks/ServiceCheck": "answers to checks",
         "Proxy/Compression/CompressibleHead": "responses",
         "Proxy/Compression/CompressionOffer": "requests",
+        "Proxy/Files/FilePath": "paths",
+        "Proxy/Files/FileRequest": "ranges and conditions of requests",
         "Proxy/HTTP/Accept": "requests",
         "Proxy/HTTP/AddressListEntry": "address lists in files",
         "Proxy/HTTP/AddressListParser": "address lists in files",

@@ -56,7 +56,7 @@ enum Rules {
     static let layers: [String: [String]] = [
         "Proxy": [
             "Text", "TLS", "HTTP2", "Transport", "Memory", "Protection", "Balancing", "HTTP", "Dispatch",
-            "ProxyProtocol", "Compression", "Log", "History", "Checks", "Worker",
+            "ProxyProtocol", "Compression", "Files", "Log", "History", "Checks", "Worker",
         ]
     ]
 
@@ -87,6 +87,8 @@ enum Rules {
         "Sources/Proxy/Text/RegularExpression.swift",  // PCRE2's objects
         "Sources/Proxy/Text/Span+Outside.swift",  // a look at one byte behind its bounds check
         "Sources/Proxy/Compression/EncoderPool.swift",  // the libraries' streams
+        "Sources/Proxy/Files/ContentFile.swift",  // reads into buffers, and a mapping for mincore
+        "Sources/Proxy/Files/PublishedSite.swift",  // flat tables that all workers read
         "Sources/Proxy/HTTP/HeadWriter.swift",  // writes to a buffer, behind one bounds check
         "Sources/Proxy/HTTP2/ByteQueue.swift",  // blocks that are kept and given again
         "Sources/Proxy/HTTP2/HPACKTables.swift",  // flat tables that all threads read
@@ -170,7 +172,8 @@ enum Rules {
     static let threadFiles: Set<String> = [
         "BackgroundTask",
         // Long-lived threads with a queue or a loop of their own.
-        "AccessLog", "SyslogSender", "Passwords", "Storage", "Reporter", "KernelForwarder", "FlowKeeper", "NameWatch",
+        "AccessLog", "SyslogSender", "Passwords", "DiskQueue", "Storage", "Reporter", "KernelForwarder", "FlowKeeper",
+        "NameWatch",
         "CertificateOrders", "HiccupMeter",
         // A process that exits joins these, so that it leaves no rules or hung connections.
         "OutboundRouting", "LocalClients",

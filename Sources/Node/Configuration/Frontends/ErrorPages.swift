@@ -2,6 +2,7 @@
 
 import Glibc
 import Gossip
+import NodeSupport
 import Proxy
 
 extension Form where Value == [ErrorPage] {
@@ -25,10 +26,6 @@ extension Form where Value == [ErrorPage] {
 }
 
 extension ConfigurationReader {
-    /// A running node refuses a page that needs more than the buffers it started with.
-    static let largePageRemedy =
-        "shorten it, or apply a larger limits.buffer first, without the page, and run `triad restart`"
-
     fileprivate mutating func errorPages(_ setting: Setting) -> [ErrorPage]? {
         let statuses = ErrorPage.statuses
         guard let fields = Fields(setting, known: statuses.map(String.init), &report) else { return nil }
@@ -40,9 +37,9 @@ extension ConfigurationReader {
     private mutating func errorPage(_ setting: Setting, _ status: Int) -> ErrorPage? {
         guard let name = setting.string("the path of a page, such as \"\(status).html\"", &report) else { return nil }
         let path = resolve(name)
-        let bytesMax = bufferBytes - ProxyLimits.errorPageRoom
-        let room =
-            "the size of limits.buffer minus \(ProxyLimits.errorPageRoom) bytes for the headers; \(Self.largePageRemedy)"
+        let bytesMax = ProxyLimits.pageBytesMax
+        let limit = Quantity.text(bytes: bytesMax)
+        let remedy = "shorten it, for example by linking to its images"
         do {
             let saved = try disk.read(path, limit: bytesMax)
             let text = (try? SavedText.decode(saved)).map { Array($0.utf8) }
@@ -59,10 +56,10 @@ extension ConfigurationReader {
                     report.warn(setting, "\(path) is not UTF-8 text, but is served as UTF-8; save it as UTF-8")
                 }
                 if body.count <= bytesMax { return ErrorPage(status: status, contentType: type, body: body) }
-                report.add(setting, "\(path) is larger than \(bytesMax) bytes in UTF-8, \(room)")
+                report.add(setting, "\(path) is larger than \(limit) in UTF-8; \(remedy)")
             }
         } catch  where error.code == EFBIG {
-            report.add(setting, "\(path) is larger than \(bytesMax) bytes, \(room)")
+            report.add(setting, "\(path) is larger than \(limit); \(remedy)")
         } catch {
             report.add(setting, unreadable: path, error, remedy: "create the page on every node")
         }

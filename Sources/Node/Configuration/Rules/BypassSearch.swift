@@ -43,7 +43,7 @@ struct BypassSearch {
     let frontends: [Configuration.Frontend]
     let backends: [BackendSettings]
     let routes: [FileRoute]
-    /// The rules' pages and texts may need the configured `limits.buffer`.
+    /// The rules' texts may need the configured `limits.buffer`.
     private var limits = ProxyLimits()
     /// Bounds the time for a large site: a request costs one, and one more for every 64 rules.
     private(set) var budget = 10_000

@@ -79,7 +79,7 @@ extension Configuration {
             Key("body", optional: \.bodyText, .bodyText, "The body of `answer`.", onChange: .sample)
             Key(
                 "bodyFile", optional: \.bodyFile, .bodyFile,
-                "A file with the body of `answer`, up to `limits.buffer` minus 1 KiB.", onChange: .sample)
+                "A file with the body of `answer`, up to 1 MiB.", onChange: .sample)
             Key(
                 "contentType", optional: \.contentType, .contentType,
                 "The content type of the body. By default plain text for `body`, and that of a `bodyFile` ending in `.html`, `.json` or `.txt`.",

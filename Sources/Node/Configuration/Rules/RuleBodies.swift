@@ -20,7 +20,7 @@ extension Form where Value == Configuration.RequestRule.Body {
                 reader.report.add(setting, "expected the body as a string, found \(setting.value.kind)")
                 return nil
             }
-            if text.utf8.count <= reader.bodyBytesMax {
+            if text.utf8.count <= ProxyLimits.pageBytesMax {
                 return .init(bytes: Array(text.utf8), impliedType: SavedPage.types["txt"])
             }
             reader.reportLargeBody(setting)
@@ -54,11 +54,9 @@ extension Form where Value == String {
 }
 
 extension ConfigurationReader {
-    fileprivate var bodyBytesMax: Int { bufferBytes - ProxyLimits.errorPageRoom }
-
     fileprivate mutating func reportLargeBody(_ setting: Setting) {
-        let limit = bodyBytesMax
-        report.add(setting, "is larger than \(limit) bytes; serve it from a backend, \(Self.largePageRemedy)")
+        let limit = Quantity.text(bytes: ProxyLimits.pageBytesMax)
+        report.add(setting, "is larger than \(limit); shorten it, or publish it to a backend with `files`")
     }
 
     fileprivate mutating func bodyFile(_ setting: Setting) -> Configuration.RequestRule.Body? {
@@ -66,7 +64,8 @@ extension ConfigurationReader {
         let path = resolve(name)
         do {
             let ending = name.split(separator: ".").last.map(String.init) ?? ""
-            return .init(bytes: try disk.read(path, limit: bodyBytesMax), impliedType: SavedPage.types[ending])
+            return .init(
+                bytes: try disk.read(path, limit: ProxyLimits.pageBytesMax), impliedType: SavedPage.types[ending])
         } catch  where error.code == EFBIG {
             reportLargeBody(setting)
         } catch {
