@@ -26,6 +26,8 @@ struct BackendList {
     private(set) var awaitsServers = false
 
     init(_ backend: Configuration.Backend, _ table: BackendTable, _ baselines: [UInt64: FileBaseline]) {
+        // The table may still have servers and a deploy from before the backend got `files`.
+        if backend.servesFiles { return }
         let records = table.records(of: backend.name)
         let overrides = BackendOverrides(backend, records, baselines, table)
         for entry in backend.servers { append(entry, of: backend, overrides, table) }

@@ -39,7 +39,7 @@ package struct BackendOverrides {
     ) {
         let records = all.filter { $0.hasOverride }
         let deploy = table.deploys[backend.name]
-        if backend.isDiscovered || records.isEmpty && deploy == nil { return nil }
+        if backend.isDiscovered || backend.servesFiles || records.isEmpty && deploy == nil { return nil }
         self.records = records
         self.baselines = baselines
         planned = Set(deploy?.plan.servers.map(\.name) ?? [])

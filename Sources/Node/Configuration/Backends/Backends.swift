@@ -48,11 +48,15 @@ extension Configuration {
         /// The indexes of the login services that the rules ask.
         package var loginBackends: [Int] { settings.requestRules.flatMap(\.backends) }
 
-        static let keyTable = KeyTable("backends[]", "A pool of servers that handle the same requests.", Backend()) {
+        static let keyTable = KeyTable("backends[]", "A pool of servers, or a static site.", Backend()) {
             Key(
                 "name", \.settings.name, .name("a backend"),
                 "The name of the backend. Commands refer to its servers as `BACKEND/SERVER`.", onChange: .sample,
                 required: "a name for this backend: name: \"api\"")
+            Key(
+                "files", optional: \.settings.files, .files,
+                "Serves the static site that `triad publish` stores. The only other keys are then `name`, `rules`, `compress` and `limits`.",
+                onChange: .canary)
             Key(
                 "check", \.check,
                 Form(
@@ -70,7 +74,7 @@ extension Configuration {
                 Form(
                     .list(.either(["ADDRESS", .object(Server.keyTable, name: "SERVER")])),
                     digested: { Server.digested($0) }),
-                "The servers. Required unless `discover` is set. Use `[]` if all servers are added at run time.",
+                "The servers. Required unless `discover` or `files` is set. Use `[]` if all servers are added at run time.",
                 onChange: .trial)
             Key(
                 "discover", optionalObject: \.discovery, HostName.keyTable,
@@ -378,7 +382,9 @@ extension ConfigurationReader {
             if let setting = fields.optional("name"), !backend.name.isEmpty, backendIndices[backend.name] != nil {
                 report.add(setting, "another backend is named \"\(backend.name)\"; names must be unique")
             }
-            if fields.optional("servers") == nil, fields.optional("discover") == nil {
+            if backend.servesFiles {
+                refuseServerKeys(fields)
+            } else if fields.optional("servers") == nil, fields.optional("discover") == nil {
                 let example = "servers: [{ id: \"api_1\", address: \"10.0.0.21:8080\" }]"
                 fields.reportMissing(
                     "servers", "the servers, or [] when all are added at run time: \(example)", &report)

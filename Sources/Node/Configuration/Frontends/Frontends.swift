@@ -263,7 +263,10 @@ extension ConfigurationReader {
             }
             frontend.settings.speaksClearHTTP2 = frontend.http2 == true && frontend.settings.tls == nil
             checkForwarding(frontend, fields, backends)
-            if frontend.mode != .http { checkUnruled(frontend, element, backends) }
+            if frontend.mode != .http {
+                checkUnruled(frontend, element, backends)
+                refuseFileBackends(of: frontend, element, backends)
+            }
             if frontend.mode == .tcp, !frontend.isForwardedByKernel { checkTCP(frontend, fields) }
             if let setting = fields.optional("port"), frontend.port > 0 {
                 frontends.append(FileFrontend(frontend: frontend, setting: setting, element: element))

@@ -45,7 +45,7 @@ enum ForeignKeys {
         ("include includes import", "Triad reads one file: copy the keys into it, or generate the file from its parts"),
         (
             "root fileserver tryfiles static",
-            "Triad doesn't serve directories: run a web server for the files, and list it in a backend's servers"
+            "give a backend files: true in place of servers, and run `triad publish BACKEND FOLDER`"
         ),
         (
             "fastcgi fastcgipass phpfastcgi",

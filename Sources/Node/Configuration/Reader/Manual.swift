@@ -117,6 +117,7 @@ package enum ConfigurationManual {
         Configuration.ConnectionRule.keyTable.documented,
         Configuration.PerSource.keyTable.documented,
         Configuration.Timeouts.frontendKeyTable.documented, Configuration.Backend.keyTable.documented,
+        FileSettings.keyTable.documented,
         Configuration.ServerTLS.keyTable.documented, ProbeSettings.keyTable.documented,
         ServiceCheck.Step.keyTable.documented, Configuration.Server.keyTable.documented,
         Configuration.ServerCheck.keyTable.documented, HostName.keyTable.documented,

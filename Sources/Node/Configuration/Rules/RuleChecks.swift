@@ -90,7 +90,9 @@ extension ConfigurationReader {
             let setting = fields.optional("forwardAuth")?.member("backend")
         {
             if !ofPolicy || backendIndices[login.backendName] != nil {
-                rule.loginBackend = backend(setting, backends) ?? 0
+                let index = backend(setting, backends)
+                if let index { refuseFiles(ofLoginService: backends[index].backend, at: setting) }
+                rule.loginBackend = index ?? 0
             } else if login.container == nil {
                 report.add(
                     setting,
