@@ -67,7 +67,7 @@ let nodeModules = [
     node("Forwarding", on: ["NodeConfiguration", "NodeFence"]),
     node("Firewall", on: ["NodeForwarding"]),
     node("AdminAPI", on: ["NodeCertificates"]),
-    node("Rollout", on: ["NodeAdminAPI", "NodeFence", "NodeScout"]),
+    node("Rollout", on: ["NodeAdminAPI", "NodeFence", "NodeScout", "NodeSites"]),
     node("Status", on: ["NodeCertificates"]),
     node("Platform", on: ["NodeStatus"]),
     node("Alerts", on: ["NodeStatus"]),

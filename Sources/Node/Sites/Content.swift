@@ -2,7 +2,7 @@
 //
 // A piece is the unit that is sent and verified, so no step needs more than one piece in memory.
 
-package import Gossip
+import Gossip
 import Proxy
 
 /// A SHA-256 digest.

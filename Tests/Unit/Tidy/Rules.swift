@@ -22,7 +22,7 @@ enum Rules {
         "NodeForwarding": ["NodeConfiguration", "NodeFence"],
         "NodeFirewall": ["NodeForwarding"],
         "NodeAdminAPI": ["NodeCertificates"],
-        "NodeRollout": ["NodeAdminAPI", "NodeFence", "NodeScout"],
+        "NodeRollout": ["NodeAdminAPI", "NodeFence", "NodeScout", "NodeSites"],
         "NodeStatus": ["NodeCertificates"],
         "NodePlatform": ["NodeStatus"],
         "NodeAlerts": ["NodeStatus"],

@@ -31,7 +31,7 @@ enum PageBackends {
             PageTables.writeHeading(backend, to: &page)
             // The charts of an only backend would repeat the cluster's.
             if all.count > 1 { charts.write(backend: backend.name, to: &page) }
-            PageTables.writeServers(backend, report, rows: max(room, rowsMin), to: &page)
+            if !backend.servesFiles { PageTables.writeServers(backend, report, rows: max(room, rowsMin), to: &page) }
             page.close("section")
             room -= backend.servers.count
         }
@@ -59,6 +59,8 @@ enum PageBackends {
             page.element("b", name)
             if failures != "0" {
                 page.element("small", "\(failures) failed", ["class": "failed", "title": "in the last hour"])
+            } else if backend.servesFiles {
+                page.element("small", "files")
             } else {
                 page.element("small", "\(backend.serving) of \(backend.servers.count)", ["title": "usable servers"])
             }

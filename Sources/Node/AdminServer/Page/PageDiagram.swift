@@ -130,13 +130,16 @@ enum PageDiagram {
         for backend in sorted.prefix(backendsMax) {
             let kind = backend.mark
             page.open("li", ["id": "way-backend-\(backend.name)", "class": kind.isEmpty ? "well" : "ill"])
-            let rate = backend.servers.reduce(0) { $0 + $1.work.requestsPerSecond }
+            let rate =
+                backend.servesFiles
+                ? backend.clients.requestsPerSecond : backend.servers.reduce(0) { $0 + $1.work.requestsPerSecond }
             write(Flow(perSecond: rate, failed: backend.clients.lately.failedShare, isCut: !isReached), to: &page)
             let needed = backend.servers.count { $0.idle == nil && !$0.isEvacuated }
             let serving =
                 backend.serving >= needed && needed > 0 ? "" : "\(backend.serving) of \(backend.servers.count) usable"
-            hop(backend.name, serving, kind, "backend-\(backend.name)", hosts: backend.hosts, to: &page)
-            writeServers(backend, isReached: isReached, to: &page)
+            let label = backend.servesFiles ? "files" : serving
+            hop(backend.name, label, kind, "backend-\(backend.name)", hosts: backend.hosts, to: &page)
+            if !backend.servesFiles { writeServers(backend, isReached: isReached, to: &page) }
             page.close("li")
         }
         if sorted.count > backendsMax {
@@ -200,7 +203,7 @@ extension StatusReport {
 extension StatusReport.Backend {
     var mark: String {
         let isFailing = clients.confirmedShare >= BackendFact.failedMin.outage
-        if isFailing || !servers.isEmpty && serving == 0 { return "bad" }
+        if isFailing || isSiteDown || !servers.isEmpty && serving == 0 { return "bad" }
         let troublesClients = clients.lately[.overdue] > 0 || clients.only4xx != nil
         return troublesClients || servers.contains { !$0.mark.isEmpty } ? "odd" : ""
     }

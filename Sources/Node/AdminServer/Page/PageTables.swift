@@ -118,7 +118,8 @@ enum PageTables {
             }
             ?? ""
         let count = StatusText.count(backend.servers.count, "server")
-        page.element("small", " \(count), \(backend.balance)\(cookie)\(Self.rules(backend))\(failed)")
+        let kind = backend.servesFiles ? "files" : "\(count), \(backend.balance)\(cookie)\(Self.rules(backend))"
+        page.element("small", " \(kind)\(failed)")
         if backend.panic { page.mark("panic: health checks are ignored", "down") }
         if backend.failsOpen { page.mark("all checks fail, but requests are served", "odd") }
         if backend.clients.only4xx != nil { page.mark("went from 2xx to only 4xx", "odd") }

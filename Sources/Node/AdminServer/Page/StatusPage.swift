@@ -188,7 +188,7 @@ enum StatusPage {
         let serving = report.backends.reduce(0) { $0 + $1.serving }
         let idle = [.standby, .spare].map { (kind: StatusReport.Idleness) in (kind, servers.count { $0.idle == kind }) }
         let resting = idle.filter { $0.1 > 0 }.map { ", \($0.1) \($0.0.rawValue)" }.joined()
-        if !report.isVIPOnly {
+        if !report.isVIPOnly, !report.servesOnlyFiles {
             parts.append("\(serving) of \(StatusText.count(servers.count, "server")) usable\(resting)")
         }
         return parts.joined(separator: "; ")
@@ -215,9 +215,11 @@ enum StatusPage {
             )
         }
         let lately = ServerOutcomes(sum: report.backends.flatMap(\.servers).map(\.work.lately)).latency
-        fact("median response time", LatencyBucket.text(lately.percentile(0.5)), to: &page) { page in
-            guard let most = lately.percentile(0.99) else { return }
-            page.element("small", "p99 \(LatencyBucket.text(most))")
+        if !report.servesOnlyFiles {
+            fact("median response time", LatencyBucket.text(lately.percentile(0.5)), to: &page) { page in
+                guard let most = lately.percentile(0.99) else { return }
+                page.element("small", "p99 \(LatencyBucket.text(most))")
+            }
         }
         fact("clients", String(work[.connections]), to: &page) {
             $0.element("small", "\(StatusText.count(work[.inFlight], "request")) in flight")

@@ -93,7 +93,9 @@ package enum ServerCommands {
         let text = arguments.required("BACKEND/SERVER")
         if let server = ServerArgument(text) { return server }
         let report = try? StatusCommand.fetch(ClusterClient(arguments), timeoutMs: 1000).0
-        if let backend = report?.backends.first(where: { $0.name == text }), !backend.servers.isEmpty {
+        let backend = report?.backends.first { $0.name == text }
+        if backend?.servesFiles == true { throw UsageError(Configuration.Backend.refusalOfServers(for: text)) }
+        if let backend, !backend.servers.isEmpty {
             let servers = backend.servers.map { "\(text)/\($0.id)" }.listed(atMost: 10)
             throw UsageError("\(text) is a backend; name one server as BACKEND/SERVER. It has \(servers)")
         }

@@ -5,6 +5,7 @@
 import Glibc
 import Gossip
 import NodeAdminAPI
+import NodeConfiguration
 import NodeHTTPClient
 import NodeStatus
 package import NodeSupport
@@ -116,7 +117,11 @@ struct ScalingExecutor {
         failedPolls = 0
         let scaled = report.backends.filter { $0.autoscale != nil && (only == nil || $0.name == only) }
         guard !scaled.isEmpty else {
-            say(only.map { "there is no backend \($0) with autoscale" } ?? "no backend has autoscale")
+            if let only, report.backends.contains(where: { $0.name == only && $0.servesFiles }) {
+                say(Configuration.Backend.refusalOfServers(for: only))
+            } else {
+                say(only.map { "there is no backend \($0) with autoscale" } ?? "no backend has autoscale")
+            }
             hasFailed = true
             return false
         }

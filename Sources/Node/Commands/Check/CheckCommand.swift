@@ -106,10 +106,10 @@ package enum CheckCommand {
         let servers = configuration.backends.reduce(0) { $0 + $1.servers.count }
         var parts = [count(configuration.nodes.count, "node"), count(configuration.vips.count, "VIP")]
         if !configuration.frontends.isEmpty {
-            parts += [
-                count(configuration.frontends.count, "frontend"), count(configuration.backends.count, "backend"),
-                count(servers, "server"),
-            ]
+            let sites = configuration.backends.count(where: \.servesFiles)
+            parts.append(count(configuration.frontends.count, "frontend"))
+            parts.append(count(configuration.backends.count, "backend") + (sites > 0 ? " (\(sites) with files)" : ""))
+            if sites == 0 || sites < configuration.backends.count { parts.append(count(servers, "server")) }
         }
         let checks = configuration.leadership.checks.count
         if checks > 0 { parts.append(count(checks, "leadership check")) }

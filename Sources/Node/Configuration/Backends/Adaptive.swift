@@ -4,7 +4,7 @@ import Proxy
 
 extension Configuration {
     package func isAdaptive(_ backend: Backend) -> Bool {
-        (backend.adaptive ?? adaptive) && backend.settings.rules.balance != .single
+        (backend.adaptive ?? adaptive) && backend.settings.rules.balance != .single && !backend.servesFiles
     }
 }
 

@@ -13,6 +13,11 @@ extension Configuration.Backend {
     package static func refusalOfServers(for name: String) -> String {
         "backend \(name) serves files and has no servers; change its content with `triad publish \(name) FOLDER`"
     }
+
+    /// Why a backend with `files` can't be a login service: a published file would admit every client.
+    package static func refusalOfLogins(for name: String) -> String {
+        "backend \"\(name)\" serves files, so it can't check a login; name the login service's own backend"
+    }
 }
 
 extension FileSettings {
@@ -112,14 +117,5 @@ extension ConfigurationReader {
                 "can't use backend \"\(backends[index].backend.name)\", because files are served only over HTTP; "
                     + "use mode \"http\", or a backend with servers")
         }
-    }
-
-    /// A published file would admit every client.
-    mutating func refuseFiles(ofLoginService backend: Configuration.Backend, at setting: Setting) {
-        guard backend.servesFiles else { return }
-        report.add(
-            setting,
-            "backend \"\(backend.name)\" serves files, so it can't check a login; name the login service's own backend"
-        )
     }
 }

@@ -8,6 +8,8 @@ package import Proxy
 package enum ServerTarget: Hashable, Sendable {
     case address(SocketAddress)
     case name(String, port: UInt16?)
+    /// The published site of the backend with this name, which guards protect as they do a server.
+    case site(String)
 
     /// `localhost` counts as 127.0.0.1.
     package init(_ host: HostName) {

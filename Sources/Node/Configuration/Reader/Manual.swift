@@ -27,13 +27,19 @@ package enum ConfigurationManual {
         lines += MarkdownTable.lines(["value", "format"], forms.map { [$0, $1] })
         for section in sections {
             let rows = section.listedKeys.map { key in
+                let meaning = shortMeaning(of: key, in: section)
                 let standard = key.isRequired ? "required" : key.standard.map { "`\($0)`" } ?? ""
-                return ["`\(key.name)`", key.form, standard, key.impact.summary, key.meaning]
+                return ["`\(key.name)`", key.form, standard, key.impact.summary, meaning]
             }
             lines += ["", "## \(section.title)", "", section.about, ""]
             lines += MarkdownTable.lines(["key", "value", "default", "change", "meaning"], rows)
         }
         return lines
+    }
+
+    /// The timeouts of frontends and backends link to the top-level ones, whose descriptions they repeat.
+    private static func shortMeaning(of key: DocumentedKey, in section: DocumentedSection) -> String {
+        section.path.hasSuffix("[].timeouts") ? "Overrides [`timeouts.\(key.name)`](#timeouts)." : key.meaning
     }
 
     private static let changeColumn =

@@ -85,7 +85,7 @@ package struct FileRoute: Sendable {
     package var frontend: String { shared.frontend.settings.name }
     package var frontendIndex: Int { shared.index }
     package var backend: Configuration.Backend { shared.backends[backendIndex] }
-    package var servers: Set<ServerTarget> { backend.targets }
+    package var servers: Set<ServerTarget> { backend.servesFiles ? [.site(backend.name)] : backend.targets }
     /// Its clients can send any request, and no request rules apply.
     package var isTCP: Bool { shared.frontend.settings.rules.mode != .http }
 

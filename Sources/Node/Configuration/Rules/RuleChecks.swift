@@ -91,7 +91,9 @@ extension ConfigurationReader {
         {
             if !ofPolicy || backendIndices[login.backendName] != nil {
                 let index = backend(setting, backends)
-                if let index { refuseFiles(ofLoginService: backends[index].backend, at: setting) }
+                if let index, backends[index].backend.servesFiles {
+                    report.add(setting, Configuration.Backend.refusalOfLogins(for: login.backendName))
+                }
                 rule.loginBackend = index ?? 0
             } else if login.container == nil {
                 report.add(

@@ -105,6 +105,7 @@ struct MiddlewareChain {
 
     /// - Returns: the name of the service's backend.
     private mutating func addLogin(_ name: String, port: UInt16) throws(LabelError) -> String {
+        if catalog.staticSites.contains(name) { throw LabelError(Configuration.Backend.refusalOfLogins(for: name)) }
         if catalog.fileBackends.contains(name) { return name }
         let login = try catalog.login(name, port: port, for: container)
         logins.append(login)

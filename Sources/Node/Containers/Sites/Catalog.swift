@@ -22,6 +22,8 @@ struct Catalog {
     }
 
     let fileBackends: Set<String>
+    /// Those of `fileBackends` that serve a published site.
+    let staticSites: Set<String>
     private let policies: [String: Configuration.DockerSection.Policy]
     /// The references that any router may get from its frontend.
     let frontendPolicies: [String]
@@ -34,6 +36,7 @@ struct Catalog {
 
     init(_ members: [SiteMember], _ claims: Claims, _ file: Configuration) {
         fileBackends = Set(file.backends.map(\.name))
+        staticSites = Set(file.backends.filter(\.servesFiles).map(\.name))
         policies = file.docker?.policies ?? [:]
         frontendPolicies = Set((file.docker?.frontendPolicies ?? [:]).values.joined()).sorted()
         tlsOptions = file.docker?.tlsOptions ?? []

@@ -40,6 +40,7 @@ final class Proposals: Component {
     private func changeServer(_ request: AdminRequest, _ ticket: AdminTicket, _ view: NodeView) {
         let backends = view.configuration.backends
         func isDiscovered(_ id: ServerID) -> Bool { backends.contains { $0.name == id.backend && $0.isDiscovered } }
+        func servesFiles(_ id: ServerID) -> Bool { backends.contains { $0.name == id.backend && $0.servesFiles } }
         let list = view.servers.list
         let command: Command
         switch request {
@@ -51,6 +52,9 @@ final class Proposals: Component {
         case .add(let id, _) where isDiscovered(id), .remove(let id) where isDiscovered(id):
             return respond(
                 ticket, 409, "the servers of \(id.backend) come from labels; start or stop a container instead")
+        case .add(let id, _) where servesFiles(id), .remove(let id) where servesFiles(id),
+            .setAdmin(let id, _) where servesFiles(id), .setWeight(let id, _) where servesFiles(id):
+            return respond(ticket, 409, Configuration.Backend.refusalOfServers(for: id.backend))
         case .add(let id, let address): command = .add(list.resolve(id), address: address.description)
         case .setAdmin(let id, let state): command = .setAdmin(list.resolve(id), state)
         case .setWeight(let id, let weight): command = .setWeight(list.resolve(id), weight: weight)

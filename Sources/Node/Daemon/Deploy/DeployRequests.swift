@@ -39,6 +39,10 @@ final class DeployRequests: Component {
             if request.action == .forget { return respond(ticket, 403, "--forget needs the admin token") }
         }
         guard view.hasCaughtUp else { return respond(ticket, 503, view.lackOfQuorum) }
+        let servesFiles = view.configuration.backends.contains { $0.name == name && $0.servesFiles }
+        if servesFiles, request.action == .start || request.action == .back {
+            return respond(ticket, 409, Configuration.Backend.refusalOfServers(for: name))
+        }
         if request.action == .status && last != nil || !request.key.isEmpty && request.key == last?.plan.key {
             return show(name, ticket, view)
         }

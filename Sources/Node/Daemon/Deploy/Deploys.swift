@@ -46,7 +46,7 @@ final class Deploys: Component {
     }
 
     override func addStatus(to report: inout StatusReport, _ view: NodeView) {
-        for index in report.backends.indices {
+        for index in report.backends.indices where !view.configuration.backends[index].servesFiles {
             report.backends[index].deploy = view.deployStatus(of: report.backends[index].name)
         }
     }

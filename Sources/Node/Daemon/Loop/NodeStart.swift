@@ -106,7 +106,8 @@ extension Configuration {
     }
 
     var usedBackends: [UsedBackend] {
-        backendsInUse.filter(backends.indices.contains).map { UsedBackend(backends[$0].name, backends[$0].probe) }
+        backendsInUse.filter { backends.indices.contains($0) && !backends[$0].servesFiles }
+            .map { UsedBackend(backends[$0].name, backends[$0].probe) }
     }
 }
 

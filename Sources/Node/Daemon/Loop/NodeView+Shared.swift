@@ -74,9 +74,10 @@ extension NodeView {
     /// Why this node can't serve clients.
     var unready: String? {
         let backends = servers.list.backends
+        let hasNoServers = configuration.docker == nil && !backends.isEmpty && backends.allSatisfy(\.isEmpty)
         return StatusReport.unready(
             quorum: hasQuorum || servesWithoutPartner, unreachable: linkProblem(of: me),
-            lacksServers: configuration.docker == nil && !backends.isEmpty && backends.allSatisfy(\.isEmpty),
+            lacksServers: hasNoServers && !configuration.backends.contains(where: \.servesFiles),
             outage: unserved)
     }
 

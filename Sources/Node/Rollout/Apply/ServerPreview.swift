@@ -29,7 +29,7 @@ package struct ServerPreview: Sendable {
 
     private let before: ServerList
     package let after: ServerList
-    /// Backends whose servers aren't all known yet: their names have to be looked up.
+    /// Backends that need no working server: they have `files`, or their names have yet to be looked up.
     private var open: Set<String>
     /// By backend: new host names that don't resolve, each with the reason.
     private var unresolved: [String: [String]] = [:]
@@ -89,11 +89,14 @@ package struct ServerPreview: Sendable {
                 let isUnresolved = backend.servers.contains {
                     $0.address.unusableKind != nil && !listed.contains($0.id)
                 }
-                return backend.discovery != nil || isUnresolved
+                return backend.discovery != nil || isUnresolved || backend.servesFiles
             }
             .map(\.0.name))
         let former = new.formerBackends(in: old)
-        let working = Set(before.backends.indices.filter { [before] in before.backends[$0].contains(where: \.isUp) })
+        let working = Set(
+            before.backends.indices.filter { [before] in
+                before.backends[$0].contains(where: \.isUp) || old.backends[$0].servesFiles
+            })
         let indices = Dictionary(grouping: before.names.indices) { [before] in before.names[$0] }
         served = Set(
             new.backends.enumerated().filter { index, backend in

@@ -13,7 +13,9 @@ struct StaleState {
     private(set) var servers: [ServerID] = []
 
     init(in table: BackendTable, from old: Configuration, to new: Configuration) {
-        let backends = Set(new.backends.filter { !$0.isDiscovered }.map(\.name)).subtracting(old.backends.map(\.name))
+        // A backend that had `files` starts anew too.
+        let pools = old.backends.filter { !$0.servesFiles }.map(\.name)
+        let backends = Set(new.backends.filter { !$0.isDiscovered && !$0.servesFiles }.map(\.name)).subtracting(pools)
         commands = table.deploys.all.filter { backends.contains($0.plan.backend) }.map { $0.command(.forget) }
         let records = table.records.filter { $0.hasOverride || $0.hasOrders }
         if records.isEmpty { return }

@@ -34,7 +34,7 @@ extension Comparison {
     {
         table.deploys.all.filter { $0.isRunning || $0.overridesFile }.compactMap { deploy in
             let name = deploy.plan.backend
-            guard old.backend(named: name) != nil else { return nil }
+            guard old.backend(named: name)?.servesFiles == false else { return nil }
             let isUndone = deploy.progress.phase == .failed || deploy.progress.phase == .returned
             let addresses = deploy.plan.addresses(isUndone ? .old : .new, .kept).listed(atMost: 4)
             func change(_ text: String, isDisruptive: Bool = false) -> Plan.Change {
@@ -51,6 +51,7 @@ extension Comparison {
                     "; under another name, it would use the file's servers again. To keep the deployed servers, "
                         + "\(wait)rename it in the output of `triad show --effective`", isDisruptive: true)
             }
+            if after.servesFiles { return change("; with `files`, it would no longer use them", isDisruptive: true) }
             if deploy.isRunning, after.serversDigest != deploy.plan.fileDigest {
                 return change("; its changed `servers` may replace these after the deploy", isDisruptive: true)
             }

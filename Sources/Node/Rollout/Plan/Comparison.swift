@@ -194,7 +194,11 @@ struct Comparison {
         }
         switch (before.outcome, after.outcome) {
         case (_, .forwarded(let backend, _)) where wasServed && new.emptyBackends.contains(backend):
-            return result(.noServers, "go to backend \(backend), which has no server that is ready and has a weight")
+            let lack =
+                new.backend(named: backend)?.servesFiles == true
+                ? "which responds with 503 until you run `triad publish \(backend) FOLDER`"
+                : "which has no server that is ready and has a weight"
+            return result(.noServers, "go to backend \(backend), \(lack)")
         case (let was, let will) where was == will:
             return old.body(before) == new.body(after) ? nil : result(.answered, "get another body", disrupts: false)
         case (_, .rejected(.rule)): return result(.refused, "be rejected instead of reaching \(former)")

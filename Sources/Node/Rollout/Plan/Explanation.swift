@@ -194,7 +194,9 @@ package struct Explanation {
         case .rejected(.rule): return "connection rejected" + cause
         case .rejected(let rejection): return "connection rejected, because \(rejection.reason)"
         case .accepted: return "the frontend expects HTTP; use an http:// or https:// URL"
-        case .forwarded(let backend, _): return "backend \(backend)" + cause
+        case .forwarded(let backend, _):
+            let source = routing.backend(named: backend)?.servesFiles == true ? "the files of " : ""
+            return "\(source)backend \(backend)" + cause
         case .response(401, _): return "response 401, because the request has no valid password" + cause
         case .response(let status, nil): return "response \(status)" + cause
         case .response(let status, let location?):

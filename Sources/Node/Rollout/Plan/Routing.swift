@@ -3,6 +3,7 @@
 
 import Gossip
 import NodeConfiguration
+import NodeSites
 import NodeSupport
 import Proxy
 
@@ -13,7 +14,7 @@ struct Routing {
     let configuration: Configuration
     let dryRun: DryRun
     let servers: ServerList
-    /// The backends that have no server that could get a request, whatever the health checks say.
+    /// The backends that have no server that could get a request, whatever the health checks say, or no release.
     let emptyBackends: Set<String>
     let routes: [FileRoute]
     /// One of `routes` for each pair of frontend and backend.
@@ -24,7 +25,10 @@ struct Routing {
         self.configuration = configuration
         dryRun = DryRun(configuration.proxySettings(workers: 1))
         servers = ServerList(configuration: configuration, table: table ?? BackendTable())
+        let releases = table.map { AgreedReleases.all(in: $0.documents) }
         let empty = zip(configuration.backends, servers.backends).filter { backend, servers in
+            // Without a table, nothing is known about releases.
+            if backend.servesFiles { return releases != nil && releases?[backend.name]?.list?.current == nil }
             // DNS or the autoscaler may supply servers that are not known yet.
             let isPending = backend.servers.contains { server in
                 server.hostName != nil && !servers.contains { $0.id.server == server.id }

@@ -5,6 +5,7 @@
 // stay empty. As in haproxy, the metrics cover only this process. RFC 4180 quoting.
 
 import NodeSupport
+import Proxy
 
 package enum StatusCSV {
     static let columns = [
@@ -40,7 +41,7 @@ package enum StatusCSV {
                 (values["sid"], values["mode"]) = (String(number + 1), mode)
                 append(.server, backend.name, server.id, position, values, to: &text)
             }
-            var values = metrics(backend)
+            var values = backend.servesFiles ? metrics(ofFiles: backend) : metrics(backend)
             values["mode"] = mode
             append(.backend, backend.name, "BACKEND", position, values, to: &text)
         }
@@ -107,6 +108,16 @@ package enum StatusCSV {
         values["act"] = String(up.count { !$0.isBackup })
         values["bck"] = String(up.count(where: \.isBackup))
         values["weight"] = String(up.map(\.weight).reduce(0, +))
+        return values
+    }
+
+    private static func metrics(ofFiles backend: StatusReport.Backend) -> [String: String] {
+        let counted = backend.queue
+        var values = cells(MetricTables.backend, of: backend)
+        values["status"] = backend.isSiteDown ? "DOWN" : "UP"
+        values["stot"] = String(counted[.served] + counted[.failed] + counted[.abandoned])
+        let classes: [BackendMetric] = [.responses1, .responses2, .responses3, .responses4, .responses5]
+        for (digit, metric) in zip(1..., classes) { values["hrsp_\(digit)xx"] = String(counted[metric]) }
         return values
     }
 

@@ -126,6 +126,7 @@ extension StatusReport.Backend {
             writer.field("balance", balance)
             if let stickCookie { writer.field("stickCookie", stickCookie) }
             writer.array("servers") { writer in for server in servers { server.write(to: &writer) } }
+            if servesFiles { writer.object("files") { $0.field("down", isSiteDown) } }
             writer.fields(MetricTables.backend, of: self)
             clients.lately.write("recentOutcomes", to: &writer)
             if let slowStartMs { writer.field("slowStartMs", slowStartMs) }

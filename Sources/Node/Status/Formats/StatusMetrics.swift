@@ -113,11 +113,13 @@ package enum StatusMetrics {
     }
 
     private static func writeServers(_ report: StatusReport, to writer: inout MetricsWriter) {
+        // A 0 for a backend with `files` would raise alerts.
+        let pools = report.backends.filter { !$0.servesFiles }
         writer.family("backend_servers", .gauge, "Servers of a backend.")
-        for backend in report.backends { writer.sample(backend.servers.count, ["backend": backend.name]) }
+        for backend in pools { writer.sample(backend.servers.count, ["backend": backend.name]) }
         writer.family(
             "backend_servers_up", .gauge, "Usable servers of a backend: up, ready, and with a weight above 0.")
-        for backend in report.backends {
+        for backend in pools {
             writer.sample(backend.serving, ["backend": backend.name])
         }
         let servers = labelled(report)

@@ -62,6 +62,8 @@ struct Recent<Outcomes: OutcomeCounts>: Sendable, Equatable {
 
     /// The outcomes of the last ten to twenty seconds.
     var now: Outcomes { Outcomes(sum: windows.prefix(2)) }
+    /// The time that `now` covers, after `rotate`.
+    func span(until now: Instant) -> Duration { Self.window + since.duration(to: now) }
     /// The outcomes of the last sixty to seventy seconds.
     var minute: Outcomes { Outcomes(sum: windows) }
 }

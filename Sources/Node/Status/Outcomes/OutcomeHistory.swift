@@ -16,6 +16,8 @@ package struct OutcomeSummary: Sendable, Equatable {
     /// The last ten to twenty seconds, with the current gauges.
     package var lately = ClientOutcomes.idle
     package var minute = ClientOutcomes.idle
+    /// The mean over `lately`.
+    package var requestsPerSecond = 0.0
     package var only4xx: Only4xx?
     /// The failures since a request was last served.
     var failuresInRow: UInt64 = 0
@@ -85,6 +87,7 @@ struct OutcomeHistory: Sendable {
         var recent = recent
         recent.rotate(now)
         var summary = OutcomeSummary(lately: recent.now, minute: recent.minute, only4xx: only4xx(now: now))
+        summary.requestsPerSecond = Double(summary.lately.requests) * 1000 / recent.span(until: now).milliseconds
         let lately = summary.lately.withoutIsolated
         summary.failuresInRow = lately.failed > 0 ? failures.count : 0
         summary.nodeWithoutServer = nodeWithoutServer

@@ -17,8 +17,7 @@ extension BackendFact {
         let lately = clients.lately.withoutIsolated
         let isMostlyWaiting = lately[.unanswered] +| lately[.overdue] > lately[.failed]
         let harm = Problem.Harm(
-            cause: withNetworkCause(
-                isMostlyWaiting || lately[.overdue] > 0 ? "the servers hung or were overloaded" : pastCause),
+            cause: withNetworkCause(isMostlyWaiting || lately[.overdue] > 0 ? pastOverload : pastCause),
             share: lately[.overdue] > 0 ? 1 : lately.failedShare ?? 0)
         if isMostlyWaiting {
             let why = networkCause.map { ", \($0)" } ?? "; \(overloadAdvice)"
@@ -51,17 +50,19 @@ extension BackendFact {
 
     var only4xxProblem: Problem? {
         guard clients.only4xx == .confirmed else { return nil }
+        let source = servesFiles ? "it" : "its servers"
+        let change = servesFiles ? "publish" : "deploy"
         return Problem(
             .warning, .only4xx, of: name,
-            "clients of backend \(name) get only 4xx responses: its servers responded with 2xx or 3xx before; check the "
-                + "last deploy or configuration change, and the access log. On a quiet site, the only client may be a scanner"
+            "clients of backend \(name) get only 4xx responses: \(source) responded with 2xx or 3xx before; check the "
+                + "last \(change) or configuration change, and the access log. On a quiet site, the only client may be a scanner"
         )
     }
 
     /// A node's fault that explains the failures. That fault is a problem of its own, with the remedy.
     var networkCause: String? {
         let areServerErrors = clients.lately[.serverErrors] > clients.lately.failed / 2
-        if areServerErrors { return nil }
+        if areServerErrors || servesFiles { return nil }
         return missedByOwner.map { "because node \($0) doesn't reach the servers" }
             ?? lossyOwner.map { "probably because node \($0) loses packets" }
     }
@@ -88,7 +89,10 @@ extension BackendFact {
         return lately[.unanswered] == 0 ? waiting : "\(gaveUp), and \(waiting)"
     }
 
+    private var pastOverload: String { servesFiles ? "the disk was slow" : "the servers hung or were overloaded" }
+
     private var overloadAdvice: String {
+        if servesFiles { return "files are read too slowly, so check the disk of the node's data directory" }
         let remedy = isLimited ? "" : ", or set `maxConnections` to the requests that one can handle at a time"
         return
             "servers are overloaded or hang, so check their logs; if they are overloaded, add servers\(remedy)"
@@ -100,9 +104,11 @@ extension BackendFact {
         case atServers(statusErrors: UInt64, others: UInt64)
         case noServer(node: String)
         case queue
+        case files
     }
 
     private var commonestFailure: Failure {
+        if servesFiles { return .files }
         let lately = clients.lately
         let withoutServer = lately[.queueErrors] +| lately[.noServer]
         let atServers = lately[.failed] -| withoutServer
@@ -121,6 +127,7 @@ extension BackendFact {
         case .queue where isLimited:
             "because \(pastCause); add servers, or raise the limit if they have spare capacity"
         case .queue: "because \(pastCause); check the servers"
+        case .files: "because \(pastCause); see `triad publish \(name) --status`"
         }
     }
 
@@ -131,6 +138,7 @@ extension BackendFact {
             return "\(culprits) sent \(statusErrors >= others ? "status 500 and above" : "no valid response")"
         case .noServer(let node): return "node \(node) had no usable server"
         case .queue: return isLimited ? "all servers were at maxConnections" : "no server became available in time"
+        case .files: return "the node had no release, or couldn't read its files"
         }
     }
 

@@ -48,6 +48,8 @@ package struct BackendFact: Fact {
     var isUsed = true
     /// Labels define it, so its failure says nothing about this node.
     var isDiscovered = false
+    /// It serves a published site, so no server is to blame.
+    var servesFiles = false
     /// Why no server is usable; nil if one is.
     package var outage: String?
     /// Practically all requests failed in the last second or two.
@@ -222,6 +224,7 @@ extension BackendFact {
                         minute: work?.minute ?? .idle, lately: work?.now ?? .idle)
                 })
             (fact.isUsed, fact.isDiscovered) = (used.contains(index), backend.isDiscovered)
+            fact.servesFiles = backend.servesFiles
             fact.clients = metrics.outcomes(of: backend.name, now: now)
             fact.nodeWithoutServer = fact.clients.nodeWithoutServer.flatMap {
                 configuration.nodes.dropFirst($0).first?.id

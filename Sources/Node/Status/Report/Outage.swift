@@ -43,6 +43,16 @@ extension StatusReport.Server {
     }
 }
 
+extension StatusReport {
+    /// A backend with `files` has no servers whose health could show its state, so its problems decide.
+    mutating func markSitesWithOutages() {
+        let named = Set(problems.filter { $0.level == .outage }.flatMap(\.backends))
+        for index in backends.indices where backends[index].servesFiles {
+            backends[index].isSiteDown = named.contains(backends[index].name)
+        }
+    }
+}
+
 extension StatusReport.Backend {
     /// How many servers get requests.
     package var serving: Int { servers.count { $0.canServe(isPanicking: ignoresHealth) } }

@@ -54,6 +54,7 @@ package struct ReportDraft: Sendable {
         let silent = Set(report.nodes.lazy.filter { !$0.alive }.map(\.id))
         for index in whole.backends.indices {
             let backend = configuration.backends[index]
+            whole.backends[index].servesFiles = backend.servesFiles
             whole.backends[index].queue = metrics.backends[backend.name] ?? BackendMetrics()
             if let unserved = work.recent(of: ServerLedger.unservedRow(of: backend.name), now: now) {
                 whole.backends[index].unservedLately = unserved.now.requests
@@ -100,6 +101,7 @@ package struct ReportDraft: Sendable {
         }
         let findings = Findings(situation.problems(facts, certificates), facts)
         (whole.problems, whole.unserved) = (findings.problems, whole.unserved ?? findings.unserved)
+        whole.markSitesWithOutages()
         return whole
     }
 

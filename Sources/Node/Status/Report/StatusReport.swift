@@ -234,6 +234,10 @@ package struct StatusReport: Sendable, Equatable {
         /// The name of the cookie for sticky sessions.
         package var stickCookie: String?
         package var servers: [Server]
+        /// The backend serves a published site, and has no servers.
+        package var servesFiles = false
+        /// With `servesFiles`: an outage is reported for the backend.
+        package var isSiteDown = false
         /// This node's queue of requests that wait for a server below `maxConnections`.
         var queue = BackendMetrics()
         /// The requests that found no server, on all nodes together: in the last ten to twenty seconds, and the last minute.
@@ -433,12 +437,15 @@ extension StatusReport {
         return Self.unready(
             quorum: quorum || nodes.count == 2 && problems.contains { $0.id.kind == .servesAlone },
             unreachable: unreachable,
-            lacksServers: !isVIPOnly && backends.allSatisfy(\.servers.isEmpty),
+            lacksServers: !isVIPOnly && backends.allSatisfy { $0.servers.isEmpty && !$0.servesFiles },
             outage: unserved)
     }
 
     /// The cluster balances nothing, and only floats VIPs for other services.
     package var isVIPOnly: Bool { backends.isEmpty && !vips.isEmpty && containers == nil }
+
+    /// Every backend serves a published site.
+    package var servesOnlyFiles: Bool { !backends.isEmpty && backends.allSatisfy(\.servesFiles) }
 
     /// The most severe problem; nil if there are only notices.
     package var worst: Problem? { problems.first { $0.level != .notice } }
