@@ -10,6 +10,7 @@ For small responses, `relay` shows the limit: a program that forwards bytes and 
 instructions per request with Valgrind, which shows changes that the timer's noise hides. `guarded` draws a file with guards,
 rewrites and shared servers for each round, and times `triad check` and a start at 200 and 2,000 sites.
 `features` times each feature beside the better peer, and each command at three sizes; it prints Markdown tables.
+`files` serves a published site beside two configurations of nginx, and Caddy.
 """
 
 import argparse
@@ -24,6 +25,7 @@ import backend_rules
 import changes
 import containers
 import features
+import files
 import guarded_sites
 import idle
 import instructions
@@ -41,7 +43,7 @@ from machine import Failure
 
 CASES = [load.name for load in loads.LOADS]
 ONCE = ["syscalls", "idle", "idlenodes", "servers", "sites", "guarded", "backendrules", "realistic", "containers",
-        "pairs", "workers", "kernel", "instructions", "features"]
+        "pairs", "workers", "kernel", "instructions", "features", "files"]
 # The loads for which the relay is the limit: small messages in cleartext, on connections that stay open.
 RELAYED = ["single", "small", "small256", "1k", "tcp"]
 ROUNDS_MAX = 40
@@ -227,6 +229,8 @@ class Bench:
             extra["instructions"] = instructions.measure(self)
         if "features" in self.given.only:
             extra["features"] = features.measure(self)
+        if "files" in self.given.only:
+            extra["files"] = files.measure(self)
         return extra
 
 
@@ -267,6 +271,8 @@ def say_once(extra):
         instructions.say(extra["instructions"])
     if "features" in extra:
         features.say(extra["features"])
+    if "files" in extra:
+        files.say(extra["files"])
 
 
 def main():
