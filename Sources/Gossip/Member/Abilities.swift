@@ -11,6 +11,8 @@ public enum Ability: Comparable, Sendable {
     case ports
     /// File descriptors and memory for new sockets.
     case sockets
+    /// The current release of each published site is on the disk.
+    case releases
     /// The host names that hash to this bucket resolve.
     case names(bucket: Int)
 
@@ -18,7 +20,7 @@ public enum Ability: Comparable, Sendable {
 
     /// Sorted.
     static let all: [Ability] =
-        [.ipv4Route, .ipv6Route, .ipv4NextHop, .ipv6NextHop, .vipRoutes, .ports, .sockets]
+        [.ipv4Route, .ipv6Route, .ipv4NextHop, .ipv6NextHop, .vipRoutes, .ports, .sockets, .releases]
         + (0..<nameBuckets).map(Ability.names)
 
     /// The wire format.
@@ -31,6 +33,7 @@ public enum Ability: Comparable, Sendable {
         case .ports: 16
         case .sockets: 32
         case .vipRoutes: 64
+        case .releases: 128
         case .names(let bucket): 256 << UInt64(bucket)
         }
     }
@@ -38,7 +41,7 @@ public enum Ability: Comparable, Sendable {
     /// How long members may disagree only because they notice a shared fault, or its end, at different times.
     var skew: Duration {
         switch self {
-        case .ipv4Route, .ipv6Route, .vipRoutes, .ports, .sockets: .seconds(3)
+        case .ipv4Route, .ipv6Route, .vipRoutes, .ports, .sockets, .releases: .seconds(3)
         // A silent router is probed every ten seconds.
         case .ipv4NextHop, .ipv6NextHop: .seconds(10)
         // A silent name server is queried at least every eight seconds.
@@ -56,6 +59,7 @@ public enum Ability: Comparable, Sendable {
         case .vipRoutes: "can't send replies along vip.routes"
         case .ports: "has no local port for connections to servers"
         case .sockets: "is out of file descriptors or memory"
+        case .releases: "lacks the current release of a site"
         case .names: "can't resolve host names of servers"
         }
     }

@@ -1,6 +1,7 @@
 // ReleaseList: the releases that a backend keeps. The cluster agrees on it as one document, so a change is one commit. Pure.
 
 package import Gossip
+import NodeSupport
 import Proxy
 
 package struct Release: Equatable, Sendable {
@@ -70,6 +71,16 @@ package struct ReleaseList: Equatable, Sendable {
 
     /// Whether a node that has none of the listed releases may continue to serve this one.
     func tolerates(_ release: Release) -> Bool { release.number > withdrawnThrough }
+
+    /// For an event.
+    package func describeChange(from former: ReleaseList?) -> String {
+        guard let current else { return "all releases were forgotten" }
+        let note = current.note.isEmpty ? "" : ", \"\(current.note)\""
+        if current.number == former?.current?.number { return "all releases but \(current.name) were forgotten" }
+        if current.number < lastNumber { return "went back to release \(current.name)\(note)" }
+        let size = "\(StatusText.count(current.files, "file")), \(StatusText.size(current.bytes))"
+        return "published release \(current.name) (\(size))\(note)"
+    }
 
     // MARK: Changes
 

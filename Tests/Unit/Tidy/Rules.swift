@@ -164,8 +164,8 @@ enum Rules {
         "BackendRules": 21, "Balancer": 24, "Configuration": 32, "ConfigurationReader": 22,
         "Connection": 28, "Exchange": 60, "FenceLink": 23, "FenceProcess": 33, "FenceState": 37, "FlowKeeper": 23,
         "FrontendState": 24, "GateState": 34, "HAProxyProxy": 44, "HAProxyScope": 25, "HAProxyServerOptions": 24,
-        "ImportDraft": 22, "LogRecord": 42, "Member": 54, "Outputs": 26, "RequestHead": 24, "ServerLink": 21,
-        "StatusConnection": 27, "StatusReport": 49, "Worker": 75,
+        "ImportDraft": 22, "LogRecord": 42, "Member": 54, "Outputs": 27, "RequestHead": 24, "ServerLink": 21,
+        "StatusConnection": 27, "StatusReport": 50, "Worker": 75,
     ]
 
     /// Files that may start a thread. All other work is a `BackgroundTask`.

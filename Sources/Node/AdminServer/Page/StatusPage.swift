@@ -70,6 +70,7 @@ enum StatusPage {
         if report.backends.reduce(rules, { $0 + $1.servers.count }) > findFrom { page.raw(find) }
         PageBackends.write(report, charts, opened: opened, to: &page)
         if !report.isVIPOnly { PageRequests.write(to: &page) }
+        report.writeSites(to: &page)
         PageContainers.write(report, to: &page)
         PageFrontends.write(report, to: &page)
         if !report.isVIPOnly { report.denials.bans.write(to: &page, canChange: report.canChange) }

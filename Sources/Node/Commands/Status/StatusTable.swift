@@ -47,6 +47,10 @@ struct StatusTable {
         if !report.checks.isEmpty {
             rows += [[]] + aligned([titles("NODE", "CHECK", "RESULT", "LAST OUTPUT")] + report.checks.map(check))
         }
+        if !report.sites.isEmpty {
+            let heading = StatusReport.Site.columns.map { Cell($0.uppercased(), .faint) }
+            rows += [[]] + aligned([heading] + report.sites.map { $0.cells.map { Cell($0) } })
+        }
         if !report.isVIPOnly {
             rows.append([])
             rows += fitting(report, after: rows.count)

@@ -13,6 +13,7 @@ package enum EventKind: String, Sendable, CaseIterable {
     case handover
     case drain
     case evacuation
+    case release
     case vipAcquired = "vip-acquired"
     case vipReleased = "vip-released"
     case vipMoved = "vip-moved"
@@ -69,6 +70,7 @@ package enum EventKind: String, Sendable, CaseIterable {
             "This node is stopping or handing over, and finishes the requests in flight. Draining a server is an admin event."
         case .evacuation:
             "A machine was evacuated or restored. On such a machine, this also replaces `node-down` and `server-down`."
+        case .release: "A site was published, went back or forgot its releases, or its files on this node were damaged."
         case .vipAcquired: "This node added the VIP."
         case .vipReleased: "This node removed the VIP."
         case .vipMoved: "The new owner reports the time from the old owner's last message until it had the VIP."
@@ -136,7 +138,7 @@ package enum EventKind: String, Sendable, CaseIterable {
             .shortage, .network, .evacuation:
             .odd
         case .election, .drain, .vipRestored, .vipSwept, .panicOver, .reload, .certificate, .listener, .accept,
-            .accessLog, .stopped, .ban, .containers:
+            .accessLog, .stopped, .ban, .containers, .release:
             .plain
         }
     }

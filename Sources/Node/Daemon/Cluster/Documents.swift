@@ -13,6 +13,7 @@ import NodeSupport
 enum DocumentWriter: Equatable {
     case scout, containers
     case procedure(UInt64)
+    case publication(UInt64)
     /// The component that is handling this request.
     case request(AdminTicket)
 }

@@ -39,6 +39,7 @@ final class AbilityReports: Component {
             own = Abilities()
             addRoutes(view)
             own[.vipRoutes] = replies.followsRoutes
+            own[.releases] = view.hasCurrentReleases
             addResources(view)
             let buckets = nameBuckets ?? Self.buckets(of: view.servers.site.hostNames, answers: view.names)
             nameBuckets = buckets
@@ -122,7 +123,7 @@ final class AbilityReports: Component {
 
 extension NodeView {
     /// As another member last reported them.
-    fileprivate func abilities(of member: MemberID) -> Abilities {
+    func abilities(of member: MemberID) -> Abilities {
         metrics(of: member).map { Abilities(present: $0[.presentAbilities], absent: $0[.absentAbilities]) }
             ?? Abilities()
     }

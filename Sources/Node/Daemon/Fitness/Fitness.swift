@@ -159,6 +159,7 @@ extension Ability {
         switch self {
         case .ipv4Route, .ipv6Route, .ipv4NextHop, .ipv6NextHop, .vipRoutes: "route"
         case .ports, .sockets: "resources"
+        case .releases: "releases"
         case .names: "names"
         }
     }

@@ -15,6 +15,7 @@ import NodeForwarding
 import NodeNetlink
 import NodeRollout
 import NodeScout
+import NodeSites
 import NodeStorage
 import NodeSupport
 import Proxy
@@ -61,6 +62,8 @@ final class LinuxNode {
         let dataPlane = machine.dataPlane
         // `Startup` ends this.
         dataPlane.setStarting(true)
+        let sites = SiteShelf(dataDirectory: file.data)
+        if !file.nodes[index].votesOnly { dataPlane.publish(sites: sites.open(start.core.tableInUse.documents)) }
         try dataPlane.start()
         try reporter.start { dataPlane.metrics }
         let merges = try SerialRunner("journal", waking: inputs.finishedTasks)
@@ -69,7 +72,7 @@ final class LinuxNode {
         let tasks = ThreadRunner(waking: inputs.finishedTasks)
         let drivers = Drivers(
             clock: SystemClock(), tasks: tasks, merges: merges, storage: storage, journals: JournalFolder(file.data),
-            statusPort: machine.statusPort, dataPlane: dataPlane, scout: machine.scout, machine: machine,
+            sites: sites, statusPort: machine.statusPort, dataPlane: dataPlane, scout: machine.scout, machine: machine,
             connections: KernelConnections(), installation: LocalInstallation(), peers: HTTPPeerTransport(tasks),
             inspectors: Inspectors(dataPlane: dataPlane, machine: LinuxInspector(), histories: HTTPPeerHistories()),
             alerts: SystemAlertSender(), reporter: reporter, writeLog: Console.errorIfReady)

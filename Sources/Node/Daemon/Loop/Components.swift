@@ -49,6 +49,8 @@ private func makeFeatures(_ start: NodeStart, _ drivers: Drivers, _ outputs: Out
         CertificateRequests(tasks),
         Containers(start, drivers, outputs.containers),
         ContainerReports(drivers),
+        Releases(drivers, outputs.sites),
+        Publications(drivers),
         SessionTickets(now: start.now),
         Bans(dataPlane, tasks),
         // A session lease must not arrive before its server table, and the kernel's plan needs both.

@@ -13,6 +13,7 @@ import NodeForwarding
 import NodeNetlink
 import NodeRollout
 import NodeScout
+import NodeSites
 import NodeStatus
 import NodeStorage
 import NodeSupport
@@ -25,6 +26,7 @@ struct Drivers {
     let merges: any WorkRunner
     let storage: any StorageDriver
     let journals: any JournalDisk
+    let sites: SiteShelf
     let statusPort: any StatusPortDriver
     let dataPlane: any DataPlaneDriver
     let scout: any ScoutDriver
@@ -105,6 +107,7 @@ protocol DataPlaneDriver: AnyObject, Sendable {
     func apply(_ settings: ProxySettings, _ table: ServerTable?) throws(ProxyError)
     func setPortsOpen(_ areOpen: Bool) throws(ProxyError)
     func publish(_ table: ServerTable)
+    func publish(sites: [String: PublishedSite])
     func renew(_ lease: SessionLease)
     func answer(_ challenges: [HTTPChallenge])
     func refreshLists()

@@ -75,6 +75,8 @@ indirect enum NodeEvent {
     case startProcedure(UInt64, OperatorRequest)
     case procedure(UInt64, ProcedureEvent)
     case query(Query)
+    /// Gives the store content from `triad publish`. The result is `piecesStored`.
+    case storePieces(backend: String, [[UInt8]], AdminTicket)
     /// Hands over, drains, and executes the installed binary.
     case restart
     /// Ends all drains now, and resets their connections.
@@ -91,6 +93,7 @@ indirect enum NodeEvent {
     case attributed(LogEvent, author: String)
     case documentWritten(DocumentChange, DocumentWriter, DocumentResult)
     case procedureFinished(UInt64, ChangeOutcome)
+    case piecesStored(AdminTicket)
     case answer(Query, PeerResult)
     /// This node's state after a query of a canary's coordinator.
     case canaryStepped(Query, CanaryState)

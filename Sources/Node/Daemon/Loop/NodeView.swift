@@ -37,6 +37,7 @@ final class Outputs {
     let revisions = Output(RevisionState())
     let certificates = Output(AgreedState())
     let containers = Output(Inventory())
+    let sites = Output(SiteState())
     let telemetry = Output(TelemetryState())
     let events = Output(JournalState(journal: Journal(.events)))
     let failedRequests = Output(JournalState(journal: Journal(.requests)))
@@ -107,6 +108,7 @@ struct NodeView {
     var revisions: RevisionState { outputs.revisions.wrappedValue }
     var certificates: AgreedState { outputs.certificates.wrappedValue }
     var containers: Inventory { outputs.containers.wrappedValue }
+    var sites: SiteState { outputs.sites.wrappedValue }
     var telemetry: TelemetryState { outputs.telemetry.wrappedValue }
     var events: JournalState { outputs.events.wrappedValue }
     var failedRequests: JournalState { outputs.failedRequests.wrappedValue }

@@ -36,7 +36,7 @@ extension EventKind {
         // These report an occurrence, or a change to several things at once.
         case .election, .handover, .drain, .vipMoved, .vipContested, .vipRestored, .vipSwept, .fenceDied, .scoutDied,
             .restarted, .members, .serverOutlier, .ban, .containers, .reload, .certificate, .refusal, .denied,
-            .shortage, .stopped:
+            .shortage, .stopped, .release:
             []
         }
     }

@@ -15,6 +15,8 @@ struct Query: Sendable {
         case peer(AdminTicket)
         case search(AdminTicket)
         case journal(Journal.Kind)
+        case publication(UInt64)
+        case releases(backend: String)
     }
 
     let request: PeerRequest
@@ -107,7 +109,7 @@ final class PeerCalls: Component {
         guard let call = incoming.removeValue(forKey: ticket) else { return }
         switch call.request {
         // These responses can have megabytes.
-        case .content, .examine, .sample, .hour, .search, .journal:
+        case .content, .examine, .sample, .hour, .search, .journal, .site:
             if !sealing.start({ (ticket, call.response(result)) }) { emit(.respond(ticket, .busy)) }
         default: emit(.respond(ticket, call.response(result)))
         }

@@ -41,8 +41,8 @@ final class Queries: Component {
     private func answer(_ query: Query, _ view: NodeView) {
         func reply(_ response: PeerResponse) { announce(.answer(query, .success(response))) }
         switch query.request {
-        // `Examinations`, `Rollouts`, `LastHour` and `JournalKeeper` get these.
-        case .examine, .canary, .hour, .journal: break
+        // `Examinations`, `Rollouts`, `LastHour`, `JournalKeeper` and `Releases` get these.
+        case .examine, .canary, .hour, .journal, .site: break
         case .progress: reply(.progress(view.revisions.follower.progress(running: view.configuration.source.hash)))
         case .standing:
             reply(.standing(.init(problem: view.unready ?? "", version: Version.text, index: view.core.indexInUse)))

@@ -33,6 +33,8 @@ package enum PeerRequest: Sendable, Equatable {
     case journal(Journal.Kind, after: JournalCursor)
     /// Which versions of these files does the node use? The paths are relative to the configuration's directory.
     case files([String])
+    /// A `SiteQuery`.
+    case site([UInt8])
 
     /// The requests without arguments. Code 3 and the other codes that begin with 5 are retired: never reuse them.
     private static let codes: [(request: PeerRequest, bytes: [UInt8])] = [
@@ -69,6 +71,9 @@ package enum PeerRequest: Sendable, Equatable {
         case .files(let paths):
             writer.byte(13)
             writer.strings(paths)
+        case .site(let query):
+            writer.byte(14)
+            writer.block(query)
         default: return Self.codes.first { $0.request == self }?.bytes ?? []
         }
         return writer.bytes
@@ -111,6 +116,7 @@ package enum PeerRequest: Sendable, Equatable {
             let paths = reader.strings(countMax: CarriedFiles.sumMax)
             guard paths.allSatisfy(CarriedFiles.isPath) else { return nil }
             self = .files(paths)
+        case 14: self = .site(reader.block(limit: bytes.count))
         default: return nil
         }
         if !reader.finished { return nil }

@@ -67,7 +67,7 @@ package enum PeerResponse: Sendable, Equatable {
         if !refusal.isEmpty { throw PeerRequestError(description: refusal) }
         let response: PeerResponse? =
             switch request {
-            case .content, .hour, .journal: .content(bytes)
+            case .content, .hour, .journal, .site: .content(bytes)
             case .restart: .content([])
             case .examine: Examination(bytes).map(Self.examination)
             case .progress: Progress(bytes).map(Self.progress)
@@ -94,7 +94,7 @@ extension PeerRequest {
     /// The response begins with the reason for a refusal, which is empty on success.
     fileprivate var canBeRefused: Bool {
         switch self {
-        case .content, .examine, .progress, .sample, .hour, .journal: false
+        case .content, .examine, .progress, .sample, .hour, .journal, .site: false
         case .binary, .restart, .standing, .fileDigest, .canaryOffer, .canary, .search, .files: true
         }
     }

@@ -70,6 +70,7 @@ extension StatusReport {
         writer.array("revisions") { writer in for revision in revisions { revision.write(to: &writer) } }
         if let change { writer.object("change") { change.write(to: &$0) } } else { writer.null("change") }
         denials.write(to: &writer)
+        writer.array("sites") { writer in for site in sites { site.write(to: &writer) } }
         writer.array("evacuations") { writer in for machine in evacuations { machine.write(to: &writer) } }
         if let lastMove { lastMove.write(as: "lastMove", to: &writer) } else { writer.null("lastMove") }
     }

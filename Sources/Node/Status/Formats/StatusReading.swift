@@ -51,6 +51,7 @@ extension StatusReport {
         (revision, revisions) = (Int(clamping: root["revision"].count), root["revisions"].elements.map(Revision.init))
         change = Change(root["change"])
         lastMove = Timeline.Row(root["lastMove"])
+        sites = root["sites"].elements.map { Site($0) }
         evacuations = root["evacuations"].elements.map { EvacuatedMachine($0) }
         let work = root["clusterTraffic"]
         self.work.metrics = NodeRow(sums: MetricTables.traffic, in: work)

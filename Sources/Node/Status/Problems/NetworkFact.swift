@@ -78,6 +78,7 @@ package struct MissingAbilityFact: Fact {
         case .vipRoutes: "its kernel rejects them; \(RejectedRepliesFact.remedy)"
         case .ports: "find the program that holds the ports (ss -tanp), or widen net.ipv4.ip_local_port_range"
         case .sockets: "check LimitNOFILE (ulimit -n), fs.file-max and the free memory"
+        case .releases: "it fetches the release from the other nodes, unless its disk is full"
         case .names: "check its /etc/resolv.conf, and its routes to the name servers"
         }
     }

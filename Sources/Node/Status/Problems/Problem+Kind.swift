@@ -30,7 +30,7 @@ extension Problem {
         // Backends
         case backendFails, backendDegraded, oneClientFails, only4xx, serversFail, serverSlow, serverAvoided
         case retriesHideErrors, failingOpen, panic, healthUnknown, serversExpectHTTPS, redirectLoop, selectionFails
-        case autoscalingPaused, deployStuck
+        case autoscalingPaused, deployStuck, nothingPublished, releaseMissing
         // Containers
         case dockerHostOutdated, containerUnserved, siteUnserved
         // Certificates

@@ -89,6 +89,7 @@ package struct StatusReport: Sendable, Equatable {
     package var change: Change?
     package var denials = Denials()
     package var evacuations: [EvacuatedMachine] = []
+    package var sites: [Site] = []
 
     /// `/status` has only the last move, and `/timeline` all rows.
     package var timeline = Timeline()
@@ -160,7 +161,7 @@ package struct StatusReport: Sendable, Equatable {
         /// flows, misses a backend, or loses packets.
         static let faults = [
             "link", "clients", "gateway", "servers", "checks", "flows", "backends", "loss", "route", "names",
-            "resources",
+            "resources", "releases",
         ]
 
         package var id: String

@@ -40,7 +40,7 @@ extension Timeline {
     static func changes(_ events: [KeptEvent]) -> [Row] {
         let kinds: [EventKind: Row.Kind] = [
             .reload: .change, .admin: .change, .serverSelected: .change, .evacuation: .change, .members: .change,
-            .containers: .change, .scaling: .change, .deploy: .deploy, .deployFailed: .deploy,
+            .containers: .change, .scaling: .change, .deploy: .deploy, .deployFailed: .deploy, .release: .change,
         ]
         var lastContainers: [String: KeptEvent] = [:]
         let drafts = events.compactMap { event -> Draft? in

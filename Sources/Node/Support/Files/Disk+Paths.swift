@@ -55,6 +55,16 @@ extension Disk {
         return Int64(clamping: Int128(facts.st_mtim.tv_sec) * 1_000 + Int128(facts.st_mtim.tv_nsec / 1_000_000))
     }
 
+    /// The space that an unprivileged process may still use on the file system of `path`; `.max` if that has no size.
+    package static func freeBytes(at path: String) throws(DiskError) -> Int {
+        var system = statvfs()
+        if statvfs(path, &system) < 0 { throw DiskError(call: "statvfs", path: path, code: clinux_errno()) }
+        return system.f_blocks == 0 ? .max : Int(clamping: system.f_bavail) *| Int(clamping: system.f_frsize)
+    }
+
+    /// Leaves a directory alone that has entries.
+    package static func removeEmptyDirectory(_ path: String) { _ = rmdir(path) }
+
     package static func isRegularFile(_ path: String) -> Bool { (mode(of: path) ?? 0) & S_IFMT == S_IFREG }
 
     /// The device and inode, which are the same under all names of a file; nil if there is no such file.

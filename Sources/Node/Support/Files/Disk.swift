@@ -94,6 +94,18 @@ package struct Disk: Sendable {
         return try read(file, limit: limit)
     }
 
+    /// At most `count` bytes at `offset`, which leaves the descriptor's offset alone.
+    package static func read(_ file: File, at offset: Int, count: Int) throws(DiskError) -> [UInt8] {
+        var code: Int32 = 0
+        let bytes = [UInt8](unsafeUninitializedCapacity: count) { buffer, used in
+            let got = pread(file.descriptor, buffer.baseAddress, count, off_t(offset))
+            code = got < 0 ? clinux_errno() : 0
+            used = max(0, got)
+        }
+        if code != 0 { throw DiskError(call: "read", path: file.path, code: code) }
+        return bytes
+    }
+
     /// Writes all bytes at `offset`, in as many calls as it takes. Not durable until `sync`.
     package func write(_ file: File, _ bytes: [UInt8], at offset: Int) throws(DiskError) {
         var done = 0

@@ -47,6 +47,14 @@ package enum StatusText {
         JSONWriter.text(100 * part, decimals: part > 0 && part < 0.095 ? 1 : 0) + "%"
     }
 
+    /// `512 B`, `1.5 MiB`.
+    package static func size(_ bytes: Int) -> String {
+        for (unit, shift) in [("GiB", 30), ("MiB", 20), ("KiB", 10)] where bytes >> shift > 0 {
+            return "\(JSONWriter.text(Double(bytes) / Double(1 << shift), decimals: 1)) \(unit)"
+        }
+        return "\(bytes) B"
+    }
+
     /// `12345`, `1234k`: at most five characters or so.
     package static func short(_ number: some BinaryInteger) -> String {
         let count = UInt64(clamping: number)

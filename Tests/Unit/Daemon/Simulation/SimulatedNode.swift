@@ -8,6 +8,7 @@ import Testing
 @testable import NodeConfiguration
 @testable import NodeDaemon
 @testable import NodeRollout
+@testable import NodeSites
 @testable import NodeStatus
 @testable import NodeStorage
 @testable import NodeSupport
@@ -59,7 +60,7 @@ final class SimulatedNode {
         let peers = SimulatedPeers(process)
         drivers = Drivers(
             clock: world, tasks: process, merges: process, storage: storage, journals: journals,
-            statusPort: statusPort, dataPlane: dataPlane, scout: scout,
+            sites: SiteShelf(dataDirectory: "\(world.folder)/\(id)"), statusPort: statusPort, dataPlane: dataPlane, scout: scout,
             machine: machine, connections: connections, installation: installation, peers: peers,
             inspectors: Inspectors(dataPlane: dataPlane, machine: installation, histories: peers),
             alerts: world.inbox, reporter: try Reporter()

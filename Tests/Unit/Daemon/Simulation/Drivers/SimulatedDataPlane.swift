@@ -29,6 +29,7 @@ final class SimulatedDataPlane: DataPlaneDriver, @unchecked Sendable {
     private(set) var lease = SessionLease() { didSet { process.world.hasChanged = true } }
     /// The content of the connection rules' address lists when the workers last read them.
     private(set) var lists: [AddressSet] = [] { didSet { process.world.hasChanged = true } }
+    private(set) var sites: [String: PublishedSite] = [:]
     private(set) var challenges: [HTTPChallenge] = []
     private(set) var isDraining = false
     private(set) var isStarting = true
@@ -85,6 +86,7 @@ final class SimulatedDataPlane: DataPlaneDriver, @unchecked Sendable {
 
     func setReportingConnections(_ isReporting: Bool) { self.isReporting = isReporting }
     func refreshLists() { lists = settings.frontends.flatMap(\.connectionRules).flatMap(\.fromLists).map(\.set) }
+    func publish(sites: [String: PublishedSite]) { self.sites = sites }
     func answer(_ challenges: [HTTPChallenge]) { self.challenges = challenges }
     func setDraining(_ draining: Bool) { isDraining = draining }
     func setStarting(_ isStarting: Bool) { self.isStarting = isStarting }
