@@ -114,7 +114,7 @@ let unitTests = [
     tests("Fence", on: ["NodeFence", "NodeDemo", "FenceTestSupport"]),
     tests("Storage", on: ["NodeStorage", "CommonTestSupport"]),
     tests("HTTPClient", on: ["NodeHTTPClient"]),
-    tests("Sites", on: ["NodeSites", "CommonTestSupport"]),
+    tests("Sites", on: ["NodeSites", "CommonTestSupport"], exclude: ["Fixtures"]),
     tests("Configuration", on: ["NodeConfiguration", "ConfigurationTestSupport"], exclude: ["Fixtures"]),
     tests("Certificates", on: ["NodeCertificates", "ConfigurationTestSupport"]),
     tests("Scout", on: ["NodeScout", "NodeDemo", "ConfigurationTestSupport"]),

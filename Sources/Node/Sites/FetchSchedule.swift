@@ -51,7 +51,9 @@ package struct FetchSchedule: Sendable {
     /// `missed` or `stored` must follow a result.
     package mutating func next(of wants: [Want], from peers: [String], now: Instant) -> (want: Want, peer: String)? {
         sources = sources.filter { key, _ in wants.contains { $0.key == key } }
-        for (key, source) in sources where source.pausedUntil.map({ $0 <= now }) == true { sources[key]?.pausedUntil = nil }
+        for (key, source) in sources where source.pausedUntil.map({ $0 <= now }) == true {
+            sources[key]?.pausedUntil = nil
+        }
         let due = wants.filter { sources[$0.key]?.pausedUntil == nil }
         guard !peers.isEmpty, let want = due.min(by: { $0.urgency < $1.urgency }) else { return nil }
         fetching = (want, peers.count)

@@ -142,7 +142,9 @@ package struct Publication: Sendable {
     private mutating func prepare(_ list: ReleaseList, _ view: PublicationView, now: Instant) {
         if isNew, let lack = view.lackOfQuorum { return fail(lack, status: 503, view) }
         if let refusal = refusal(list, view) { return fail(refusal, view) }
-        if askedAt.duration(to: now) > Timeout.stall { return fail("the command has stopped asking", status: 503, view) }
+        if askedAt.duration(to: now) > Timeout.stall {
+            return fail("the command has stopped asking", status: 503, view)
+        }
         let waiting = target == nil ? [] : view.nodes.filter { nodes[$0]?.standing?.isWhole != true }
         for name in waiting {
             guard let problem = nodes[name]?.standing?.problem, !problem.isEmpty else { continue }
@@ -210,13 +212,16 @@ package struct Publication: Sendable {
         var outcome = PublishResponse.Outcome(text: "\(current) is live on \(view.nodes.listed)", nodes: view.nodes)
         if order == .forget {
             outcome.text = "\(current) is kept, and all others are deleted on \(view.nodes.listed)"
-            if !absent.isEmpty { outcome.warning = "the releases stay on \(absent.listed) until Triad runs there again" }
+            if !absent.isEmpty {
+                outcome.warning = "the releases stay on \(absent.listed) until Triad runs there again"
+            }
             return outcome
         }
         if case .publish(let release) = order, list.current?.index != release.index {
             outcome.warning = "release \(release.name) was published, but another change has replaced it already"
         } else if view.nodes.count == 1, !absent.isEmpty {
-            outcome.warning = "only \(view.nodes.listed) has the release; keep the folder until \(absent.listed) can fetch it"
+            outcome.warning =
+                "only \(view.nodes.listed) has the release; keep the folder until \(absent.listed) can fetch it"
         }
         return outcome
     }
@@ -253,7 +258,8 @@ package struct Publication: Sendable {
         guard writtenOver == view.agreed.revision else {
             return finish(.failure(PublishError(status: status, text: "nothing changed: \(cause)")))
         }
-        let text = "the change may or may not be committed: \(cause). `triad publish --status` shows the current release"
+        let text =
+            "the change may or may not be committed: \(cause). `triad publish --status` shows the current release"
         finish(.failure(PublishError(status: 504, text: text)))
     }
 

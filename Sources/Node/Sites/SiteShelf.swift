@@ -74,7 +74,8 @@ package final class SiteShelf: Sendable {
         inspects: Bool = false
     ) -> Step {
         state.withLock { state in
-            let found = exchange(&state.hasListed, with: true) ? [] : (Disk.names(in: folder) ?? []).filter(Limits.isName)
+            let found =
+                exchange(&state.hasListed, with: true) ? [] : (Disk.names(in: folder) ?? []).filter(Limits.isName)
             for backend in found + goals.keys.filter(Limits.isName) where state.stores[backend] == nil {
                 state.stores[backend] = SiteStore(folder: "\(folder)/\(backend)")
             }

@@ -129,7 +129,9 @@ final class SiteStore {
     /// The releases to keep, in the order in which they are completed.
     private var held: [Content] {
         var seen: Set<Content> = []
-        let all = listed.prefix(1).map(\.index) + goal.pinned + (listed.dropFirst() + [outdated].compactMap(\.self)).map(\.index)
+        let all =
+            listed.prefix(1).map(\.index) + goal.pinned
+            + (listed.dropFirst() + [outdated].compactMap(\.self)).map(\.index)
         return all.filter { seen.insert($0).inserted }
     }
 
@@ -139,7 +141,8 @@ final class SiteStore {
             guard holding.isWhole else { return holding }
             guard let bytes = read(index) else { return try complete([Pack([index])], budget: &budget) }
             guard let files = ReleaseIndex(bytes: bytes) else {
-                return ReleaseHolding(problem: "it can't read the release's index; run the same version of Triad everywhere")
+                return ReleaseHolding(
+                    problem: "it can't read the release's index; run the same version of Triad everywhere")
             }
             layouts[index] = Pack.all(of: files)
         }
@@ -267,7 +270,8 @@ final class SiteStore {
         let indexes = [release.index] + usable.dropFirst().map(\.index).filter(isWhole)
         let stored = indexes.flatMap { layouts[$0, default: []] }.compactMap { packs[$0.name] }
         let fresh =
-            indexes.map(\.id.description) + stored.filter { !$0.isSealed }.map { "\($0.pack.name) \($0.unverifiedCount == 0)" }
+            indexes.map(\.id.description)
+            + stored.filter { !$0.isSealed }.map { "\($0.pack.name) \($0.unverifiedCount == 0)" }
         if fresh != source {
             if let made = makeSite(of: indexes, stored) {
                 (site, source) = (made, fresh)
@@ -297,7 +301,8 @@ final class SiteStore {
                 guard paths.insert(file.path).inserted else { return nil }
                 let absent = SiteContent(file: nil, offset: 0, length: file.identity.size, tag: (0, 0))
                 return SiteFile(
-                    path: file.path, identity: contents[file.identity] ?? absent, zstd: file.zstd.flatMap { contents[$0] },
+                    path: file.path, identity: contents[file.identity] ?? absent,
+                    zstd: file.zstd.flatMap { contents[$0] },
                     brotli: file.brotli.flatMap { contents[$0] }, gzip: file.gzip.flatMap { contents[$0] })
             }
         }

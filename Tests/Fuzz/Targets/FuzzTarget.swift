@@ -12,7 +12,7 @@ enum FuzzTarget: String, CaseIterable {
     case request, response, chunked, encodings, ranges, configuration, gossip, proxy, hello, hpack, frames
     case checks, answers, authority, names, metrics, documents, imports
     case status, rules, rewrites, worker, calls, entries, storage, files, samples
-    case lists, containers, traefik, hour, journal
+    case lists, containers, traefik, hour, journal, releases
 
     /// Longer inputs are truncated.
     static let inputBytesMax = 4096
@@ -59,6 +59,7 @@ enum FuzzTarget: String, CaseIterable {
         case .files: try FileFuzz.run(input)
         case .hour: try HourFuzz.run(input)
         case .journal: try JournalFuzz.run(input)
+        case .releases: try ReleaseFuzz.run(input)
         case .samples: try SampleFuzz.run(input)
         }
     }

@@ -98,7 +98,9 @@ final class Publications: Component {
         if view.isWitness(view.me) {
             return (503, "\(view.node.id) is a witness, and stores no releases; give --url of another node")
         }
-        if let problem = TLSLibrary.problem { return (409, "\(view.node.id) needs OpenSSL to store releases: \(problem)") }
+        if let problem = TLSLibrary.problem {
+            return (409, "\(view.node.id) needs OpenSSL to store releases: \(problem)")
+        }
         guard !view.servesFiles(backend) else { return nil }
         // The releases of a removed backend stay for a rollback, until they are forgotten.
         if view.sites.agreed[backend] != nil {
@@ -179,7 +181,9 @@ final class Publications: Component {
                 announce(.query(Query(request: request, node: node, sender: .publication(id))))
             case .write(let list, let revision):
                 let name = AgreedReleases.document(of: backend)
-                announce(.writeDocument(DocumentChange(name: name, bytes: list?.bytes, replaced: revision), .publication(id)))
+                announce(
+                    .writeDocument(DocumentChange(name: name, bytes: list?.bytes, replaced: revision), .publication(id))
+                )
             case .finish(let result):
                 changes[index].result = (result, view.now.advanced(by: Publication.Timeout.stall))
                 reply(index, view)
@@ -208,7 +212,9 @@ final class Publications: Component {
     private static func standing(_ result: PeerResult) -> Result<SiteStanding, PublishError> {
         switch result {
         case .success(let response):
-            if case .content(let bytes) = response, let standing = SiteStanding(bytes: bytes) { return .success(standing) }
+            if case .content(let bytes) = response, let standing = SiteStanding(bytes: bytes) {
+                return .success(standing)
+            }
             return .failure(PublishError(unanswered: "its response is malformed"))
         case .failure(let error): return .failure(PublishError(unanswered: error.description))
         }

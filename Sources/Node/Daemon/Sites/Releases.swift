@@ -80,7 +80,8 @@ final class Releases: Component {
             if case .site(let bytes) = query.request { answer(query, SiteQuery(bytes: bytes), view) }
         case .answer(let query, let result):
             guard case .releases(let backend) = query.sender else { return }
-            let blocks = if case .success(.content(let bytes)) = result { PieceBlocks.decode(bytes) } else { [[UInt8]]() }
+            let blocks =
+                if case .success(.content(let bytes)) = result { PieceBlocks.decode(bytes) } else { [[UInt8]]() }
             if blocks.isEmpty { return fetches.missed(now: view.now) }
             deliveries.append(Delivery(backend: backend, blocks: blocks, ticket: nil))
         case .tick:
@@ -106,7 +107,8 @@ final class Releases: Component {
         guard former != state.agreed else { return }
         needsStep = true
         pins.removeAll { state.agreed[$0.backend]?.list?.contains($0.index) == true }
-        for backend in Set(former.keys).union(state.agreed.keys).sorted() where former[backend] != state.agreed[backend] {
+        for backend in Set(former.keys).union(state.agreed.keys).sorted() where former[backend] != state.agreed[backend]
+        {
             let agreed = state.agreed[backend] ?? AgreedReleases()
             guard let list = agreed.list else { continue }
             let text = "\(backend): \(list.describeChange(from: former[backend]?.list))"

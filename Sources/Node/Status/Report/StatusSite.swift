@@ -53,14 +53,19 @@ extension StatusReport {
 
         package var problems: [Problem] {
             guard !lack.isEmpty else {
-                let text = "backend \(backend) answers 503: nothing is published yet; run `triad publish \(backend) FOLDER`"
-                return releases.isEmpty ? [Problem(.warning, .nothingPublished, of: backend, text).ofBackend.about([backend])] : []
+                let text =
+                    "backend \(backend) answers 503: nothing is published yet; run `triad publish \(backend) FOLDER`"
+                return releases.isEmpty
+                    ? [Problem(.warning, .nothingPublished, of: backend, text).ofBackend.about([backend])] : []
             }
             let effect =
                 served.isEmpty
-                ? "answers 503" : served == releases.first?.name ? "answers 503 for the damaged files" : "serves release \(served)"
+                ? "answers 503"
+                : served == releases.first?.name ? "answers 503 for the damaged files" : "serves release \(served)"
             let text = "\(Problem.thisNode) lacks the current release of \(backend), and \(effect): \(lack)"
-            return [Problem(.warning, .releaseMissing, node: Problem.thisNode, of: backend, text).ofBackend.about([backend])]
+            return [
+                Problem(.warning, .releaseMissing, node: Problem.thisNode, of: backend, text).ofBackend.about([backend])
+            ]
         }
 
         package var isOwn: Bool { !lack.isEmpty }

@@ -60,7 +60,8 @@ final class SimulatedNode {
         let peers = SimulatedPeers(process)
         drivers = Drivers(
             clock: world, tasks: process, merges: process, storage: storage, journals: journals,
-            sites: SiteShelf(dataDirectory: "\(world.folder)/\(id)"), statusPort: statusPort, dataPlane: dataPlane, scout: scout,
+            sites: SiteShelf(dataDirectory: "\(world.folder)/\(id)"), statusPort: statusPort, dataPlane: dataPlane,
+            scout: scout,
             machine: machine, connections: connections, installation: installation, peers: peers,
             inspectors: Inspectors(dataPlane: dataPlane, machine: installation, histories: peers),
             alerts: world.inbox, reporter: try Reporter()
