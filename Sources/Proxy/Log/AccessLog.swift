@@ -228,6 +228,8 @@ final class AccessLog: Sendable {
             if work.format.bytes.count > 1 << 16 { write(&work) }
         }
         let offset = System.wallMilliseconds() - Int64(System.bootNanoseconds() / 1_000_000)
+        // Counted first: a ring may fill up and drop records while this round writes.
+        let dropped = rings.reduce(0) { $0 + $1.dropped }
         var drained = 0
         for ring in rings {
             for _ in 0..<Self.recordsPerRound {
@@ -239,7 +241,7 @@ final class AccessLog: Sendable {
         }
         write(&work)
         // Report drops only after the records that preceded them.
-        if drained < Self.recordsPerRound { reportDropped(&work, atMs: System.wallMilliseconds()) }
+        if drained < Self.recordsPerRound { reportDropped(&work, byRings: dropped, atMs: System.wallMilliseconds()) }
         return drained
     }
 
@@ -276,8 +278,8 @@ final class AccessLog: Sendable {
 
     /// Writes a line with the number of missing lines. Without traffic, this write also detects that the output works
     /// again.
-    private func reportDropped(_ work: inout Work, atMs: Int64) {
-        let missing = work.lost + rings.reduce(0) { $0 + $1.dropped }
+    private func reportDropped(_ work: inout Work, byRings dropped: Int, atMs: Int64) {
+        let missing = work.lost + dropped
         guard missing > work.reported, work.output.isOpen else { return }
         work.format.addDropped(missing - work.reported, atMs: atMs)
         let (written, lost) = (work.written, work.lost)
