@@ -32,13 +32,21 @@ final class StoredPack {
         self.pack = pack
         path = "\(folder)/\(pack.name)"
         file = try Disk().open(path, .create)
-        shared = ContentFile(descriptor: file.descriptor)
         identity = Disk.identity(of: path)
         pieces = pack.contents.flatMap(\.pieces)
         var end = 0
         offsets = pieces.map { exchange(&end, with: end + $0.size) }
         size = end
-        let length = try Disk().length(file)
+        let length: Int
+        do throws(DiskError) {
+            length = try Disk().length(file)
+            // The data plane needs the final length from the start.
+            if length != size { try Disk().truncate(file, to: size) }
+        } catch {
+            Disk().close(file)
+            throw error
+        }
+        shared = ContentFile(descriptor: file.descriptor)
         isSealed = length == size && Disk.modifiedMs(path) == Self.sealMs
         states = offsets.map { $0 < length ? .unverified : .missing }
         unverifiedCount = states.count { $0 == .unverified }
@@ -73,7 +81,6 @@ final class StoredPack {
 
     func sealIfWhole() throws(DiskError) {
         guard !isSealed, goodBytes == size else { return }
-        try Disk().truncate(file, to: size)
         try Disk().sync(file)
         Disk.setModified(path, ms: Self.sealMs)
         try Disk().syncDirectory(Disk.parent(of: path))

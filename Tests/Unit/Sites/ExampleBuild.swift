@@ -45,6 +45,8 @@ final class ExampleStore {
     var list = ReleaseList() { didSet { revision += 1 } }
     var pinned: [Content] = []
     var mayDelete = true
+    /// The paths of all builds so far.
+    var paths: Set<String> = []
     private(set) var report = SiteReport()
     private(set) var receivedBytes = 0
     private var revision: UInt64 = 0
@@ -77,7 +79,8 @@ final class ExampleStore {
 
     /// The wanted pieces that these builds have.
     func offer(of builds: [ExampleBuild]) -> [[UInt8]] {
-        report.holdings.values.flatMap(\.wanted).compactMap { piece in builds.lazy.compactMap { $0.blocks[piece] }.first
+        paths.formUnion(builds.flatMap(\.files.keys))
+        return report.holdings.values.flatMap(\.wanted).compactMap { piece in builds.lazy.compactMap { $0.blocks[piece] }.first
         }
     }
 
@@ -96,17 +99,23 @@ final class ExampleStore {
     }
 
     /// What the data plane would send for each path; nil for a file that gets 503.
-    var served: [String: [UInt8]?] { Self.contents(site?.current ?? []) }
-    var earlier: [String: [UInt8]?] { Self.contents(site?.earlier ?? []) }
+    var served: [String: [UInt8]?] { contents(areEarlier: false) }
+    var earlier: [String: [UInt8]?] { contents(areEarlier: true) }
 
-    private static func contents(_ files: [SiteFile]) -> [String: [UInt8]?] {
-        let pairs = files.map { file -> (String, [UInt8]?) in
-            let content = file.identity
-            let open = content.file.map { Disk.File(descriptor: $0.descriptor, path: "") }
-            let bytes = open.flatMap { try? Disk.read($0, at: content.offset, count: content.length) }
-            return (String(decoding: file.path, as: UTF8.self), bytes)
+    private func contents(areEarlier: Bool) -> [String: [UInt8]?] {
+        guard let index = site?.index else { return [:] }
+        var contents: [String: [UInt8]?] = [:]
+        for path in paths {
+            let pool = BufferPool(smallBytes: 16 << 10, smallMax: 1)
+            var key = HeadWriter(pool, pool.acquire())
+            key.append(pool, ContiguousArray(path.utf8))
+            guard let entry = index.entry(at: key.written(), pool), entry.isEarlier == areEarlier else { continue }
+            let content = index.content(of: entry, in: nil)
+            let file = Disk.File(descriptor: content.file?.file.descriptor ?? -1, path: path)
+            let bytes = content.length == 0 ? [] : try? Disk.read(file, at: content.offset, count: content.length)
+            contents.updateValue(bytes, forKey: path)
         }
-        return Dictionary(uniqueKeysWithValues: pairs)
+        return contents
     }
 
     /// The path of the file on the disk that contains this text.

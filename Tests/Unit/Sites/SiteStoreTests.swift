@@ -136,6 +136,7 @@ import Testing
     @Test func theFirstStoredFormatOpensWhole() throws {
         runShell("cp -r \(Project.file("Tests/Unit/Sites/Fixtures"))/. \(store.scratch.path)")
         let names = store.names
+        store.paths = ["/index.html", "/über uns.html", "/assets/a.js"]
         store.list = try #require(ReleaseList(bytes: store.scratch.bytes("list")))
         store.settle()
         #expect(store.served == ["/index.html": Array("two".utf8), "/über uns.html": Array("we".utf8)])
