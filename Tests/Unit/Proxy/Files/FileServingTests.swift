@@ -87,7 +87,8 @@ import Testing
         let site = TestSite(Self.pages)
         let plane = try TestPlane.serving(site.site())
         let tag = try #require(plane.ask("/digits.txt")["etag"].first)
-        let hashes = [1, 2].map { String(Bytes.hash(Array("0123456789".utf8).span, 0..<10, seed: $0), radix: 16) }
+        let (high, low) = TestSite.tag(Array("0123456789".utf8), 0..<10)
+        let hashes = [high, low].map { String($0, radix: 16) }
         #expect(tag == "\"" + hashes.map { String(repeating: "0", count: 16 - $0.count) + $0 }.joined() + "\"")
         let statuses = [
             "If-None-Match: \(tag)": 304, "If-None-Match: \"a\", W/\(tag)": 304, "If-None-Match: *": 304,

@@ -36,6 +36,13 @@ final class TestSite {
         stored.append((path, isEarlier, parts))
     }
 
+    static func tag(_ bytes: [UInt8], _ part: Range<Int>) -> (UInt64, UInt64) {
+        let span = bytes.span
+        let high = Bytes.hash(span, part, seed: 1)
+        let low = Bytes.hash(span, part, seed: 2)
+        return (high, low)
+    }
+
     /// Writes the file.
     /// - Parameter flags: for opening it.
     func open(flags: Int32 = O_RDONLY) -> ContentFile {
@@ -48,10 +55,8 @@ final class TestSite {
     /// - Parameter file: nil makes all contents damaged.
     func site(in file: ContentFile?) -> PublishedSite {
         func content(_ part: Range<Int>?) -> SiteContent? {
-            part.map { part in
-                let tag = (Bytes.hash(bytes.span, part, seed: 1), Bytes.hash(bytes.span, part, seed: 2))
-                return SiteContent(file: file, offset: part.lowerBound, length: part.count, tag: tag)
-            }
+            guard let part else { return nil }
+            return SiteContent(file: file, offset: part.lowerBound, length: part.count, tag: Self.tag(bytes, part))
         }
         func files(isEarlier: Bool) -> [SiteFile] {
             stored.filter { $0.isEarlier == isEarlier }.compactMap { path, _, parts in

@@ -40,6 +40,8 @@ final class HTTP2Wire {
             received[number] += texts[number].readAll()
             if texts[number].isReceived { return String(decoding: received[number], as: UTF8.self) }
             if texts[number].isOver || session.fault != nil { throw WireFailure.reset }
+            // Reading the body has opened the stream's window.
+            try wire.send(session.drainOutput())
             unread += try wire.readSome()
             var event = HTTP2Event.readable(texts[number])
             while event != .none, session.fault == nil {
