@@ -31,7 +31,7 @@ enum Commands {
         Group(
             "Daily work",
             [StatusCommand.command, EventsCommand.command, RequestsCommand.command] + ChangeCommands.daily + [
-                DeployCommand.command, ServerCommands.drain, ServerCommands.ready,
+                DeployCommand.command, PublishCommand.command, ServerCommands.drain, ServerCommands.ready,
             ]),
         Group(
             "Set up",

@@ -37,6 +37,10 @@ public enum ContentEncoding: String, Sendable, CaseIterable, BitwiseCopyable {
         }
     }
 
+    /// The library with the smallest output.
+    /// - Precondition: `problem` is nil.
+    var thoroughLibrary: clinux_library { self == .gzip && Self.zlibFailure == nil ? CLINUX_ZLIB : library }
+
     static var quickestFirst: [ContentEncoding] { hasISAL ? [.zstd, .gzip, .brotli] : [.zstd, .brotli, .gzip] }
 
     private static let zstdFailure = load(CLINUX_ZSTD)

@@ -89,6 +89,7 @@ enum Rules {
         "Sources/Proxy/Compression/EncoderPool.swift",  // the libraries' streams
         "Sources/Proxy/Files/ContentFile.swift",  // reads into buffers, and a mapping for mincore
         "Sources/Proxy/Files/PublishedSite.swift",  // flat tables that all workers read
+        "Sources/Proxy/Compression/FileEncoder.swift",  // a library's stream
         "Sources/Proxy/HTTP/HeadWriter.swift",  // writes to a buffer, behind one bounds check
         "Sources/Proxy/HTTP2/ByteQueue.swift",  // blocks that are kept and given again
         "Sources/Proxy/HTTP2/HPACKTables.swift",  // flat tables that all threads read
@@ -178,6 +179,8 @@ enum Rules {
         "CertificateOrders", "HiccupMeter",
         // A process that exits joins these, so that it leaves no rules or hung connections.
         "OutboundRouting", "LocalClients",
+        // A command computes on these, and waits for them.
+        "ParallelMap",
     ]
 
     /// Files of Gossip that may use a Dictionary or Set, each with the reason why its order can't matter.

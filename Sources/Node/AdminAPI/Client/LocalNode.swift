@@ -7,6 +7,7 @@ import Proxy
 
 package enum LocalNode {
     private static let folder = "/etc/triad"
+    package static let file = "\(folder)/triad.json5"
     package static let tokenFile = "\(folder)/admin.token"
 
     /// The fingerprints of the certificates that the status ports may present, as far as this user can read them.
@@ -33,7 +34,7 @@ package enum LocalNode {
 
     /// The parsed configuration; a missing value if the file doesn't exist or can't be read.
     private static var configuration: JSONValue {
-        guard let bytes = try? Disk().read("\(folder)/triad.json5", limit: 4 << 20),
+        guard let bytes = try? Disk().read(file, limit: 4 << 20),
             let text = try? SavedText.decode(bytes)
         else { return JSONValue(nil) }
         return JSONValue(JSON5.parse(Array(text.utf8)).value)

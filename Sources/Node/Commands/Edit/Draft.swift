@@ -27,7 +27,7 @@ struct Draft {
     private var about: JSONValue { JSONValue((try? Self.read(aboutPath)).flatMap { JSON5.parse($0).value }) }
 
     /// The directory of all drafts. Unlike /tmp, /var/tmp survives a reboot.
-    private static var parent: String {
+    static var parent: String {
         let usual = access("/var/tmp", W_OK) == 0 ? "/var/tmp" : "/tmp"
         return Environment.variable("TMPDIR").flatMap { $0.isEmpty ? nil : $0 } ?? usual
     }

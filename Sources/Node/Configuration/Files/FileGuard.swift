@@ -13,12 +13,9 @@ struct FileGuard {
         let isError: Bool
     }
 
-    /// Larger files are neither secrets nor error pages.
-    private static let bytesMax = 1 << 20
-
     private let folder: String
     private let data: String
-    private let secrets: Set<Substring>
+    private let secrets: SecretSearch
     /// Where to read a file, which differs from its path while a change is examined.
     private let readPath: (String) -> String
     /// The files that nothing may leak or damage, by identity: what each is, and the key that may name it.
@@ -29,7 +26,7 @@ struct FileGuard {
     init(_ configuration: Configuration, readPath: @escaping (String) -> String = { $0 }) {
         folder = Disk.target(of: Disk.parent(of: Disk.absolute(configuration.file)))
         (data, self.readPath) = (Disk.target(of: configuration.data), readPath)
-        secrets = Set(configuration.secrets.map { $0[...] })
+        secrets = SecretSearch(configuration.secrets)
         let own = [configuration.file, "\(folder)/node", "\(folder)/joining"]
         for path in own + configuration.source.files.map(\.path) {
             if let id = Disk.identity(of: path) { needed[id] = "one of the node's own files" }
@@ -88,19 +85,9 @@ struct FileGuard {
         }
         if file.kind == .exposed, target.hasPrefix("/proc/") { return "a file of the kernel, which may hold secrets" }
         guard file.kind == .exposed || file.kind == .log || file.kind == .confidential, Disk.isRegularFile(path),
-            let bytes = try? Disk().read(path, limit: file.kind == .exposed ? Self.bytesMax : 16 << 10)
+            let bytes = try? Disk().read(path, limit: file.kind == .exposed ? SecretSearch.bytesMax : 16 << 10)
         else { return nil }
-        // Whole lines only: clients can put any text in the middle of a log line.
-        for line in ((try? SavedText.decode(bytes)) ?? "").split(whereSeparator: \.isNewline).map(\.trimmed) {
-            if line.hasPrefix("-----BEGIN "), line.hasSuffix("PRIVATE KEY-----") { return "a private key" }
-            let value = line.drop { $0 != "=" }.dropFirst().trimmed.filter { $0 != "\"" && $0 != "'" }
-            if secrets.contains(line) || secrets.contains(line.filter { $0 != "\"" }[...])
-                || secrets.contains(value[...])
-            {
-                return "a copy of a token or a gossip key"
-            }
-        }
-        return nil
+        return secrets.findInLines(of: bytes)
     }
 }
 
