@@ -7,7 +7,8 @@
 #   cluster/instance start 8           API #8 joins; stop 3: API #3 leaves
 #   cluster/triad status               runs any triad command on one of the nodes
 #
-# The status pages are at http://localhost:8084, 8085 and 8086. TRIAD_PUBLISH=0.0.0.0 publishes them to other machines.
+# The status pages are at http://localhost:8084, 8085 and 8086, and each node's copy of cluster/site is at 8087, 8088 and 8089.
+# TRIAD_PUBLISH=0.0.0.0 opens these ports to other machines.
 
 x-api: &api
   image: triad:demo
@@ -83,19 +84,33 @@ services:
     environment: { TRIAD_CONFIG: /etc/triad/triad.json5, TRIAD_NODE: n1, TRIAD_WORKERS: "${TRIAD_WORKERS:-}" }
     volumes: ["./cluster:/etc/triad:ro", "keys:/keys:ro", "n1:/var/lib/triad"]
     networks: { lan: { ipv4_address: 10.99.84.11 } }
-    ports: ["${TRIAD_PUBLISH:-127.0.0.1}:8084:8084"]
+    ports: ["${TRIAD_PUBLISH:-127.0.0.1}:8084:8084", "${TRIAD_PUBLISH:-127.0.0.1}:8087:8080"]
   n2:
     <<: *node
     environment: { TRIAD_CONFIG: /etc/triad/triad.json5, TRIAD_NODE: n2, TRIAD_WORKERS: "${TRIAD_WORKERS:-}" }
     volumes: ["./cluster:/etc/triad:ro", "keys:/keys:ro", "n2:/var/lib/triad"]
     networks: { lan: { ipv4_address: 10.99.84.12 } }
-    ports: ["${TRIAD_PUBLISH:-127.0.0.1}:8085:8084"]
+    ports: ["${TRIAD_PUBLISH:-127.0.0.1}:8085:8084", "${TRIAD_PUBLISH:-127.0.0.1}:8088:8080"]
   n3:
     <<: *node
     environment: { TRIAD_CONFIG: /etc/triad/triad.json5, TRIAD_NODE: n3, TRIAD_WORKERS: "${TRIAD_WORKERS:-}" }
     volumes: ["./cluster:/etc/triad:ro", "keys:/keys:ro", "n3:/var/lib/triad"]
     networks: { lan: { ipv4_address: 10.99.84.13 } }
-    ports: ["${TRIAD_PUBLISH:-127.0.0.1}:8086:8084"]
+    ports: ["${TRIAD_PUBLISH:-127.0.0.1}:8086:8084", "${TRIAD_PUBLISH:-127.0.0.1}:8089:8080"]
+
+  # Publishes cluster/site to all nodes, and exits. It fails, and starts again, until a node listens.
+  site:
+    image: triad:demo
+    pull_policy: never
+    restart: on-failure
+    user: triad
+    cap_drop: [ALL]
+    logging: { driver: local }
+    command: [publish, site, /site, --token-file, /keys/admin.token]
+    environment: { TRIAD_URL: "10.99.84.11,10.99.84.12,10.99.84.13" }
+    volumes: ["./cluster/site:/site:ro", "keys:/keys:ro"]
+    depends_on: [n1, n2, n3]
+    networks: [lan]
 
   # Sends 20 requests a second to the VIP, and prints once a second which servers responded.
   client:

@@ -48,7 +48,7 @@ def containers(request, image, tmp_path):
     override = {} if request.param == "compose.yaml" else {node: {"entrypoint": ["triad", "run"]} for node in NODES}
     (tmp_path / "override.yaml").write_text(json.dumps({"version": "3.9", "services": override}))
     try:
-        compose("--file", tmp_path / "override.yaml", "up", "--detach", "keys", *NODES, "client", "api_1", "api_2")
+        compose("--file", tmp_path / "override.yaml", "up", "--detach", "keys", *NODES, "site", "client", "api_1", "api_2")
         yield {name: compose("ps", "--quiet", name) for name in [*NODES, "client"]}
         print(compose("logs", "--tail", "60", "--timestamps", *NODES))
     finally:
@@ -122,6 +122,13 @@ def test_the_last_node_serves_and_the_others_return_unnoticed(cluster, container
         wait("the end of the forced mode", lambda: not status_of(containers[node])["forced"])
     for load in loads:
         assert load.stop(signal.SIGINT) == 0, load.output
+
+
+def test_every_node_serves_the_published_page(containers):
+    page = (ROOT / "cluster/site/index.html").read_text()
+    for port in (8087, 8088, 8089):
+        wait(f"the page on port {port}", lambda: run("curl", "--silent", f"http://127.0.0.1:{port}/").out == page)
+    run(ROOT / "cluster/triad", "publish", "site", "/etc/triad/site", COMPOSE_PROJECT_NAME="triad-test").expect("is live")
 
 
 def test_no_process_runs_as_root(containers):

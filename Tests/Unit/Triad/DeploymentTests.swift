@@ -33,6 +33,10 @@ struct DeploymentTests {
             }
         }
         #expect(configuration.backends.flatMap(\.servers).count == 9)
+        let site = try #require(configuration.backends.first { $0.servers.isEmpty })
+        #expect(lines.contains { $0.contains("command: [publish, \(site.name), /site,") }, "the page is published")
+        let nodes = configuration.nodes.map { "\($0.address)" }.joined(separator: ",")
+        #expect(lines.contains { $0.contains("TRIAD_URL: \"\(nodes)\"") }, "through any node")
         let vip = try #require(configuration.vips.first?.address.split(separator: "/").first)
         #expect(lines.contains { $0.contains("command: [load, \"http://\(vip)/\"") }, "the client asks the VIP")
         #expect(!addresses.values.contains(String(vip)), "no container has the VIP as its own address")

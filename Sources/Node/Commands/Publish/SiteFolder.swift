@@ -61,7 +61,8 @@ struct SiteFolder {
             switch facts.st_mode & S_IFMT {
             case S_IFREG: try add(SourceFile(path: Array(path.utf8), name: name + path, location: target, facts))
             case S_IFDIR where parents.contains(Array(target.utf8)):
-                throw PublishFailure(file: name + path, "leads to a folder that contains it, in a loop; remove the link")
+                throw PublishFailure(
+                    file: name + path, "leads to a folder that contains it, in a loop; remove the link")
             case S_IFDIR: try walk(target, as: path, within: parents + [Array(target.utf8)])
             default: throw PublishFailure(file: name + path, "is a special file (a pipe, socket or device); remove it")
             }
