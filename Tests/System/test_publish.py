@@ -218,7 +218,7 @@ def test_a_scoped_token_reaches_only_its_own_backend(three_nodes):
         other.publish(build(version))
     # The nodes have the same content for the other backend.
     assert own.publish(build(2))["sentBytes"] > len(build(2)["film.mp4"])
-    assert own.is_served(build(2)) and "ci" in own.json("--status")["releases"][0]["author"]
+    assert own.is_served(build(2)) and "10.80.0.50" in own.json("--status")["releases"][0]["author"]
     mistaken = Publisher(three_nodes, "other", CI_SECRET)
     for word in (own.folder(build(3)), "--status", "--back", "--forget"):
         mistaken.run(word).expect('"ci"', code=1)
