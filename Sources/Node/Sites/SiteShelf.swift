@@ -107,6 +107,11 @@ package final class SiteShelf: Sendable {
         return step(goals, mayDelete: false).sites ?? [:]
     }
 
+    /// The path of a file with exactly these bytes, in a release that is being published.
+    package func path(ofFile bytes: [UInt8], in backend: String) -> String? {
+        state.withLock { state in Piece(bytes).flatMap { state.stores[backend]?.pinnedPath(of: Content([$0])) } }
+    }
+
     /// The bytes of those pieces that this node has.
     /// - Parameter onlyOfIndexes: for a command, whose token doesn't entitle it to guarded files.
     package func read(_ pieces: [Piece], of backend: String, onlyOfIndexes: Bool = false) -> [[UInt8]] {

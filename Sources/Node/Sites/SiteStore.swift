@@ -51,6 +51,11 @@ final class SiteStore {
 
     func isPartOfIndex(_ piece: Piece) -> Bool { layouts.keys.contains { $0.pieces.contains(piece) } }
 
+    func pinnedPath(of content: Content) -> String? {
+        let files = goal.pinned.flatMap { read($0).flatMap(ReleaseIndex.init(bytes:))?.files ?? [] }
+        return files.first { $0.identity == content }.map { String(decoding: $0.path, as: UTF8.self) }
+    }
+
     /// Stores each block wherever its piece is missing, and ignores the others.
     func receive(_ blocks: [[UInt8]]) throws(DiskError) {
         try store(blocks.compactMap { bytes in Piece(bytes).map { ($0, bytes) } })

@@ -93,7 +93,7 @@ indirect enum NodeEvent {
     case attributed(LogEvent, author: String)
     case documentWritten(DocumentChange, DocumentWriter, DocumentResult)
     case procedureFinished(UInt64, ChangeOutcome)
-    case piecesStored(AdminTicket)
+    case piecesStored(AdminTicket, refusal: String?)
     case answer(Query, PeerResult)
     /// This node's state after a query of a canary's coordinator.
     case canaryStepped(Query, CanaryState)

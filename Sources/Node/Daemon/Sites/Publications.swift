@@ -43,11 +43,14 @@ final class Publications: Component {
     override func step(_ event: NodeEvent, _ view: NodeView) {
         switch event {
         case .request(.publish(let body), let ticket): accept(body, ticket, view)
-        case .piecesStored(let ticket):
-            for index in changes.indices where changes[index].request?.ticket == ticket {
-                changes[index].request?.isStored = true
+        case .piecesStored(let ticket, let refusal):
+            guard let index = changes.firstIndex(where: { $0.request?.ticket == ticket }) else { return }
+            if let refusal {
+                changes.remove(at: index)
+                return respond(ticket, 409, refusal)
             }
-            for index in changes.indices { reply(index, view) }
+            changes[index].request?.isStored = true
+            reply(index, view)
         case .answer(let query, let result):
             guard case .publication(let id) = query.sender else { return }
             step(id, .standing(node: query.node, Self.standing(result)), view)

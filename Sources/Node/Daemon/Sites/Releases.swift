@@ -3,6 +3,7 @@
 
 import Gossip
 import NodeAdminAPI
+import NodeConfiguration
 import NodeRollout
 import NodeSites
 import NodeStatus
@@ -43,11 +44,22 @@ final class Releases: Component {
         let blocks: [[UInt8]]
         /// nil: from a peer.
         let ticket: AdminTicket?
+
+        /// Why the blocks must not be stored. A command on another machine can't recognize this node's secrets.
+        func refusal(_ secrets: SecretSearch, _ shelf: SiteShelf) -> String? {
+            for block in blocks {
+                guard let secret = secrets.find(in: block), let path = shelf.path(ofFile: block, in: backend) else {
+                    continue
+                }
+                return "nothing changed: \(path.printable) is \(secret); remove it from the folder"
+            }
+            return nil
+        }
     }
 
     private let shelf: SiteShelf
     private let dataPlane: any DataPlaneDriver
-    private let stepping: BackgroundTask<(step: SiteShelf.Step, goals: [String: SiteGoal])>
+    private let stepping: BackgroundTask<(step: SiteShelf.Step, goals: [String: SiteGoal], refusal: String?)>
     private let reading: BackgroundTask<(Query, [UInt8])>
     @Output private var state: SiteState
     private var pins: [Pin] = []
@@ -86,7 +98,7 @@ final class Releases: Component {
             deliveries.append(Delivery(backend: backend, blocks: blocks, ticket: nil))
         case .tick:
             while let (query, bytes) = reading.take() { announce(.answer(query, .success(.content(bytes)))) }
-            if let (step, goals) = stepping.take() { adopt(step, goals) }
+            if let (step, goals, refusal) = stepping.take() { adopt(step, goals, refusal: refusal) }
             if needsStep || !state.reports.isEmpty { startStep(view) }
             fetch(view)
         default: break
@@ -131,9 +143,12 @@ final class Releases: Component {
         for pin in pins {
             goals[pin.backend, default: SiteGoal(AgreedReleases(), mayDelete: mayDelete)].pinned.append(pin.index)
         }
-        let received = deliveries.first.map { (backend: $0.backend, blocks: $0.blocks) }
+        let delivery = deliveries.first
+        let secrets = delivery?.ticket.map { _ in SecretSearch(view.configuration.secrets) }
         let isStarted = stepping.start { [shelf, goals, mayDelete] in
-            (shelf.step(goals, mayDelete: mayDelete, received: received, inspects: inspects), goals)
+            let refusal = secrets.flatMap { delivery?.refusal($0, shelf) }
+            let received = refusal == nil ? delivery.map { (backend: $0.backend, blocks: $0.blocks) } : nil
+            return (shelf.step(goals, mayDelete: mayDelete, received: received, inspects: inspects), goals, refusal)
         }
         guard isStarted else { return }
         storing = deliveries.dequeue()
@@ -141,7 +156,7 @@ final class Releases: Component {
         if inspects { inspectAt = view.now.advanced(by: Limit.interval) }
     }
 
-    private func adopt(_ step: SiteShelf.Step, _ goals: [String: SiteGoal]) {
+    private func adopt(_ step: SiteShelf.Step, _ goals: [String: SiteGoal], refusal: String?) {
         state.reports = step.reports
         state.goals = goals
         if step.hasWork { needsStep = true }
@@ -151,7 +166,7 @@ final class Releases: Component {
             record(.release, "\(backend): \(text): \(report.damaged.listed(atMost: 3))", level: .warning)
         }
         guard let delivery = storing.take() else { return }
-        if let ticket = delivery.ticket { announce(.piecesStored(ticket)) } else { fetches.stored() }
+        if let ticket = delivery.ticket { announce(.piecesStored(ticket, refusal: refusal)) } else { fetches.stored() }
     }
 
     // MARK: Other nodes
