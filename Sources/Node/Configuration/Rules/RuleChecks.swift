@@ -91,7 +91,8 @@ extension ConfigurationReader {
         {
             if !ofPolicy || backendIndices[login.backendName] != nil {
                 let index = backend(setting, backends)
-                if let index, backends[index].backend.servesFiles {
+                // The rules of labels are read without the backends, and `MiddlewareChain` checks their logins.
+                if let index, backends.indices.contains(index), backends[index].backend.servesFiles {
                     report.add(setting, Configuration.Backend.refusalOfLogins(for: login.backendName))
                 }
                 rule.loginBackend = index ?? 0
