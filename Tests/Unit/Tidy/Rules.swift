@@ -166,8 +166,7 @@ enum Rules {
         "Connection": 28, "Exchange": 61, "FenceLink": 23, "FenceProcess": 33, "FenceState": 37, "FlowKeeper": 23,
         "FrontendState": 24, "GateState": 34, "HAProxyProxy": 44, "HAProxyScope": 25, "HAProxyServerOptions": 24,
         "ImportDraft": 22, "LogRecord": 42, "Mail": 22, "Member": 54, "Outputs": 27, "RequestHead": 24,
-        "ServerLink": 21,
-        "StatusConnection": 27, "StatusReport": 50, "Worker": 76,
+        "ServerLink": 21, "StatusConnection": 27, "StatusReport": 50, "Worker": 76,
     ]
 
     /// Files that may start a thread. All other work is a `BackgroundTask`.
