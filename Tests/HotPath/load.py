@@ -40,7 +40,13 @@ REQUESTS = {
     "guarded": b"GET /site/%6doved?debug=%30 HTTP/1.1\r\nHost: hot.path\r\nCookie: s=old; beta=0\r\n\r\n",
     "fixed": bare(b"/robots.txt"),
     "upload": b"POST /upload HTTP/1.1\r\nHost: hot.path\r\nContent-Length: %d\r\n\r\n%s" % (len(BODY), BODY),
+    "index": bare(b"/docs/"),
+    "immutable": bare(b"/docs/assets/%61pp.js").replace(b"Accept: */*", b"Accept-Encoding: gzip, br\r\nIf-None-Match: \"old\""),
+    "fallback": bare(b"/docs/orders/7").replace(b"*/*", b"text/html"),
+    "long-page": bare(b"/long.html"),
 }
+# The published site. Its `small` is as long as the servers' answer, for `Multiplexed`.
+SITE = {"small": b"x" * 22, "large": BODY, "index.html": b"<p>home</p>", "assets/app.js": PAGE}
 
 
 PR_SET_PDEATHSIG = 1
