@@ -31,7 +31,7 @@ enum Commands {
         Group(
             "Daily work",
             [StatusCommand.command, EventsCommand.command, RequestsCommand.command] + ChangeCommands.daily + [
-                DeployCommand.command, PublishCommand.command, ServerCommands.drain, ServerCommands.ready,
+                DeployCommand.command, ServerCommands.drain, ServerCommands.ready,
             ]),
         Group(
             "Set up",
@@ -43,10 +43,10 @@ enum Commands {
             ]),
         Group("Change the configuration", [CheckCommand.command] + ChangeCommands.occasional + [AdminCommands.reload]),
         Group(
-            "Manage servers and containers",
+            "Manage servers, sites and containers",
             [
                 ServerCommands.maint, ServerCommands.weight, ServerCommands.add, ServerCommands.remove,
-                AutoscaleCommand.command, DockerCommand.command, ContainersCommand.command,
+                AutoscaleCommand.command, PublishCommand.command, DockerCommand.command, ContainersCommand.command,
             ]),
         Group("Manage certificates and bans", [CertificatesCommand.command] + BanCommands.all),
         Group(

@@ -204,7 +204,8 @@ struct PublishClientTests {
 
     @Test func anOutageIsBridgedWithTheSameID() throws {
         node.fault = { [2: .failure(status: 503, "no quorum"), 3: .failure(status: 504, "no response")][$0] }
-        try node.publish(draft(site("echo one >a")))
+        let scratch = try site("echo one >a")
+        try node.publish(draft(scratch))
         #expect(node.list.current != nil && node.ids.count == 5 && Set(node.ids).count == 1)
     }
 
