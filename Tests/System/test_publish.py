@@ -221,7 +221,7 @@ def test_a_scoped_token_reaches_only_its_own_backend(three_nodes):
     assert own.is_served(build(2)) and "10.80.0.50" in own.json("--status")["releases"][0]["author"]
     mistaken = Publisher(three_nodes, "other", CI_SECRET)
     for word in (own.folder(build(3)), "--status", "--back", "--forget"):
-        mistaken.run(word).expect('"ci"', code=1)
+        mistaken.run(word).expect("token ci may publish only own", code=1)
     Publisher(three_nodes, "own", "not-the-right-token").run("--status").expect("token", code=1)
     assert len(other.notes()) == 2 and other.is_served(build(2))
 
