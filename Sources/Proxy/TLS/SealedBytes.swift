@@ -20,7 +20,7 @@ public enum SealedBytes {
         guard TLSLibrary.problem == nil, RAND_bytes(&nonce, Int32(truncatingIfNeeded: nonceBytes)) == 1,
             let sealed = pass(bytes, key: key, context: context, nonce: nonce, tag: &tag, seals: true)
         else { return nil }
-        return Array([nonce, sealed, tag].joined())
+        return [nonce, sealed, tag].reduce(into: []) { $0.append(contentsOf: $1) }
     }
 
     /// Decrypts; nil for anything that wasn't encrypted with this key and context.
