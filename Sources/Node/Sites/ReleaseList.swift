@@ -88,7 +88,8 @@ package struct ReleaseList: Equatable, Sendable {
         lastNumber = lastNumber +| 1
         var release = release
         release.number = lastNumber
-        releases = Array(([release] + releases.filter { $0.index != release.index }).prefix(Self.keptMax))
+        releases = Array(releases.filter { $0.index != release.index }.prefix(Self.keptMax -| 1))
+        releases.insert(release, at: 0)
     }
 
     mutating func goBack() {
@@ -101,7 +102,10 @@ package struct ReleaseList: Equatable, Sendable {
         withdrawnThrough = lastNumber
     }
 
-    mutating func note(change id: UInt64) { changes = Array((changes + [id]).suffix(Self.changesMax)) }
+    mutating func note(change id: UInt64) {
+        changes.append(id)
+        changes = Array(changes.suffix(Self.changesMax))
+    }
 
     // MARK: The stored format
 
@@ -136,7 +140,7 @@ package struct AgreedReleases: Equatable, Sendable {
 
     package init() {}
 
-    package static func document(of backend: String) -> String { DocumentTable.releasesPrefix + backend }
+    package static func document(of backend: String) -> String { "\(DocumentTable.releasesPrefix)\(backend)" }
 
     /// By backend.
     package static func all(in documents: DocumentTable) -> [String: AgreedReleases] {

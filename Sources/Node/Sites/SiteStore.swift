@@ -97,6 +97,10 @@ final class SiteStore {
             try clean()
             for index in held where problem == nil { report.holdings[index] = try complete(index, budget: &budget) }
         } catch { report.problem = Self.text(error) }
+        // An error may have ended the step before it came to a release that is whole.
+        for index in held where report.holdings[index] == nil && isWhole(index) {
+            report.holdings[index] = ReleaseHolding(isWhole: true)
+        }
         serve()
         do throws(DiskError) { try clean() } catch { report.problem = Self.text(error) }
         if !needsCleaning { report.revision = goal.agreed.revision }

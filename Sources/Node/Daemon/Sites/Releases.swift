@@ -19,7 +19,8 @@ struct SiteState {
 
     /// This node has all of the backend's current release; nil if it hasn't looked, or if there is none.
     func hasCurrent(_ backend: String) -> Bool? {
-        goals[backend]?.agreed.list?.current.flatMap { reports[backend]?.holdings[$0.index]?.isWhole }
+        guard let current = goals[backend]?.agreed.list?.current, let report = reports[backend] else { return nil }
+        return report.holdings[current.index]?.isWhole == true
     }
 }
 
