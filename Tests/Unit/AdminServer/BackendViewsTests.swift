@@ -35,6 +35,21 @@ import Testing
         #expect(String(decoding: StatusCSV.text(report), as: UTF8.self).contains("api,api_1,,,0,,10,"))
     }
 
+    @Test(arguments: [false, true]) func aBackendWithFilesIsUpUnlessItHasAnOutage(hasOutage: Bool) throws {
+        var report = StatusReport.sample()
+        report.backends = [StatusReport.Backend(name: "docs", servers: [])]
+        report.backends[0].servesFiles = true
+        report.backends[0].queue.counted[.served] = 7
+        report.problems = hasOutage ? [Problem(.outage, .backendFails, of: "docs", "broken").about(["docs"])] : []
+        report.markSitesThatAreDown()
+        let read = try #require(StatusReport(json: report.json()))
+        #expect(!StatusTable().lines(read).contains { $0.hasPrefix("SERVER") })
+        let csv = String(decoding: StatusCSV.text(report), as: UTF8.self)
+        #expect(csv.contains("docs,BACKEND,0,,,,,7,,,,,,,,,,\(hasOutage ? "DOWN" : "UP"),"))
+        let page = String(decoding: StatusPage.html(report), as: UTF8.self)
+        #expect(page.contains("Backend docs") && !page.contains("0 servers") && !page.contains("Servers of docs"))
+    }
+
     @Test func theStatusSaysIt() throws {
         var report = StatusReport.sample()
         #expect(!String(decoding: report.json(), as: UTF8.self).contains("autoscale"))

@@ -50,7 +50,7 @@ import Testing
                 ("", "", "rules: [{ forwardAuth: { backend: \"api\", path: \"/\", \(text) } }]", "", "", "")
             case "frontends[].rules[] in mode tcp":
                 ("", "", "mode: \"tcp\", rules: [{ backend: \"api\", \(text) }]", "", "", "")
-            case "backends[].tls": ("", "", "", "tls: { \(text) }", "", "")
+            case "backends[].files": ("", "", "", "}, { name: \"site\", files: { \(text) }", "", "")
             case "frontends[].perSource": ("", "", "perSource: { connections: 5, \(text) }", "", "", "")
             case "frontends[].compress": ("", "", "compress: { \(text) }", "", "", "")
             case "backends[]": ("", "", "", text, "", "")
@@ -62,7 +62,7 @@ import Testing
             case "backends[].servers[].check": ("", "", "", "", "check: { \(text) }", "")
             case "backends[].servers[]": ("", "", "", "", text, "")
             case "backends[].stickCookie": ("", "", "", "stickCookie: { name: \"srv\", \(text) }", "", "")
-            case "backends[].limits", "backends[].retries", "backends[].outlier":
+            case "backends[].tls", "backends[].limits", "backends[].retries", "backends[].outlier":
                 ("", "", "", "\(section.path.dropFirst("backends[].".count)): { \(text) }", "", "")
             case "backends[].autoscale":
                 ("", "", "", "autoscale: { min: 1, max: 2, requestsPerServer: 5, \(text) }", "", "")

@@ -1,9 +1,9 @@
 // DependenciesTests: only an operator's consent removes a container on which guards depend, and all others expire.
 
-import NodeConfiguration
 import Proxy
 import Testing
 
+@testable import NodeConfiguration
 @testable import NodeContainers
 
 @Suite struct DependenciesTests {
@@ -21,6 +21,14 @@ import Testing
         var container = Container(name, "shop", labels, created: created)
         container.service = name
         return container
+    }
+
+    @Test(arguments: [false, true]) func aBackendWithFilesIsNoLoginService(hasFiles: Bool) throws {
+        var bench = try InventoryBench()
+        bench.file.backends[0].settings.files = hasFiles ? FileSettings() : nil
+        let labels = "routers.web.middlewares=m;middlewares.m.forwardauth.address=http://sso:8000/"
+        try bench.report([Container("a", "shop", labels)])
+        #expect(bench.states == (hasFiles ? "a refused" : "a served"))
     }
 
     @Test func aLoginServiceOutlastsTheRecreationOfItsUser() throws {

@@ -43,6 +43,15 @@ private final class Site {
 @Suite struct OutcomeTests {
     private let notFound: [BackendMetric: Int] = [.served: 30, .responses4: 30, .promptResponses: 30]
 
+    @Test func failuresOfFilesBlameNoServer() {
+        let site = Site()
+        site.fact.servesFiles = true
+        #expect(abs(site.fact.clients.requestsPerSecond - 50) <= 5)
+        site.run(20, [.failed: 50, .responses5: 50])
+        #expect(site.levels == [.outage])
+        #expect(site.text.contains("`triad publish web --status`") && !site.text.contains("server"), "\(site.text)")
+    }
+
     @Test func requestsWithoutAServerAreAnOutageUntilOthersAreServed() {
         let site = Site()
         site.run(10, [.failed: 50, .unserved: 50])

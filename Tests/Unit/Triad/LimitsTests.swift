@@ -9,6 +9,7 @@ import Testing
 @testable import NodeFence
 @testable import NodeImport
 @testable import NodeRollout
+@testable import NodeSites
 @testable import NodeStatus
 @testable import NodeSupport
 @testable import Proxy
@@ -29,6 +30,7 @@ import Testing
         "values in the file": JSON5.Limit.values,
         "servers from one `discover` name": Configuration.locatedMax, "autoscaled backends": Limits.scalingsMax,
         "servers of an autoscaled backend": Limits.scaledServersMax, "revisions in the history": RevisionLog.countMax,
+        "files of a [release](sites.md)": ReleaseIndex.Limit.files,
         "files sent with `--with-files`": CarriedFiles.countMax,
         "streams of an HTTP/2 connection": HTTP2Limits.streamsMax,
         "flows that [the kernel forwards](kernel.md) and the nodes copy": Limits.flowsMax,
@@ -42,6 +44,7 @@ import Testing
         "the text that variables expand to in an imported file": HAProxyLines.Limit.expandedBytes,
         "a regular expression": RegularExpression.bytesMax,
         "size of the files sent with `--with-files`": History.bytesMax,
+        "size of a release": ReleaseIndex.Limit.bytes,
         "one shared certificate, with chain and key": Limits.documentBytesMax,
         "all shared certificates": TableCapacity.large.documentBytes,
     ]

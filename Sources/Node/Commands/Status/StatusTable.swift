@@ -51,7 +51,7 @@ struct StatusTable {
             let heading = StatusReport.Site.columns.map { Cell($0.uppercased(), .faint) }
             rows += [[]] + aligned([heading] + report.sites.map { $0.cells.map { Cell($0) } })
         }
-        if !report.isVIPOnly {
+        if !report.isVIPOnly, !report.servesOnlyFiles {
             rows.append([])
             rows += fitting(report, after: rows.count)
         }
@@ -264,7 +264,7 @@ struct StatusTable {
     }
 
     /// The server table, with totals over all nodes.
-    /// - Parameter withSums: a row for each backend with several servers or with `files`, too.
+    /// - Parameter withSums: a row for each backend with several servers, too.
     private func servers(_ report: StatusReport, withSums: Bool) -> [[Cell]] {
         var rows = [
             titles(
@@ -273,7 +273,6 @@ struct StatusTable {
         ]
         for backend in report.backends {
             if withSums, backend.servers.count > 1 { rows.append(sums(backend)) }
-            if withSums, backend.servesFiles { rows.append(files(backend)) }
             for server in backend.servers {
                 let mark: Mark =
                     server.idle != nil ? .none : server.health == "up" ? .good : server.health == "down" ? .bad : .odd
@@ -304,12 +303,6 @@ struct StatusTable {
             Cell(backend.name, .strong), Cell(""), count, Cell(""), Cell(""), Cell(""), Cell(""),
             Cell(sum(.sessions)), Cell(sum(.requests)), Cell(sum(.errors)), failed(backend.clients.lately), Cell(""),
         ]
-    }
-
-    private func files(_ backend: StatusReport.Backend) -> [Cell] {
-        let health = backend.isSiteDown ? Cell("down", .bad) : Cell("up", .good)
-        return [Cell(backend.name, .strong), Cell("files"), health] + Array(repeating: Cell(""), count: 7)
-            + [failed(backend.clients.lately), Cell("")]
     }
 
     /// The error rate of recent requests.

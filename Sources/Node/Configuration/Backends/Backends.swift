@@ -55,7 +55,7 @@ extension Configuration {
                 required: "a name for this backend: name: \"api\"")
             Key(
                 "files", optional: \.settings.files, .files,
-                "Serves the static site that `triad publish` stores. The only other keys are then `name`, `rules`, `compress` and `limits`.",
+                "Serves the static site that `triad publish` stores. The only other keys are then `name`, `rules` and `limits`.",
                 onChange: .canary)
             Key(
                 "check", \.check,

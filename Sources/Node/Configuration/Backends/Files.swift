@@ -47,7 +47,7 @@ extension Form where Value == FileSettings {
 
 extension ConfigurationReader {
     /// Every other key of a backend concerns its servers, so a new key is refused until it is listed here.
-    private static let keysOfFileBackends: Set = ["name", "files", "rules", "compress", "limits"]
+    private static let keysOfFileBackends: Set = ["name", "files", "rules", "limits"]
 
     /// An invalid value counts as `true`, which avoids follow-up errors.
     fileprivate mutating func files(_ setting: Setting) -> FileSettings {
@@ -99,10 +99,11 @@ extension ConfigurationReader {
     mutating func refuseServerKeys(_ fields: Fields) {
         for name in Configuration.Backend.keyTable.names where !Self.keysOfFileBackends.contains(name) {
             guard let setting = fields.optional(name) else { continue }
+            let cause = name == "compress" ? "`triad publish` compresses them" : "such a backend has no servers"
             let remedy =
                 name == "servers" || name == "discover"
                 ? "move it to a second backend, and add a route to that one" : "remove \(name)"
-            report.add(setting, "can't be combined with files, because such a backend has no servers; \(remedy)")
+            report.add(setting, "can't be combined with files, because \(cause); \(remedy)")
         }
     }
 

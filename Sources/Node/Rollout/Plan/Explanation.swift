@@ -195,8 +195,9 @@ package struct Explanation {
         case .rejected(let rejection): return "connection rejected, because \(rejection.reason)"
         case .accepted: return "the frontend expects HTTP; use an http:// or https:// URL"
         case .forwarded(let backend, _):
-            let source = routing.backend(named: backend)?.servesFiles == true ? "the files of " : ""
-            return "\(source)backend \(backend)" + cause
+            return "\(trace.servesFiles ? "the files of " : "")backend \(backend)" + cause
+        case .response(405, nil) where Self.asksForFiles(trace, routing):
+            return "response 405, because files are served only for GET and HEAD" + cause
         case .response(401, _): return "response 401, because the request has no valid password" + cause
         case .response(let status, nil): return "response \(status)" + cause
         case .response(let status, let location?):
@@ -209,6 +210,12 @@ package struct Explanation {
                 }
             return "response \(status), a redirect to \(location)" + cause + warning
         }
+    }
+
+    /// The request has passed all rules, and has reached a backend with `files`.
+    private static func asksForFiles(_ trace: DryRun.Trace, _ routing: Routing) -> Bool {
+        if case .backendRule = trace.cause { return false }
+        return trace.backend.map { routing.configuration.backends[$0].servesFiles } ?? false
     }
 
     private static func actions(_ rule: RequestRule, _ configuration: Configuration) -> String {

@@ -127,7 +127,7 @@ extension StatusReport.Backend {
             writer.field("balance", balance)
             if let stickCookie { writer.field("stickCookie", stickCookie) }
             writer.array("servers") { writer in for server in servers { server.write(to: &writer) } }
-            if servesFiles { writer.object("files") { $0.field("down", isSiteDown) } }
+            if servesFiles { writer.field("files", true) }
             writer.fields(MetricTables.backend, of: self)
             clients.lately.write("recentOutcomes", to: &writer)
             if let slowStartMs { writer.field("slowStartMs", slowStartMs) }

@@ -71,8 +71,7 @@ extension StatusReport.Backend {
             name: json["name"].text ?? "", balance: json["balance"].text ?? "",
             stickCookie: json["stickCookie"].text,
             servers: json["servers"].elements.map(StatusReport.Server.init))
-        servesFiles = !json["files"].isMissing
-        isSiteDown = json["files"]["down"].flag
+        servesFiles = json["files"].flag
         queue.counted[.queued] = Int(clamping: json["queue"]["length"].count)
         queue.longestWaitMs = Int(clamping: json["queue"]["longestWaitMs"].count)
         unservedLately = json["unserved"]["recent"].count

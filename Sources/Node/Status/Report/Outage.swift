@@ -45,8 +45,9 @@ extension StatusReport.Server {
 
 extension StatusReport {
     /// A backend with `files` has no servers whose health could show its state, so its problems decide.
-    mutating func markSitesWithOutages() {
-        let named = Set(problems.filter { $0.level == .outage }.flatMap(\.backends))
+    mutating func markSitesThatAreDown() {
+        let failing = problems.filter { $0.level == .outage || $0.id.kind == .nothingPublished }.flatMap(\.backends)
+        let named = Set(failing + sites.filter { !$0.lack.isEmpty && $0.served.isEmpty }.map(\.backend))
         for index in backends.indices where backends[index].servesFiles {
             backends[index].isSiteDown = named.contains(backends[index].name)
         }

@@ -101,7 +101,7 @@ package struct ReportDraft: Sendable {
         }
         let findings = Findings(situation.problems(facts, certificates), facts)
         (whole.problems, whole.unserved) = (findings.problems, whole.unserved ?? findings.unserved)
-        whole.markSitesWithOutages()
+        whole.markSitesThatAreDown()
         return whole
     }
 

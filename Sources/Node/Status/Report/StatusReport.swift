@@ -237,7 +237,7 @@ package struct StatusReport: Sendable, Equatable {
         package var servers: [Server]
         /// The backend serves a published site, and has no servers.
         package var servesFiles = false
-        /// With `servesFiles`: an outage is reported for the backend.
+        /// With `servesFiles`: the backend has an outage, or no release on this node.
         package var isSiteDown = false
         /// This node's queue of requests that wait for a server below `maxConnections`.
         var queue = BackendMetrics()
