@@ -68,16 +68,25 @@ enum ManualCommand {
             common.append(line)
         }
         var lines = ["# Commands", "", "Options that several commands share:", ""] + common
+        let access = "[--url URL] [--token-file FILE]"
+        lines += ["", "`[ACCESS]` stands for `\(access)`."]
+        let notes = sharedNotes(of: commands)
+        lines += ["", "Notes that several commands share:", ""]
+        lines += notes.map { "- \($0.commands.map { "`\($0)`" }.joined(separator: ", ")): \($0.text)" }
         func describe(_ command: Subcommand) {
-            lines += ["", "### triad \(command.name)", "", "`\(command.usage)`", "", command.summary.sentence]
+            let usage = command.usage.replacing(access, with: "[ACCESS]")
+            lines += ["", "### triad \(command.name)", "", "`\(usage)`", "", command.summary.sentence]
             var wasVerbatim = false
-            for line in command.details {
+            for line in command.details where !notes.contains(where: { $0.text == line }) {
                 let isVerbatim = line.hasPrefix("  ")
                 if isVerbatim != wasVerbatim { lines.append("") }
                 wasVerbatim = isVerbatim
                 lines.append(isVerbatim ? "  " + line : line)
             }
-            let own = command.options.map(entry).filter { !common.contains($0) }
+            let own = command.options.filter { !common.contains(entry($0)) }.map { option in
+                let first = commands.first { $0.options.map(entry).contains(entry(option)) }?.name ?? command.name
+                return first == command.name ? entry(option) : "- `\(option.form)`: see [\(first)](#triad-\(first))"
+            }
             if !own.isEmpty { lines += [""] + own }
         }
         for group in Commands.groups {
@@ -88,6 +97,14 @@ enum ManualCommand {
             lines += ["", "## \(title)", ""] + rows.map { "- `\($0)`: \($1)" }
         }
         return lines
+    }
+
+    /// The lines of help that more than two commands have, each with the names of those commands.
+    private static func sharedNotes(of commands: [Subcommand]) -> [(text: String, commands: [String])] {
+        var seen: Set<String> = []
+        return commands.flatMap(\.details).filter { !$0.isEmpty && seen.insert($0).inserted }
+            .map { line in (text: line, commands: commands.filter { $0.details.contains(line) }.map(\.name)) }
+            .filter { $0.commands.count > 2 }
     }
 
     static var page: String {
