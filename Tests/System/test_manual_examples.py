@@ -27,7 +27,7 @@ def frontend(keys):
 
 def backend(keys):
     servers = [f"10.0.0.{21 + number}:8080" for number in range(10)]
-    return {"backends": [{"name": "web"} | ({} if "discover" in keys else {"servers": servers}) | keys]}
+    return {"backends": [{"name": "web"} | ({} if keys.keys() & {"discover", "files"} else {"servers": servers}) | keys]}
 
 
 # Where a fragment may stand, by its first key. Any other key belongs to the top level.
@@ -38,7 +38,7 @@ PLACES = {
     "id spare weight": lambda keys: backend({"servers": [{"id": "a", "address": ADDRESS} | keys]}),
     "trustedHeaders": lambda keys: frontend({"trustedProxies": ["10.0.0.0/24"]} | keys),
     "hashBound hashOn": lambda keys: backend({"balance": "hash"} | keys),
-    "bufferBody waitForServer repairRedirects": backend,
+    "bufferBody waitForServer repairRedirects files": backend,
     "keepSource": lambda keys: frontend({"forward": "kernel"} | keys) | {"vip": FIRST_VIP},
     "notFrom": lambda keys: frontend({"mode": "tcp", "rules": [keys]}),
     "transport": lambda keys: backend({"check": {"type": "dns"} | keys}),
@@ -48,6 +48,7 @@ PLACES = {
     "pathEnds": lambda keys: frontend({"rules": [keys | {"answer": 403}]}),
     "id": lambda keys: {"nodes": [NODE, keys, {"id": "n3", "address": "10.0.0.13"}]},
     "name": lambda keys: {"status": {"tokens": [keys]}},
+    "may": lambda keys: {"status": {"tokens": [{"name": "ci", "file": "ci.token", "backends": ["web"]} | keys]}},
     "names": lambda keys: {"certificates": [keys]},
     "fencing interface": lambda keys: {"vip": keys},
     "profile dns": lambda keys: {"acme": keys},

@@ -36,6 +36,10 @@ def node(cluster, chance):
     node.ip("link add eth0 type veth peer eth1", "address add 10.80.0.11/24 dev eth0", "link set eth0 up", "link set eth1 up")
     for name, content in FILES.items():
         node.write(name, content)
+    for name in ("index.html", "404.html", "b", "c/index.html", "a/b.css"):
+        path = cluster.folder / "dist" / name
+        path.parent.mkdir(parents=True, exist_ok=True)
+        path.write_text(name * 3000)
     with ExitStack() as stack:
         with node.entered():
             node.servers = [stack.enter_context(messages.Server(port, random.Random(chance.random()))) for port in (WEB, OTHER)]
@@ -102,6 +106,9 @@ def try_one_file(node, drawer, chance, counts):
         counts["refused starts"] += 1
         assert start(node, skeleton())
         return
+    if any(backend.get("name") == "site" and "files" in backend for backend in config.get("backends", [])):
+        counts["publishes"] += triad(node, "publish", "site", node.cluster.folder / "dist").code == 0
+        examine(node, "the publish")
     limit = messages.head_limit(config)
     for server in node.servers:
         server.limit = limit
@@ -128,4 +135,4 @@ def test_no_valid_file_crashes_a_node(cluster, node, chance, scale):
     print(counts)
     assert not crashes, "\n".join(crashes)
     # Files that are all invalid, or requests that are all refused, would prove nothing.
-    assert all(counts[kind] for kind in ("plans", "reloads", "HTTP/1.1 200", "HTTP/2")), counts
+    assert all(counts[kind] for kind in ("plans", "reloads", "publishes", "HTTP/1.1 200", "HTTP/2")), counts

@@ -49,6 +49,8 @@ QUANTITY = re.compile(r"\b\d+(?:[mu]s|[smhd]|[KMG]iB|B)\b|\b\d+%")
 def skeleton() -> Json:
     config = copy.deepcopy(BASE)
     config["frontends"] += [{"name": f"http{port}", "port": port, "backend": "web", "http2": True} for port in (81, 82)]
+    config["frontends"].append({"name": "site", "port": 83, "backend": "site", "http2": True})
+    config["backends"].append({"name": "site", "files": {}})
     return config | {"limits": {}, "timeouts": {}, "log": {}}
 
 

@@ -73,6 +73,7 @@ TOKEN = {"name": "ci", "file": "password", "may": ["deploy", "docker"], "address
 TOKEN |= {"backends": ["web"], "networks": ["10.80.0.0/16"]}
 MUTUAL = {"clientCA": SHOP["file"]}
 ORDERED = {"/certificates": [{"names": ["a.example"], "acme": True}, SHOP]}
+SITE = {"/backends/0/servers": None, "/backends/0/check": None, "/backends/0/files": {}}
 SCALING = {"min": 1, "max": 3, "requestsPerServer": 1000}
 TIMEOUTS = dict.fromkeys(
     ["request", "client", "keepAlive", "queue", "connect", "server", "tunnel", "halfClosed", "idleServer"], "7s"
@@ -170,7 +171,8 @@ SECTIONS: dict[str, tuple[str, dict[str, Any], dict[str, Any]]] = {
         "hashOn": With("uri", {"balance": "hash"}), "hashBound": With("none", {"balance": "hash"}), "slowStart": "1s",
         "maxConnections": 50, "retries": {"max": 1}, "outlier": {}, "panicThreshold": "50%", "autoscale": SCALING,
         "timeouts": {"server": "7s"}, "rules": [{"path": "/rule", "answer": 403}], "compress": True,
-        "limits": {"requestBody": "1B"}, "waitForServer": "1s"}),
+        "limits": {"requestBody": "1B"}, "waitForServer": "1s", "files": With({"fallback": "/index.html"}, SITE)}),
+    "backends[].files": ("backends/0/files", SITE, {"fallback": "/index.html", "immutable": "/assets"}),
     "backends[].tls": ("backends/0/tls", {"caFile": SHOP["file"], "name": "shop.example",
         "/backends/0/servers": servers(SECURE)}, {
         "caFile": BLOG["file"], "name": "blog.example", "verify": With(False, {"caFile": None}), "certificate": "../blog.pem",
