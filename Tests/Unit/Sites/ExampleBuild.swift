@@ -80,8 +80,8 @@ final class ExampleStore {
     /// The wanted pieces that these builds have.
     func offer(of builds: [ExampleBuild]) -> [[UInt8]] {
         paths.formUnion(builds.flatMap(\.files.keys))
-        return report.holdings.values.flatMap(\.wanted).compactMap { piece in builds.lazy.compactMap { $0.blocks[piece] }.first
-        }
+        let wanted = report.holdings.values.flatMap(\.wanted)
+        return wanted.compactMap { piece in builds.lazy.compactMap { $0.blocks[piece] }.first }
     }
 
     func settle(from builds: ExampleBuild...) {
