@@ -73,7 +73,7 @@ TOKEN = {"name": "ci", "file": "password", "may": ["deploy", "docker"], "address
 TOKEN |= {"backends": ["web"], "networks": ["10.80.0.0/16"]}
 MUTUAL = {"clientCA": SHOP["file"]}
 ORDERED = {"/certificates": [{"names": ["a.example"], "acme": True}, SHOP]}
-SITE = {"/backends/0/servers": None, "/backends/0/check": None, "/backends/0/files": {}}
+SITE: dict[str, Any] = {"/backends/0/servers": None, "/backends/0/check": None, "/backends/0/files": {}}
 SCALING = {"min": 1, "max": 3, "requestsPerServer": 1000}
 TIMEOUTS = dict.fromkeys(
     ["request", "client", "keepAlive", "queue", "connect", "server", "tunnel", "halfClosed", "idleServer"], "7s"
