@@ -13,6 +13,8 @@ struct PassedCheckpoints: BitwiseCopyable {
     var counted = PassedRules()
     var authenticated = PassedRules()
     var firstLogin = Int16.max
+    /// The rules whose services have also been asked about the fallback or `404.html`. A refusal ends the request.
+    var askedAboutSubstitute = PassedRules()
     /// The headers that those services have supplied, as `HeaderEdits`.
     var identity = BufferRange()
 }

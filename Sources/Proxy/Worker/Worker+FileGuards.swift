@@ -47,7 +47,8 @@ extension Worker {
         if front.protectsServers {
             let spellings = FileSpellings(
                 received: paths.client, rewritten: paths.backend, isIndex: isIndex, isSubstitute: isSubstitute, buffers)
-            if let stop = passGuards(slot, of: front, .frontend, spellings, original, original: original) {
+            if let stop = passGuards(slot, of: front, .frontend, spellings, original, original: original, paths.client)
+            {
                 return access(slot, after: stop, of: .frontend, to: found, &request)
             }
             isCovered = found.isImmutable && tables.rules.isCovered(by: front, original, spellings, fields, buffers)
@@ -68,7 +69,7 @@ extension Worker {
             let list = backends[Int(exchanges[slot].backend)].ruleList
             seen.withheld = withheld.written()
             resumeCheckpoints(slot, of: list, .backend, &seen)
-            stop = passGuards(slot, of: list, .backend, spellings, seen, original: original)
+            stop = passGuards(slot, of: list, .backend, spellings, seen, original: original, paths.client)
             if found.isImmutable, !isCovered {
                 isCovered = tables.rules.isCovered(by: list, seen, spellings, fields, buffers)
             }
@@ -81,7 +82,7 @@ extension Worker {
     /// Returns nil if the request passes all guards of one list.
     private mutating func passGuards(
         _ slot: ExchangeSlot, of list: RuleList, _ stage: RuleStage, _ spellings: FileSpellings, _ asked: RuleRequest,
-        original: RuleRequest
+        original: RuleRequest, _ clientPath: BufferRange
     ) -> RuleStop? {
         var admitted = -1
         while spellings.isIndex || spellings.isSubstitute {
@@ -94,6 +95,9 @@ extension Worker {
             if let stop = passCheckpoints(slot, of: admitted, in: list, stage, asked, original: original) {
                 return stop
             }
+            guard spellings.isSubstitute, tables.rules.rules[admitted].login >= 0 else { continue }
+            let number = Int16(admitted - Int(list.rules.first))
+            if let stop = question(slot, aboutSubstitute: clientPath, rule: number, of: stage) { return stop }
         }
         return nil
     }
@@ -109,6 +113,10 @@ extension Worker {
         }
         switch stop {
         case .passwordCheck: return .ended
+        case .question(let reading) where reading.hasBuffer:
+            // The service has allowed the client's own URL, so it asks for no new login.
+            perform(slot, stop, of: stage, request)
+            return .ended
         case .answer(_, _, var text, _), .question(var text): buffers.release(&text)
         case .refusal, .patternLimit: break
         }

@@ -63,6 +63,28 @@ extension Worker {
         return reading.overflowed ? .refusal(.targetLength) : nil
     }
 
+    /// The question about the fallback or `404.html`, for a rule whose service has allowed the client's URL; nil if that
+    /// has been asked. A service may decide by the path.
+    /// - Parameter path: decoded, as the client would send it.
+    mutating func question(_ slot: ExchangeSlot, aboutSubstitute path: BufferRange, rule: Int16, of stage: RuleStage)
+        -> RuleStop?
+    {
+        if exchanges[slot].rules[stage].askedAboutSubstitute.contains(rule) { return nil }
+        var reading = HeadWriter(buffers, buffers.acquire())
+        buffers.bytes(path) { URLPart.path.write($0, buffers, into: &reading) }
+        guard !reading.overflowed else {
+            buffers.release(reading.buffer)
+            return .refusal(.targetLength)
+        }
+        exchanges[slot].rules[stage].askedAboutSubstitute.insert(rule)
+        exchanges[slot].login.rule = rule
+        exchanges[slot].login.version = exchanges[slot].rules[stage].version
+        exchanges[slot].login.owner = stage == .backend ? exchanges[slot].backend : -1
+        // The identity comes from the first question.
+        exchanges[slot].login.step = 1
+        return .question(reading: reading.written())
+    }
+
     /// The service of the rule that `nextQuestion` has noted; nil if the rules have changed since.
     private mutating func pendingLogin(_ slot: ExchangeSlot) -> RuleTable.Login? {
         let state = exchanges[slot].login

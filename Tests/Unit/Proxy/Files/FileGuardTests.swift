@@ -117,6 +117,19 @@ import Testing
         #expect(missing.status == 404 && missing.text != "lost")
     }
 
+    @Test(arguments: [false, true]) func aLoginServiceIsAskedAboutTheSubstitutesPath(isOfBackend: Bool) throws {
+        let service = try TestServer.answering {
+            let isAllowed = !$0["cookie"].isEmpty || $0["x-forwarded-uri"].joined().hasPrefix("/public/")
+            return "HTTP/1.1 \(isAllowed ? "200 OK" : "403 Forbidden")\r\nContent-Length: 0\r\n\r\n"
+        }
+        let rules = [RequestRule(path: "/", .segments) { $0.forwardAuth = ForwardAuth(backend: 1, path: "/verify") }]
+        let plane = try plane(front: isOfBackend ? [] : rules, back: isOfBackend ? rules : [], servers: [service.route])
+        #expect(try plane.ask("/public/7", Self.html).status == 403)
+        #expect(try plane.ask("/public/a.js").status == 403)
+        #expect(try plane.ask("/public/7", Self.html, "Cookie: a=b").text == "home")
+        #expect(try plane.ask("/public/a.js", "Cookie: a=b").text == "lost")
+    }
+
     @Test(arguments: ["/private/", "/private/index.html", "/orders/7"], ["/", "index.html"])
     func aRateLimitCountsARequestOnce(target: String, limited: String) throws {
         let limit = RequestRule(path: limited, limited == "/" ? .segments : .end) {
