@@ -57,6 +57,7 @@ private func draft(_ scratch: Scratch, encodings: [ContentEncoding] = FileEncode
         ("mkdir a; ln -s .. a/up", "site/a/up leads to a folder that contains it"),
         ("mkdir a b; ln -s ../b a/b; ln -s ../a b/a", "site/a/b/a leads to a folder that contains it"),
         ("mkfifo a", "site/a is a special file"),
+        ("touch 'a;b'", "site/a;b has a name with ; or"),
         ("mkfifo b; ln -s b a", "site/a is a special file"),
         ("truncate -s 4G a; echo >b", "more than 4GiB"),
         (#"touch "$(printf 'a\377')""#, "isn't UTF-8"),

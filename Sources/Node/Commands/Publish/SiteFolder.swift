@@ -57,6 +57,10 @@ struct SiteFolder {
                 throw PublishFailure(
                     file: name + path, "has a path of more than \(ReleaseIndex.Limit.pathBytes) bytes; shorten it")
             }
+            if entry.utf8.contains(where: { $0 == UInt8(ascii: ";") || $0 == UInt8(ascii: "\\") }) {
+                throw PublishFailure(
+                    file: name + path, "has a name with ; or \\, which no request can reach; rename it")
+            }
             let (target, facts) = try examine("\(location)/\(entry)", as: path)
             switch facts.st_mode & S_IFMT {
             case S_IFREG: try add(SourceFile(path: Array(path.utf8), name: name + path, location: target, facts))
