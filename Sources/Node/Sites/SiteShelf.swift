@@ -101,6 +101,9 @@ package final class SiteShelf: Sendable {
         }
     }
 
+    /// No backend has releases here. It is false until a step has looked.
+    package var isEmpty: Bool { state.withLock { $0.hasListed && $0.stores.isEmpty } }
+
     /// Opens what a node that starts can serve at once.
     package func open(_ documents: DocumentTable) -> [String: PublishedSite] {
         let goals = AgreedReleases.all(in: documents).mapValues { SiteGoal($0, mayDelete: false) }

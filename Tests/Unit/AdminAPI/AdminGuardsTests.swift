@@ -36,7 +36,7 @@ import Testing
 
     /// The guards know only the files that a key's form declares.
     @Test func everyKeyThatTakesAPathSaysWhatKindOfFileItNames() {
-        let urlPaths = ["path", "pathIs", "stripPath", "replacePath", "defaultCertificate"]
+        let urlPaths = ["path", "pathIs", "stripPath", "replacePath", "defaultCertificate", "fallback", "immutable"]
         for section in ConfigurationManual.sections {
             for key in section.keys
             where ["PATH", "PROGRAM", "FILE"].contains(where: key.form.contains) || key.name.hasSuffix("File") {

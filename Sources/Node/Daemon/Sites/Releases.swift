@@ -66,7 +66,7 @@ final class Releases: Component {
     private var pins: [Pin] = []
     private var deliveries: ArraySlice<Delivery> = []
     private var storing: Delivery?
-    private var needsStep = true
+    private var needsStep = false
     private var mayDelete = false
     private var inspectAt: Instant
     private var fetches = FetchSchedule()
@@ -84,7 +84,9 @@ final class Releases: Component {
 
     override func step(_ event: NodeEvent, _ view: NodeView) {
         switch event {
-        case .started: state.agreed = AgreedReleases.all(in: view.table.documents)
+        case .started:
+            state.agreed = AgreedReleases.all(in: view.table.documents)
+            needsStep = !shelf.isEmpty
         case .core(.documentsChanged): adoptLists(view)
         case .storePieces(let backend, let blocks, let ticket):
             deliveries.append(Delivery(backend: backend, blocks: blocks, ticket: ticket))

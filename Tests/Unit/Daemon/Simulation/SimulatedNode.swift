@@ -58,9 +58,11 @@ final class SimulatedNode {
         installation = SimulatedInstallation(folder: "\(world.folder)/\(id)")
         installation.isStopped = { [unowned world] in world.isFailing($0) }
         let peers = SimulatedPeers(process)
+        let sites = SiteShelf(dataDirectory: "\(world.folder)/\(id)")
+        dataPlane.publish(sites: sites.open(start.core.tableInUse.documents))
         drivers = Drivers(
             clock: world, tasks: process, merges: process, storage: storage, journals: journals,
-            sites: SiteShelf(dataDirectory: "\(world.folder)/\(id)"), statusPort: statusPort, dataPlane: dataPlane,
+            sites: sites, statusPort: statusPort, dataPlane: dataPlane,
             scout: scout,
             machine: machine, connections: connections, installation: installation, peers: peers,
             inspectors: Inspectors(dataPlane: dataPlane, machine: installation, histories: peers),
