@@ -164,7 +164,15 @@ struct HTTP2Session: BitwiseCopyable, Equatable {
     func sent(_ count: Int) { state.pointee.output.drop(count, state.pointee.shared.store) }
 
     /// Streams may add data.
-    var hasRoom: Bool { state.pointee.output.count < HTTP2Limits.outputBytesMax }
+    var hasRoom: Bool { roomForData > 0 }
+
+    /// The longest payload that keeps the output within its limit. One byte more would need a larger block and another send.
+    var roomForData: Int { HTTP2Limits.outputBytesMax - FrameHeader.bytes - state.pointee.output.count }
+
+    /// The latest frame has data, and more is to come.
+    var isReceivingBody: Bool {
+        state.pointee.frame.kind == .data && !(state.pointee.left < 0 && state.pointee.frame.has(FrameFlags.endStream))
+    }
 
     /// Appends `count` bytes to the output, and returns their memory, which the caller must fill at once.
     func room(_ count: Int) -> UnsafeMutableRawPointer {

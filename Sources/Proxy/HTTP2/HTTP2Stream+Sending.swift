@@ -102,7 +102,7 @@ extension HTTP2Stream {
     private func sendData(_ bytes: UnsafeRawBufferPointer) -> Int {
         let window = min(state.pointee.sendWindow, session.state.pointee.window)
         guard session.hasRoom, window > 0 else { return wait() }
-        let count = min(bytes.count, window, HTTP2Limits.frameBytesMax)
+        let count = min(bytes.count, window, HTTP2Limits.frameBytesMax, session.roomForData)
         state.pointee.frameStart = session.state.pointee.written
         session.begin(FrameHeader(length: count, kind: .data, stream: state.pointee.number))
         session.append(UnsafeRawBufferPointer(rebasing: bytes.prefix(count)))

@@ -43,7 +43,11 @@ extension Worker {
                 if connections[slot].input.isEmpty { buffers.release(&connections[slot].input) }
                 return
             }
-            if !connections[slot].input.hasBuffer { connections[slot].input.buffer = buffers.acquire() }
+            if connections[slot].input.isEmpty {
+                buffers.release(&connections[slot].input)
+                let large = session.isReceivingBody ? buffers.acquireLarge() : nil
+                connections[slot].input.buffer = large ?? buffers.acquire()
+            }
             buffers.makeRoom(&connections[slot].input)
             switch buffers.receive(&connections[slot].channel, connections[slot].input) {
             case .moved(let count): connections[slot].input.end += Int32(count)
