@@ -52,7 +52,7 @@ package struct SerialRunner: WorkRunner {
 }
 
 /// One kind of work. Each kind has its own limit, so that a disk that hangs can't starve another kind.
-package final class BackgroundTask<Value: Sendable> {
+@usableFromInline package final class BackgroundTask<Value: Sendable> {
     private final class Results: Sendable {
         let all = Mutex<[(generation: Int, value: Value)]>([])
     }
@@ -62,7 +62,7 @@ package final class BackgroundTask<Value: Sendable> {
     private let runner: any WorkRunner
     private let results = Results()
     private var generation = 0
-    private var pending = 0
+    @usableFromInline var pending = 0
 
     /// - Parameters:
     ///   - name: the thread's name, at most 15 bytes.
@@ -89,11 +89,11 @@ package final class BackgroundTask<Value: Sendable> {
     }
 
     /// Removes and returns the oldest result.
-    package func take() -> Value? { pending > 0 ? takeFinished() : nil }
+    @inlinable package func take() -> Value? { pending > 0 ? takeFinished() : nil }
 
-    // WHY separate: it looks up generic metadata on entry, and an idle node calls `take` hundreds of times a second.
-    @inline(never)
-    private func takeFinished() -> Value? {
+    // WHY separate: generic code looks up metadata, and an idle node calls `take` hundreds of times a second.
+    @usableFromInline @inline(never)
+    func takeFinished() -> Value? {
         while pending > 0, let result = results.all.withLock({ $0.isEmpty ? nil : $0.removeFirst() }) {
             pending -= 1
             if result.generation == generation { return result.value }
