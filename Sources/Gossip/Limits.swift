@@ -51,7 +51,8 @@ public enum Limits {
     public static let offeredEntriesMax = 2 * uncommittedMax
 
     /// Letters, digits, `-`, `_` and `.`, 1…64 bytes: safe in a URL path, a log line and a metric label.
-    public static func isName(_ text: some StringProtocol) -> Bool {
+    @_specialize(where Text == String)
+    public static func isName<Text: StringProtocol>(_ text: Text) -> Bool {
         (1...nameBytesMax).contains(text.utf8.count)
             && text.utf8.allSatisfy { byte in
                 switch byte {

@@ -108,7 +108,7 @@ public struct SocketAddress: BitwiseCopyable, Equatable, Hashable, Sendable, Cus
 
     /// The address without its port: `10.0.0.1` or `2001:db8::1` (RFC 5952 form).
     public var host: String {
-        guard isIPv6 else { return hostBytes.map { String($0) }.joined(separator: ".") }
+        guard isIPv6 else { return "\(high >> 56).\(high >> 48 & 255).\(high >> 40 & 255).\(high >> 32 & 255)" }
         var bytes = in6_addr()
         withUnsafeMutableBytes(of: &bytes) {
             $0.storeBytes(of: high.bigEndian, as: UInt64.self)

@@ -376,6 +376,7 @@ extension ConfigurationReader {
     mutating func backends(_ setting: Setting?, hasKey: Bool) -> [FileBackend] {
         guard let setting, let elements = setting.elements("a list of backends", &report) else { return [] }
         var backends: [FileBackend] = []
+        backends.reserveCapacity(elements.count)
         for element in elements {
             guard let (found, fields) = object(element, Configuration.Backend.keyTable) else { continue }
             var backend = found
@@ -416,9 +417,8 @@ extension ConfigurationReader {
                 }
             }
             backend.checkTLS = checkTLS(fields.optional("check")?.member("tls"), of: backend.check)
-            if backend.tls == nil, backend.probe.tls == nil,
-                let setting = fields.optional("servers"),
-                let named = backend.servers.first(where: { $0.tlsName != nil })
+            if let named = backend.servers.first(where: { $0.tlsName != nil }), backend.tls == nil,
+                backend.probe.tls == nil, let setting = fields.optional("servers")
             {
                 report.add(
                     setting,
@@ -493,8 +493,14 @@ extension ConfigurationReader {
 extension Configuration.Server {
     /// The id of a server that is written as `HOST:PORT` alone.
     static func id(ofShortForm target: String) -> String {
-        let parts = target.filter { $0 != "[" && $0 != "]" }.split(separator: ":", omittingEmptySubsequences: false)
-        return "\(parts.dropLast().joined(separator: "-"))_\(parts.last ?? "")"
+        let colon = UInt8(ascii: ":")
+        var bytes = Array(target.utf8).filter { $0 != UInt8(ascii: "[") && $0 != UInt8(ascii: "]") }
+        if let last = bytes.lastIndex(of: colon) {
+            bytes[last] = UInt8(ascii: "_")
+        } else {
+            bytes.insert(UInt8(ascii: "_"), at: 0)
+        }
+        return String(decoding: bytes.map { $0 == colon ? UInt8(ascii: "-") : $0 }, as: UTF8.self)
     }
 }
 

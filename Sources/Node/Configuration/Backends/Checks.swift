@@ -29,7 +29,7 @@ extension ProbeSettings {
     }
 
     /// Rejects a key unless the check has one of these types.
-    private static func needs(_ services: ServiceCheck.Service...) -> @Sendable (ProbeSettings) -> String? {
+    fileprivate static func needs(_ services: [ServiceCheck.Service]) -> @Sendable (ProbeSettings) -> String? {
         {
             let own: ServiceCheck.Service? =
                 switch $0.kind {
@@ -87,60 +87,60 @@ extension ProbeSettings {
         Key(
             "send", optional: \.service.send, .checkText,
             "For `tcp` checks: text to send after connecting, such as `\"PING\\r\\n\"`.", onChange: .trial
-        ).unless(needs(.text))
+        ).ofService(.text)
         Key(
             "receive", optional: \.service.receive, .checkText,
             "For `tcp` checks: text that the server's response must contain.", onChange: .trial
-        ).unless(needs(.text))
+        ).ofService(.text)
         Key(
             "steps", \.service.steps, .checkSteps,
             "For `tcp` checks: up to 16 steps that send and receive, in place of `send` and `receive`.",
             onChange: .trial
-        ).unless {
-            needs(.text)($0)
+        ).ofService(.text).unless {
+            needs([.text])($0)
                 ?? ($0.service == ServiceCheck(.text)
                     ? nil : "can't be combined with send or receive; move them into a step")
         }
         Key(
             "query", optional: \.service.query, Form("NAME", digested: { .text($0) }, read: { $1.queryName($0) }),
             "For `dns` checks: a name that must exist. By default the server only has to respond.", onChange: .trial
-        ).unless(needs(.dns))
+        ).ofService(.dns)
         Key(
             "transport", \.service.usesTCP, .words("udp", "tcp", "transport"),
             "For `dns` checks: the protocol of the query. By default `udp`. With TLS or `sendProxy`, it is always `tcp`.",
             onChange: .trial
-        ).unless(needs(.dns)).defaultInMeaning
+        ).ofService(.dns).defaultInMeaning
         Key(
             "user", optional: \.service.user, .checkText,
             """
             The user name for `postgresql` (by default `postgres`), `mysql` (by default `triad`; it should have no
             password and no privileges) or `redis` checks.
             """, onChange: .trial
-        ).unless(needs(.postgresql, .mysql, .redis))
+        ).ofService(.postgresql, .mysql, .redis)
         Key(
             "database", optional: \.service.database, .checkText,
             "For `postgresql` checks: the database to connect to. By default `postgres`.", onChange: .trial
         )
-        .unless(needs(.postgresql))
+        .ofService(.postgresql)
         Key(
             "hello", optional: \.service.hello,
             Form("NAME", digested: { .text($0) }, read: { $1.visible($0, "a host name") }),
             "For `smtp` checks: the name to send in EHLO. By default the node's address.", onChange: .trial
-        ).unless(needs(.smtp))
+        ).ofService(.smtp)
         Key(
             "passwordFile", optional: \.service.password,
             Form("PATH", files: .exposed, digested: { _ in .text("") }, read: { $1.checkPassword($0) }),
             "For `redis` checks: a file with the password.", onChange: .trial
-        ).unless(needs(.redis)).ownToNode
+        ).ofService(.redis).ownToNode
         Key(
             "role", \.service.role, .choice("role"),
             "For `redis` checks: the replication role that passes. By default `master`, so that replicas get no writes.",
             onChange: .trial.consent(if: .becomes("any"), Impact.addsWriter)
-        ).unless(needs(.redis)).defaultInMeaning
+        ).ofService(.redis).defaultInMeaning
         Key(
             "service", optional: \.service.name, .checkText,
             "For `grpc` checks: the service whose health is queried. By default the whole server.", onChange: .trial
-        ).unless(needs(.grpc))
+        ).ofService(.grpc)
         Key("port", optional: \.port, .port, "The port to check. By default the server's port.", onChange: .trial)
             .unless { $0.kind == .icmp ? "an icmp check has no port" : nil }
         Key(
@@ -171,6 +171,13 @@ extension ProbeSettings {
     }
 
     private static let spanMax = Duration.seconds(3600)
+}
+
+extension Key<ProbeSettings> {
+    /// Marks a key of `ServiceCheck`, which only checks of these types may have.
+    fileprivate func ofService(_ services: ServiceCheck.Service...) -> Key {
+        unless(ProbeSettings.needs(services)).isDefault { if case .service = $0.kind { false } else { true } }
+    }
 }
 
 extension Form where Value == ProbeSettings.Kind {

@@ -119,7 +119,7 @@ extension KeyTable {
             case .always: writer.digest(entry.key.digested(object))
             case .whereItMayStand: if entry.key.refusal(object) == nil { writer.digest(entry.key.digested(object)) }
             case .unlessDefault:
-                if entry.key.isSame(object, initial) || entry.key.hasFirstDefault(object) { continue }
+                if entry.key.isOmitted(object) || entry.key.isSame(object, initial) { continue }
                 writer.added(entry.key.name, entry.key.digested(object).word)
             }
         }

@@ -195,8 +195,10 @@ extension ConfigurationReader {
         let expected = "a host name, such as \"api.example.com\" or \"*.example.com\""
         guard let text = setting.string(expected, &report) else { return nil }
         let lower = text.lowercased().withoutFinalDot
-        let bare = lower.filter { $0 != "[" && $0 != "]" }
-        if bare.contains(":"), SocketAddress(address: bare, port: 0) != nil { return "[\(bare)]" }
+        if lower.utf8.contains(UInt8(ascii: ":")) {
+            let bare = lower.filter { $0 != "[" && $0 != "]" }
+            if SocketAddress(address: bare, port: 0) != nil { return "[\(bare)]" }
+        }
         guard Configuration.Route.isHost(lower) else {
             let names = lower.split { $0 == "," || $0.isWhitespace }.map(String.init)
             if names.count > 1, names.allSatisfy(Configuration.Route.isHost) {

@@ -87,8 +87,32 @@ struct ConfigurationReport {
 
 /// A value and its path, such as `backends[0].name`.
 struct Setting {
+    /// A path in parts. Few paths are ever shown, and a large file has hundreds of thousands.
+    fileprivate indirect enum Place {
+        case path(String)
+        case member(Place, String)
+        case element(Place, Int)
+
+        var text: String {
+            switch self {
+            case .path(let path): path
+            case .member(let object, let key): Fields.join(object.text, key)
+            case .element(let list, let index): "\(list.text)[\(index)]"
+            }
+        }
+    }
+
     let value: JSON5
-    let path: String
+    fileprivate let place: Place
+
+    init(value: JSON5, path: String) { self.init(value, at: .path(path)) }
+
+    fileprivate init(_ value: JSON5, at place: Place) {
+        self.value = value
+        self.place = place
+    }
+
+    var path: String { place.text }
 
     private func wrong(_ expected: String, _ report: inout ConfigurationReport) {
         report.add(
@@ -257,7 +281,7 @@ struct Setting {
         of known: [String], later: [String] = [], instead: [String: String] = [:], _ what: String,
         _ report: inout ConfigurationReport
     ) -> String? {
-        let list = known.map { "\"\($0)\"" }.joined(separator: " or ")
+        var list: String { known.map { "\"\($0)\"" }.joined(separator: " or ") }
         guard case .string(let text) = value.content else {
             wrong("\(what): \(list)", &report)
             return nil
@@ -277,10 +301,8 @@ struct Setting {
 
     /// The object's member with this key; nil if it is missing or the value isn't an object.
     func member(_ key: String) -> Setting? {
-        guard case .object(let members) = value.content, let member = members.first(where: { $0.key == key }) else {
-            return nil
-        }
-        return Setting(value: member.value, path: Fields.join(path, key))
+        guard case .object(let members) = value.content else { return nil }
+        return members.index(of: key).map { Setting(members[$0].value, at: .member(place, key)) }
     }
 
     /// A string as a list of one. Any other value stays as it is.
@@ -288,7 +310,7 @@ struct Setting {
         guard case .string = value.content else { return self }
         var list = value
         list.content = .array([value])
-        return Setting(value: list, path: path)
+        return Setting(list, at: place)
     }
 
     /// A list's elements, each with its own path.
@@ -297,14 +319,14 @@ struct Setting {
             wrong(what, &report)
             return nil
         }
-        return values.enumerated().map { Setting(value: $1, path: "\(path)[\($0)]") }
+        return values.enumerated().map { Setting($1, at: .element(place, $0)) }
     }
 }
 
 /// The members of one object, whose unknown keys have been reported.
 struct Fields {
     let setting: Setting
-    private var members: [String: JSON5.Member]
+    private var members: [JSON5.Member]
 
     /// nil (and a problem) when the value isn't an object.
     init?(_ setting: Setting, known: [String], _ report: inout ConfigurationReport) {
@@ -314,7 +336,7 @@ struct Fields {
             return nil
         }
         self.setting = setting
-        self.members = Dictionary(members.map { ($0.key, $0) }) { first, _ in first }
+        self.members = members
         for member in members where !known.contains(member.key) {
             func advice() -> String {
                 ForeignKeys.advice(for: member.key, in: known) ?? Nearest.suggestion(member.key, in: known)
@@ -326,10 +348,12 @@ struct Fields {
     }
 
     func optional(_ key: String) -> Setting? {
-        members[key].map { Setting(value: $0.value, path: Self.join(setting.path, key)) }
+        members.index(of: key).map { Setting(members[$0].value, at: .member(setting.place, key)) }
     }
 
-    mutating func replace(_ key: String, with value: JSON5) { members[key]?.value = value }
+    mutating func replace(_ key: String, with value: JSON5) {
+        if let index = members.index(of: key) { members[index].value = value }
+    }
 
     /// - Parameter example: what to add.
     func reportMissing(_ key: String, _ example: String, _ report: inout ConfigurationReport) {
@@ -337,4 +361,9 @@ struct Fields {
     }
 
     fileprivate static func join(_ path: String, _ key: String) -> String { path.isEmpty ? key : "\(path).\(key)" }
+}
+
+extension [JSON5.Member] {
+    /// By index, because `firstIndex(where:)` would copy each member.
+    fileprivate func index(of key: String) -> Int? { indices.first { self[$0].key == key } }
 }

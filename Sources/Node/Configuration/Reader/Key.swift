@@ -27,8 +27,8 @@ struct Key<Owner: Sendable>: Sendable {
     let digested: @Sendable (Owner) -> DigestValue
     /// All nodes should have the same value, so it is part of the digest.
     private(set) var isAgreed = true
-    /// The value was the default when the key was introduced, so digests omit it.
-    private(set) var hasFirstDefault: @Sendable (Owner) -> Bool = { _ in false }
+    /// Digests omit the value, like the default.
+    private(set) var isOmitted: @Sendable (Owner) -> Bool = { _ in false }
     /// The admin token alone doesn't allow a change of this top-level key (`PrivilegedChange`).
     private(set) var isPrivileged = false
     /// Why the key isn't allowed, given the object's other values; nil if it is allowed.
@@ -151,9 +151,10 @@ extension Key {
     }
 
     /// Keeps the digests of all files when the default changes.
-    func firstDefault(_ matches: @escaping @Sendable (Owner) -> Bool) -> Key {
-        changed { $0.hasFirstDefault = matches }
-    }
+    func firstDefault(_ matches: @escaping @Sendable (Owner) -> Bool) -> Key { changed { $0.isOmitted = matches } }
+
+    /// Saves digests the comparison with the default, which is slow for a computed property.
+    func isDefault(if holds: @escaping @Sendable (Owner) -> Bool) -> Key { changed { $0.isOmitted = holds } }
 
     /// Hides the default in the manual, because `meaning` describes it.
     var defaultInMeaning: Key { changed { $0.written = { _ in nil } } }

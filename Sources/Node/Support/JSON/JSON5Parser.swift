@@ -7,6 +7,8 @@ struct JSON5Parser {
     typealias Position = JSON5.Position
     typealias ParseError = JSON5.ParseError
 
+    private static let searchedMax = 8
+
     let scalars: [Unicode.Scalar]
     private var index = 0
     private var position = Position(line: 1, column: 1)
@@ -16,11 +18,16 @@ struct JSON5Parser {
     /// True inside `headers`, whose values may be secrets that messages must not repeat.
     private var isSecret = false
     private var losesBackslash = false
+    /// The string that is being read. All strings share its memory.
+    private var quoted: [UInt8] = []
     /// Keys that appeared twice in one object; they don't stop the reading.
     private(set) var duplicates: [ParseError] = []
 
     init(_ text: String, valuesMax: Int) {
-        scalars = Array(text.unicodeScalars)
+        var scalars: [Unicode.Scalar] = []
+        scalars.reserveCapacity(text.utf8.count)
+        for scalar in text.unicodeScalars { scalars.append(scalar) }
+        self.scalars = scalars
         self.valuesMax = valuesMax
     }
 
@@ -98,6 +105,7 @@ struct JSON5Parser {
         let start = position
         try enter()
         var members: [JSON5.Member] = []
+        // The first members are searched instead, which takes less time than hashing.
         var seen: [String: Position] = [:]
         while true {
             try skipBlank()
@@ -115,12 +123,12 @@ struct JSON5Parser {
             isSecret = wasSecret || key == "headers"
             let value = try value()
             isSecret = wasSecret
-            if let first = seen[key] {
+            if let first = seen[key] ?? members.prefix(Self.searchedMax).first(where: { $0.key == key })?.keyPosition {
                 let text =
                     "the key \(key.printable) appears twice in one object (first at line \(first.line)); remove one"
                 duplicates.append(ParseError(position: keyPosition, text: text))
             } else {
-                seen[key] = keyPosition
+                if members.count >= Self.searchedMax { seen[key] = keyPosition }
                 members.append(
                     JSON5.Member(key: key, keyPosition: keyPosition, value: value, keyLosesBackslash: keyLosesBackslash)
                 )
@@ -323,7 +331,7 @@ struct JSON5Parser {
         let start = position
         let quote = peek
         advance()
-        var text: [UInt8] = []
+        quoted.removeAll(keepingCapacity: true)
         while true {
             guard let next = peek else {
                 throw ParseError(position: start, text: "this string has no closing quote")
@@ -331,13 +339,13 @@ struct JSON5Parser {
             switch next {
             case quote:
                 advance()
-                return String(decoding: text, as: UTF8.self)
+                return String(decoding: quoted, as: UTF8.self)
             case "\\":
-                if let scalar = try escape() { text.append(contentsOf: scalar.utf8) }
+                if let scalar = try escape() { quoted.append(contentsOf: scalar.utf8) }
             case "\n", "\r":
                 throw ParseError(position: start, text: "this string has no closing quote on its line")
             default:
-                text.append(contentsOf: next.utf8)
+                UTF8.encode(next) { quoted.append($0) }
                 advance()
             }
         }
