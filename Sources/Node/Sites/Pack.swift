@@ -8,13 +8,29 @@ struct Pack: Sendable {
     /// A file of this size gets a pack of its own. Smaller files share packs, which average half of it or more.
     static let targetBytes = 4 << 20
 
-    /// They are stored one after the other, with nothing between them.
+    /// A content of this size begins at a page boundary. From any other offset, sendfile(2) takes a third more time.
+    private static let alignedBytesMin = 16 << 10
+    private static let pageBytes = 4 << 10
+
+    /// In the order in which they are stored.
     let contents: [Content]
     let name: String
 
     init(_ contents: [Content]) {
         self.contents = contents
         name = Content.id(of: contents).description
+    }
+
+    /// Where each content begins, and the length of the file.
+    var layout: (offsets: [Int], length: Int) {
+        var end = 0
+        let offsets = contents.map { content in
+            let unit = content.size >= Self.alignedBytesMin ? Self.pageBytes : 1
+            let offset = (end + unit - 1) / unit * unit
+            end = offset + content.size
+            return offset
+        }
+        return (offsets, end)
     }
 
     /// A small file's hash selects its pack. A file stays with its compressed forms, so one change rewrites two packs.

@@ -18,6 +18,7 @@ final class StoredPack {
     private(set) var states: [State]
     private(set) var isSealed: Bool
     private let offsets: [Int]
+    /// The sum of the pieces' sizes.
     private let size: Int
     private let path: String
     private let file: Disk.File
@@ -34,20 +35,20 @@ final class StoredPack {
         file = try Disk().open(path, .create)
         identity = Disk.identity(of: path)
         pieces = pack.contents.flatMap(\.pieces)
-        var end = 0
-        offsets = pieces.map { exchange(&end, with: end + $0.size) }
-        size = end
+        let layout = pack.layout
+        offsets = zip(layout.offsets, pack.contents).flatMap { stride(from: $0, to: $0 + $1.size, by: Piece.bytesMax) }
+        size = pieces.reduce(0) { $0 + $1.size }
         let length: Int
         do throws(DiskError) {
             length = try Disk().length(file)
             // The data plane needs the final length from the start.
-            if length != size { try Disk().truncate(file, to: size) }
+            if length != layout.length { try Disk().truncate(file, to: layout.length) }
         } catch {
             Disk().close(file)
             throw error
         }
         shared = ContentFile(descriptor: file.descriptor)
-        isSealed = length == size && Disk.modifiedMs(path) == Self.sealMs
+        isSealed = length == layout.length && Disk.modifiedMs(path) == Self.sealMs
         states = offsets.map { $0 < length ? .unverified : .missing }
         unverifiedCount = states.count { $0 == .unverified }
     }
@@ -90,8 +91,7 @@ final class StoredPack {
     /// Where the data plane finds each content.
     func addPlaces(to places: inout [Content: SiteContent]) {
         var position = 0
-        var offset = 0
-        for content in pack.contents {
+        for (content, offset) in zip(pack.contents, pack.layout.offsets) {
             let count = content.pieces.count
             let isWhole = isSealed || states[position..<position + count].allSatisfy { $0 == .good }
             if isWhole || places[content] == nil {
@@ -99,7 +99,6 @@ final class StoredPack {
                     file: isWhole ? shared : nil, offset: offset, length: content.size, tag: content.id.tag)
             }
             position += count
-            offset += content.size
         }
     }
 

@@ -132,6 +132,15 @@ import Testing
         #expect(store.read(build.release.index.pieces, onlyOfIndexes: true).count == 1)
     }
 
+    /// This is part of the stored format.
+    @Test func aContentOf16KiBBeginsAtAPageBoundary() throws {
+        let contents = try [5, 16_383, 16_384, 7, 20_000].map {
+            Content([try #require(Piece(ExampleBuild.noise($0, seed: 1)))])
+        }
+        let layout = Pack(contents).layout
+        #expect(layout.offsets == [0, 5, 20_480, 36_864, 40_960] && layout.length == 60_960)
+    }
+
     /// The fixture is a data directory in format 1, with a backend's agreed list beside it.
     @Test func theFirstStoredFormatOpensWhole() throws {
         runShell("cp -r \(Project.file("Tests/Unit/Sites/Fixtures"))/. \(store.scratch.path)")
