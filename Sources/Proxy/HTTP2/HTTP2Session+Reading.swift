@@ -372,17 +372,8 @@ extension HTTP2Session {
                 try stream.handleEnd()
                 return .readable(stream)
             }
-            if continuesWithData(of: frame.stream, bytes, at: at) { return .none }
         }
         return count > 0 ? .readable(stream) : .none
-    }
-
-    /// Whether more of the stream's data follows at once. One event then stands for both frames, so that the stream's
-    /// reader passes them on in one send.
-    private func continuesWithData(of stream: UInt32, _ bytes: Span<UInt8>, at: Int) -> Bool {
-        guard bytes.count &- at > FrameHeader.bytes else { return false }
-        let next = FrameHeader(bytes, at: at)
-        return next.kind == .data && next.stream == stream && next.length > 0 && !next.has(FrameFlags.padded)
     }
 
     /// Sends a PING. curl 7.88 notices only with the next incoming frame that its own last frame has closed a stream.

@@ -4,6 +4,21 @@
 //
 // Outgoing frames are batched in the session during a turn of the loop, and sent together at its end.
 
+/// The streams that got data from one buffer of frames. Each is read once, so that its server gets the data in one send.
+private struct ReadableStreams {
+    private(set) var owners = InlineArray<16, UInt64>(repeating: 0)
+    private(set) var count = 0
+
+    /// Returns false if there is no room.
+    mutating func insert(_ owner: UInt64) -> Bool {
+        for index in 0..<count where owners[index] == owner { return true }
+        guard count < owners.count else { return false }
+        owners[count] = owner
+        count += 1
+        return true
+    }
+}
+
 extension Worker {
     // MARK: beginning
 
@@ -61,13 +76,15 @@ extension Worker {
     /// Processes the received frames. Returns false if the session has ended.
     private mutating func readFrames(_ slot: ConnectionSlot, _ session: HTTP2Session) -> Bool {
         let generation = connections.generation(slot)
-        while !connections[slot].input.isEmpty, !session.isCongested {
+        var readable = ReadableStreams()
+        frames: while !connections[slot].input.isEmpty, !session.isCongested {
             let (count, event) = buffers.bytes(connections[slot].input) { session.read($0, nowMs: nowMs) }
             connections[slot].input.start += Int32(count)
             switch event {
-            case .none: return true
+            case .none: break frames
             case .opened(let stream): openStream(slot, stream)
-            case .readable(let stream): dispatch(Token(raw: stream.owner), .readable)
+            case .readable(let stream):
+                if !readable.insert(stream.owner) { dispatch(Token(raw: stream.owner), .readable) }
             case .broken(let stream):
                 if let fault = stream.fault { recordFault(slot, fault, exchange: exchange(of: stream)) }
                 dispatch(Token(raw: stream.owner), .failed)
@@ -81,7 +98,8 @@ extension Worker {
             }
             guard connections.isCurrent(slot, generation) else { return false }
         }
-        return true
+        for index in 0..<readable.count { dispatch(Token(raw: readable.owners[index]), .readable) }
+        return connections.isCurrent(slot, generation)
     }
 
     /// Whether to delay the pending output in order to batch it. A browser's requests arrive together and are answered
