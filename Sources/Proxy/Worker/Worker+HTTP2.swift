@@ -9,9 +9,14 @@ private struct ReadableStreams {
     private(set) var owners = InlineArray<16, UInt64>(repeating: 0)
     private(set) var count = 0
 
+    func contains(_ owner: UInt64) -> Bool {
+        for index in 0..<count where owners[index] == owner { return true }
+        return false
+    }
+
     /// Returns false if there is no room.
     mutating func insert(_ owner: UInt64) -> Bool {
-        for index in 0..<count where owners[index] == owner { return true }
+        if contains(owner) { return true }
         guard count < owners.count else { return false }
         owners[count] = owner
         count += 1
@@ -87,7 +92,10 @@ extension Worker {
                 if !readable.insert(stream.owner) { dispatch(Token(raw: stream.owner), .readable) }
             case .broken(let stream):
                 if let fault = stream.fault { recordFault(slot, fault, exchange: exchange(of: stream)) }
-                dispatch(Token(raw: stream.owner), .failed)
+                // Data that came before a reset is still passed on. That may free the stream.
+                let token = Token(raw: stream.owner)
+                if readable.contains(token.raw) { dispatch(token, .readable) }
+                dispatch(token, .failed)
             case .refused(let fault): recordFault(slot, fault)
             case .writable, .left: wakeStreams(session)
             case .failed:

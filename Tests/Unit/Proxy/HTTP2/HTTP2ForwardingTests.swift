@@ -1,5 +1,6 @@
 // HTTP2ForwardingTests: what must survive, or be verified, when a message is converted between HTTP/2 and HTTP/1.1.
 
+import Synchronization
 import Testing
 
 @testable import Proxy
@@ -36,6 +37,24 @@ import Testing
         var received: [UInt8] = []
         while !received.contains(opened), !received.contains(refused) { received += try wire.readSome() }
         #expect(received.contains(opened) == opens)
+    }
+
+    @Test func dataThatArrivesTogetherWithAResetReachesTheServer() throws {
+        let received = Mutex<[UInt8]>([])
+        let server = try TestServer { wire, _, _ in
+            while true {
+                let bytes = try wire.readSome()
+                received.withLock { $0 += bytes }
+            }
+        }
+        let plane = try TestPlane([server.route]) { $0.frontends[0].speaksClearHTTP2 = true }
+        let wire = try plane.connect()
+        let head = TestFrame.headers(1, TestFrame.post, ends: false)
+        try wire.send(Array("PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n".utf8) + TestFrame.settings().bytes + head.bytes)
+        try #require(eventually { received.withLock { $0.contains("\r\n\r\n".utf8) } })
+        let data = TestFrame(kind: 0, flags: 0, stream: 1, payload: Array("last".utf8))
+        try wire.send(data.bytes + TestFrame(kind: 3, flags: 0, stream: 1, payload: [0, 0, 0, 8]).bytes)
+        #expect(eventually { received.withLock { $0.contains("last".utf8) } })
     }
 
     /// RFC 6455, 4.1.
