@@ -2,7 +2,8 @@
 // buffers.
 //
 // As for a rewritten path (RuleTable+Rewritten), only guards with a condition on the path apply to a further spelling,
-// and not if the path that the list receives meets one of their exceptions.
+// and not if the path that the list receives meets one of their exceptions. A login service may have such a condition
+// of its own, so it counts as one.
 
 /// The paths under which one list of rules knows a file, in their usual reading.
 struct FileSpellings {
@@ -58,7 +59,7 @@ extension RuleTable {
                 let asks = rules[index].effect == .checks && index > admitted
                 let isConcerned =
                     number == 0 ? rules[index].isGuard && rules[index].attention != .none : rules[index].guardsPath
-                guard isConcerned, asks || rules[index].refuses else { continue }
+                guard isConcerned || rules[index].login >= 0, asks || rules[index].refuses else { continue }
                 let applies =
                     fits(rules[index], by: .any, spelled, fields, pool)
                     && !isExcepted(from: rules[index], by: .any, received, fields, pool)

@@ -13,8 +13,10 @@ struct PassedCheckpoints: BitwiseCopyable {
     var counted = PassedRules()
     var authenticated = PassedRules()
     var firstLogin = Int16.max
-    /// The rules whose services have also been asked about the fallback or `404.html`. A refusal ends the request.
+    /// The rules whose services have also been asked about a published file's other paths: a substitute's own path, and
+    /// the second path of a folder's page. A refusal ends the request.
     var askedAboutSubstitute = PassedRules()
+    var askedAboutTwin = PassedRules()
     /// The headers that those services have supplied, as `HeaderEdits`.
     var identity = BufferRange()
 }

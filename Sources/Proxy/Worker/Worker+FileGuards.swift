@@ -95,9 +95,9 @@ extension Worker {
             if let stop = passCheckpoints(slot, of: admitted, in: list, stage, asked, original: original) {
                 return stop
             }
-            guard spellings.isSubstitute, tables.rules.rules[admitted].login >= 0 else { continue }
+            guard tables.rules.rules[admitted].login >= 0 else { continue }
             let number = Int16(admitted - Int(list.rules.first))
-            if let stop = question(slot, aboutSubstitute: clientPath, rule: number, of: stage) { return stop }
+            if let stop = nextQuestion(slot, aboutFile: clientPath, spellings, rule: number, of: stage) { return stop }
         }
         return nil
     }
@@ -113,10 +113,6 @@ extension Worker {
         }
         switch stop {
         case .passwordCheck: return .ended
-        case .question(let reading) where reading.hasBuffer:
-            // The service has allowed the client's own URL, so it asks for no new login.
-            perform(slot, stop, of: stage, request)
-            return .ended
         case .answer(_, _, var text, _), .question(var text): buffers.release(&text)
         case .refusal, .patternLimit: break
         }

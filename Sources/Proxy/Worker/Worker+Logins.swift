@@ -63,20 +63,29 @@ extension Worker {
         return reading.overflowed ? .refusal(.targetLength) : nil
     }
 
-    /// The question about the fallback or `404.html`, for a rule whose service has allowed the client's URL; nil if that
-    /// has been asked. A service may decide by the path.
-    /// - Parameter path: decoded, as the client would send it.
-    mutating func question(_ slot: ExchangeSlot, aboutSubstitute path: BufferRange, rule: Int16, of stage: RuleStage)
-        -> RuleStop?
-    {
-        if exchanges[slot].rules[stage].askedAboutSubstitute.contains(rule) { return nil }
+    /// The next question about a published file's other paths, for a rule whose service has allowed the client's URL; nil
+    /// if all have been asked.
+    /// - Parameter path: the file's decoded path, as the client would send it.
+    mutating func nextQuestion(
+        _ slot: ExchangeSlot, aboutFile path: BufferRange, _ spellings: FileSpellings, rule: Int16, of stage: RuleStage
+    ) -> RuleStop? {
+        var other = HeadWriter(buffers, buffers.acquire())
+        defer { buffers.release(other.buffer) }
+        if spellings.isSubstitute, !exchanges[slot].rules[stage].askedAboutSubstitute.contains(rule) {
+            exchanges[slot].rules[stage].askedAboutSubstitute.insert(rule)
+            other.append(buffers, path)
+        } else if spellings.isIndex, !exchanges[slot].rules[stage].askedAboutTwin.contains(rule) {
+            exchanges[slot].rules[stage].askedAboutTwin.insert(rule)
+            FilePath.writeTwin(of: path, buffers, into: &other)
+        }
+        if other.overflowed { return .refusal(.targetLength) }
+        if other.at == 0 { return nil }
         var reading = HeadWriter(buffers, buffers.acquire())
-        buffers.bytes(path) { URLPart.path.write($0, buffers, into: &reading) }
+        buffers.bytes(other.written()) { URLPart.path.write($0, buffers, into: &reading) }
         guard !reading.overflowed else {
             buffers.release(reading.buffer)
             return .refusal(.targetLength)
         }
-        exchanges[slot].rules[stage].askedAboutSubstitute.insert(rule)
         exchanges[slot].login.rule = rule
         exchanges[slot].login.version = exchanges[slot].rules[stage].version
         exchanges[slot].login.owner = stage == .backend ? exchanges[slot].backend : -1

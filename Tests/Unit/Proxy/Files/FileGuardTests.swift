@@ -117,17 +117,24 @@ import Testing
         #expect(missing.status == 404 && missing.text != "lost")
     }
 
-    @Test(arguments: [false, true]) func aLoginServiceIsAskedAboutTheSubstitutesPath(isOfBackend: Bool) throws {
+    @Test(arguments: [false, true], [nil, "/"])
+    func aLoginServiceIsAskedAboutEachPathOfAFile(isOfBackend: Bool, path: String?) throws {
         let service = try TestServer.answering {
-            let isAllowed = !$0["cookie"].isEmpty || $0["x-forwarded-uri"].joined().hasPrefix("/public/")
-            return "HTTP/1.1 \(isAllowed ? "200 OK" : "403 Forbidden")\r\nContent-Length: 0\r\n\r\n"
+            let isRefused = $0["x-refused"] == $0["x-forwarded-uri"]
+            return "HTTP/1.1 \(isRefused ? "403 Forbidden" : "200 OK")\r\nContent-Length: 0\r\n\r\n"
         }
-        let rules = [RequestRule(path: "/", .segments) { $0.forwardAuth = ForwardAuth(backend: 1, path: "/verify") }]
+        let rules = [RequestRule(path: path, .segments) { $0.forwardAuth = ForwardAuth(backend: 1, path: "/verify") }]
         let plane = try plane(front: isOfBackend ? [] : rules, back: isOfBackend ? rules : [], servers: [service.route])
-        #expect(try plane.ask("/public/7", Self.html).status == 403)
-        #expect(try plane.ask("/public/a.js").status == 403)
-        #expect(try plane.ask("/public/7", Self.html, "Cookie: a=b").text == "home")
-        #expect(try plane.ask("/public/a.js", "Cookie: a=b").text == "lost")
+        let cases = [
+            ("/orders/7", "/index.html"), ("/orders/7", "/"), ("/private/", "/private/index.html"),
+            ("/private/index.html", "/private/"),
+        ]
+        for (target, refused) in cases {
+            #expect(try plane.ask(target, Self.html, "X-Refused: \(refused)").status == 403, "\(target)")
+            #expect(try plane.ask(target, Self.html, "X-Refused: /other").status == 200, "\(target)")
+        }
+        let missing = try plane.ask("/a.js", "X-Refused: /404.html")
+        #expect(missing.status == 404 && missing.text != "lost")
     }
 
     @Test(arguments: ["/private/", "/private/index.html", "/orders/7"], ["/", "index.html"])
