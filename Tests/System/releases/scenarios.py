@@ -55,7 +55,10 @@ def names(pair: Pair) -> None:
     """Commands with their options, metrics with their labels, and the defaults of keys."""
 
     def options(side: Side) -> set[str]:
-        usages = re.findall(r"^`(triad [a-z-]+)(.*)`$", side.triad("manual", "commands.md").expect(), re.MULTILINE)
+        page = side.triad("manual", "commands.md").expect()
+        for short, meaning in re.findall(r"^`(.*)` stands for `(.*)`\.$", page, re.MULTILINE):
+            page = page.replace(short, meaning)
+        usages = re.findall(r"^`(triad [a-z-]+)(.*)`$", page, re.MULTILINE)
         return {f"{name} {option}" for name, rest in usages for option in ["", *re.findall(r"--[a-z-]+", rest)]}
 
     def metrics(side: Side) -> set[str]:
