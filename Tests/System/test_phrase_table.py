@@ -116,6 +116,10 @@ class Stage:
         for file in cluster.certify("site", "DNS:a.example.com,IP:10.0.0.21").values():
             shutil.copy(file, self.node.folder)
         self.node.write("busy.html", "Come back later")
+        self.site = self.node.folder / "site"
+        self.site.mkdir()
+        for name, text in {"index.html": "home", "app.js": "script"}.items():
+            (self.site / name).write_text(text)
         self.node.write("staff.htpasswd", "anna:" + run("openssl", "passwd", "-apr1", "secret").expect())
 
     @contextmanager
@@ -219,6 +223,7 @@ class Nginx(Proxy):
         site = f"server {{ listen {self.port} {case.listen}; root {folder}; {extra} {case.site} }}"
         block = "ROW" if directive.startswith("stream") else f"http {{ access_log off; {temporary} {case.main} {site} }}"
         block = block.replace("ROW", directive).replace("PORT", str(self.port)).replace("LOG", str(self.log))
+        block = block.replace("/srv/site", str(self.stage.site))
         start = f"load_module {STREAM_MODULE}; user root; daemon off; pid {folder}/nginx.pid; error_log stderr; events {{}}"
         self.node.write("nginx.conf", f"{start} {block}")
 
@@ -249,6 +254,8 @@ class Triad(Proxy):
         else:
             keys = parse(self.row.triad.replace("/var/log/triad/access.log", str(self.log)))
             {"On a frontend": frontend, "At the top level": sections}.get(self.row.place, backend).update(keys)
+        if "files" in backend:
+            del backend["servers"]
         if "redirect" in frontend:
             del frontend["backend"]
             sections["frontends"].append({"name": "https", "port": 443, "tls": True, "backend": "app"})
@@ -326,6 +333,24 @@ def tcp(proxy):
 def name_a_server(proxy):
     assert proxy.servers() == {A: 32}
     return proxy.outcomes("/api")
+
+
+def publish(proxy):
+    if isinstance(proxy, Triad):
+        proxy.node.triad("publish", "app", proxy.stage.site).expect("is live")
+
+
+@case("serve static files", "location / { ROW }")
+def static_files(proxy):
+    publish(proxy)
+    assert [proxy.get(path).text for path in ("/", "/app.js")] == [b"home", b"script"]
+    assert proxy.get("/orders/7", {"Accept": "text/html"}).status == 404
+
+
+@case("serve a single-page application", "location / { root /srv/site; ROW }")
+def single_page(proxy):
+    publish(proxy)
+    assert [proxy.get(path, {"Accept": "text/html"}).text for path in ("/orders/7", "/app.js")] == [b"home", b"script"]
 
 
 @case("use HTTPS to a server", "location / { ROW }", fill="10.0.0.21:8443")
