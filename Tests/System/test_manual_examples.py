@@ -45,7 +45,7 @@ PLACES = {
     "min": lambda keys: backend({"autoscale": keys}),
     "path pathIs pathMatches hostMatches notFrom answer removeRequestHeaders": lambda keys: frontend({"rules": [keys]}),
     "setRequestHeaders setResponseHeaders": lambda keys: frontend({"rules": [keys]}),
-    "pathEnds": lambda keys: frontend({"rules": [keys | {"answer": 403}]}),
+    "pathEnds unless": lambda keys: frontend({"rules": [keys | {"answer": 403}]}),
     "id": lambda keys: {"nodes": [NODE, keys, {"id": "n3", "address": "10.0.0.13"}]},
     "name": lambda keys: {"status": {"tokens": [keys]}},
     "may": lambda keys: {"status": {"tokens": [{"name": "ci", "file": "ci.token", "backends": ["web"]} | keys]}},
