@@ -23,7 +23,10 @@ def respond(query: bytes, size_max: int) -> bytes | None:
     name, kind = ".".join(labels).lower(), query[at + 2]
     if name.endswith(".silent.test"):
         return None
-    records = [bytes.fromhex(word) for file in FOLDER.glob(f"{name}.{kind}") for word in file.read_text().split()]
+    try:
+        records = [bytes.fromhex(word) for word in (FOLDER / f"{name}.{kind}").read_text().split()]
+    except FileNotFoundError:
+        records = []
     if name.endswith(".consul") and size_max <= 1_000:
         records = random.sample(records, min(3, len(records)))
     if name.endswith(".rotating.test"):
