@@ -235,7 +235,13 @@ def test_strangers_hung_files_and_recordings_do_not_hold_up_other_nodes(cluster)
         wire = socket.socket(socket.AF_PACKET, socket.SOCK_RAW, socket.htons(3))
     wire.setsockopt(socket.SOL_SOCKET, 33, 8 << 20)  # SO_RCVBUFFORCE
     n1.apply("--at-once", workers=1).expect("revision")
-    recording = wait("a request of n1", lambda: re.search(b"POST /nodes .*", wire.recv(65536), re.DOTALL))[0]
+
+    def received_request():
+        frame = wire.recv(65536)
+        # The socket also sees the requests that n2 sends.
+        return frame[30:34] == socket.inet_aton(n2.address) and re.search(b"POST /nodes .*", frame, re.DOTALL)
+
+    recording = wait("a request to n2", received_request)[0]
     wire.close()
     assert exchange(cluster.client, n2.address, recording).startswith(b"HTTP/1.1 409")
 
