@@ -11,13 +11,14 @@ forSystemTests=(haproxy nginx wrk jq nghttp=nghttp2-client hey pebble ab=apache2
     systemd-nspawn=systemd-container node=nodejs php=php-cli /usr/sbin/apache2=apache2-bin /usr/share/tomcat10=tomcat10-user
     /usr/share/doc/libisal2=libisal2 dnsmasq=dnsmasq-base bird=bird2 conntrack iptables
     named=bind9 nsupdate=bind9-dnsutils lexicon /usr/share/doc/python3-dnspython=python3-dnspython
-    /usr/share/doc/python3-venv=python3-venv shellcheck apprise)
+    /usr/share/doc/python3-venv=python3-venv shellcheck apprise /usr/share/doc/php-fpm=php-fpm)
 forSlowTests=(lintian rpmbuild=rpm rpmlint logrotate setfacl=acl prometheus prometheus-haproxy-exporter slapd
     postfix dovecot=dovecot-imapd ansible-playbook=ansible-core
     pg_ctlcluster=postgresql etcd=etcd-server mariadbd=mariadb-server rsync lsof socat sshd=openssh-server ssh=openssh-client
     /usr/lib/nginx/modules/ngx_stream_module.so=libnginx-mod-stream /usr/bin/django-admin=python3-django
     /usr/bin/gunicorn=gunicorn /usr/share/doc/libapache2-mod-php=libapache2-mod-php rsyslogd=rsyslog
-    qemu-aarch64=qemu-user)
+    qemu-aarch64=qemu-user /usr/share/wordpress=wordpress /usr/share/doc/php-mysql=php-mysql
+    /usr/share/doc/wordpress-theme-twentytwentythree=wordpress-theme-twentytwentythree)
 # PROGRAM=VERSION. Each is installed into .build/PROGRAM.
 pageLinter=biome=2.4.10
 fromConda=("$pageLinter" oauth2-proxy=7.15.1 traefik=3.7.1 docker-compose=5.5.1)
