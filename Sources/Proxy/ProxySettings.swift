@@ -305,7 +305,7 @@ public struct OutlierSettings: Sendable, Equatable, BitwiseCopyable {
 
 /// How a server is chosen for a request.
 public enum Balance: String, Sendable, CaseIterable, BitwiseCopyable {
-    /// Smooth weighted round robin.
+    /// In turn, as often as each server's weight says.
     case roundRobin = "roundrobin"
     /// The fewest requests in flight in proportion to weight.
     case leastConnections = "leastconn"
@@ -507,7 +507,7 @@ public struct ProxyLimits: Sendable, Equatable {
     /// one that has been idle longest is closed.
     static let idleScanSlotsMax = 4_096
     static let idleSamplesMax = 8
-    /// Response content is spliced while at least this many bytes of it remain.
+    /// A body's content is spliced while at least this many bytes of it remain.
     static let pipedBodyBytesMin: UInt64 = 64 << 10
     /// Reads that one direction of a tunnel makes before it yields to other connections.
     static let flowRoundsMax = 16

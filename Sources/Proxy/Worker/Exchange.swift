@@ -47,8 +47,10 @@ struct Exchange: BitwiseCopyable {
     var tunnel = Slot<Tunnel>.missing
 
     // The request.
-    /// The number of bytes at the start of the connection's `input` that the framer has identified as body.
+    /// The number of bytes that the framer has identified as body, and that are not in `request` or sent. They are in
+    /// `pipedBody` if it has a pipe, and otherwise at the start of the connection's `input`.
     var framed: Int32 = 0
+    var pipedBody = PipedBytes()
     /// The request as the server gets it: its head and as much of its body as fits. Kept until a response starts,
     /// because it may have to be sent again.
     var request = BufferRange()

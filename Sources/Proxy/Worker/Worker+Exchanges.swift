@@ -56,6 +56,7 @@ extension Worker {
         if let body = exchanges[slot].source.stored { endStored(slot, body) }
         if exchanges[slot].rules.isActive { exchanges[slot].rules.release(buffers) }
         releasePipe(slot)
+        releaseBodyPipe(slot)
         timers.rest(slot.timer)
         connections[exchanges[slot].connection].exchange = .missing
         exchanges.remove(slot)

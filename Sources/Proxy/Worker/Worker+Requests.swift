@@ -1,8 +1,8 @@
 // Worker+Requests: forwards a request to its server as far as the sockets allow.
 //
 // The head and body are collected in `request` while they fit, so that one send carries both and the request can be
-// retried on another server. A larger body is forwarded directly from `input`, and cannot be retried, unless
-// Worker+Bodies gives `request` a larger buffer.
+// retried on another server. A larger body is forwarded directly from `input` or through a pipe, and cannot be retried,
+// unless Worker+Bodies gives `request` a larger buffer.
 
 extension Worker {
     /// Appends the body bytes already received to the head, if they fit. Returns false if the request was refused.
@@ -27,9 +27,14 @@ extension Worker {
         if end < connections[connection].input.count, !exchanges[slot].requestFramer.isDone {
             end = sift(slot, from: end)
         }
-        exchanges[slot].framed = Int32(end)
+        return admitBody(slot, framed: end, content: content)
+    }
+
+    /// Counts received bytes of the body. Returns false if the request was refused.
+    private mutating func admitBody(_ slot: ExchangeSlot, framed: Int, content: UInt64) -> Bool {
+        exchanges[slot].framed = Int32(framed)
         exchanges[slot].awaitsContinue = false
-        exchanges[slot].bodyBytes += UInt64(end)
+        exchanges[slot].bodyBytes += UInt64(framed)
         exchanges[slot].contentBytes += content
         let isTooLarge = exchanges[slot].contentBytes > backends[Int(exchanges[slot].backend)].bodyBytesMax
         guard exchanges[slot].requestFramer.isBroken || isTooLarge else { return true }
@@ -113,6 +118,8 @@ extension Worker {
             } else if exchanges[slot].requestFramer.isDone {
                 if connections[connection].input.isEmpty { buffers.release(&connections[connection].input) }
                 return
+            } else if takesPipe(slot, link) {
+                guard pipeBody(slot) else { return }
             } else {
                 guard receiveBody(slot), frameBody(slot) else { return }
             }
@@ -135,15 +142,20 @@ extension Worker {
         return false
     }
 
-    /// Sends body bytes straight from `input`; false to stop pumping.
+    /// Sends body bytes straight from `input` or from the pipe; false to stop pumping.
     private mutating func sendBody(_ slot: ExchangeSlot, _ link: LinkSlot) -> Bool {
         let connection = exchanges[slot].connection
         guard links[link].channel.isWritable else { return false }
-        let count = Int(exchanges[slot].framed)
-        switch buffers.send(&links[link].channel, connections[connection].input, count: count) {
+        let isPiped = exchanges[slot].pipedBody.hasPipe
+        let transfer =
+            isPiped
+            ? exchanges[slot].pipedBody.drain(into: &links[link].channel, more: false, pipes)
+            : buffers.send(&links[link].channel, connections[connection].input, count: Int(exchanges[slot].framed))
+        switch transfer {
         case .moved(let moved):
-            connections[connection].input.start += Int32(moved)
+            if !isPiped { connections[connection].input.start += Int32(moved) }
             exchanges[slot].framed -= Int32(moved)
+            if exchanges[slot].framed == 0 { releaseBodyPipe(slot) }
             return true
         case .wouldBlock, .ended: break
         case .failed:
@@ -197,5 +209,47 @@ extension Worker {
         let start = exchanges[slot].requestFramer.kind == .chunked ? BodyFramer.roomBytes : 0
         connections[connection].input.start = start
         connections[connection].input.end = start
+    }
+
+    // MARK: splicing
+
+    /// Takes a pipe if enough content can be read next that splicing costs less than copying, and no retry needs it.
+    private mutating func takesPipe(_ slot: ExchangeSlot, _ link: LinkSlot) -> Bool {
+        let connection = exchanges[slot].connection
+        var piped = exchanges[slot].pipedBody
+        guard exchanges[slot].requestFramer.plainBytes >= ProxyLimits.pipedBodyBytesMin, piped.isWorthwhile,
+            !exchanges[slot].request.hasBuffer, connections[connection].input.isEmpty,
+            connections[connection].channel.isReadable, connections[connection].channel.isClear,
+            links[link].channel.isClear, piped.prepare(&pipes, nowMs: nowMs)
+        else { return false }
+        exchanges[slot].pipedBody = piped
+        buffers.release(&connections[connection].input)
+        return true
+    }
+
+    /// Receives content into the empty pipe; false if the exchange has ended.
+    private mutating func pipeBody(_ slot: ExchangeSlot) -> Bool {
+        let connection = exchanges[slot].connection
+        let limit = Int(clamping: exchanges[slot].requestFramer.plainBytes)
+        switch exchanges[slot].pipedBody.fill(from: &connections[connection].channel, atMost: limit, pipes) {
+        case .moved(let count):
+            counters.add(.bytesIn, count)
+            clientMoved(slot, count)
+            exchanges[slot].requestFramer.skip(UInt64(count))
+            return admitBody(slot, framed: count, content: UInt64(count))
+        case .wouldBlock:
+            releaseBodyPipe(slot)
+            return true
+        case .ended, .failed:
+            abort(slot, .clientClosed)
+            return false
+        }
+    }
+
+    @inline(__always) mutating func releaseBodyPipe(_ slot: ExchangeSlot) {
+        guard exchanges[slot].pipedBody.hasPipe else { return }
+        var piped = exchanges[slot].pipedBody
+        piped.release(&pipes)
+        exchanges[slot].pipedBody = piped
     }
 }
