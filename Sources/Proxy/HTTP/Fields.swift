@@ -11,7 +11,8 @@ enum FieldName: UInt8 {
     case host, connection, contentLength, transferEncoding, expect, upgrade, te, maxForwards, accept, date
     case cookie
     case xForwardedFor, xForwardedProto, xForwardedHost, forwarded, realIP
-    /// Other client information headers (`ClientFields`), accepted only from a trusted proxy.
+    /// Accepted only from a trusted proxy: other client information headers (`ClientFields`), and SCRIPT_NAME, whose
+    /// value gunicorn cuts off the path that the guards have seen.
     case clientOther
     /// WWW-Authenticate and Authorization.
     case challenge, credentials
@@ -148,7 +149,7 @@ struct FieldTable {
             if ClientFields.begins(bytes, range, ClientFields.realIP) { return isName("x-real-ip") ? .realIP : .hop }
             return isName("forwarded") ? .forwarded : .other
         case 10: return isName("connection") ? .connection : isName("keep-alive") ? .keepAlive : .other
-        case 11: return isName("traceparent") ? .trace : .other
+        case 11: return isName("traceparent") ? .trace : isName("script_name") ? .clientOther : .other
         case 12:
             if isName("x-request-id") { return .requestID }
             if isName("x-powered-by") { return .poweredBy }

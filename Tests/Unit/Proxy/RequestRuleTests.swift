@@ -163,6 +163,18 @@ import Testing
         }
     }
 
+    @Test("SCRIPT_NAME reaches a server only from a trusted proxy", arguments: [false, true])
+    func scriptName(isTrusted: Bool) throws {
+        let server = try TestServer.saying("served")
+        let plane = try TestPlane([server.route]) {
+            $0.frontends[0].trustedProxies = isTrusted ? [Network("127.0.0.0/8")].compactMap(\.self) : []
+        }
+        let wire = try plane.connect()
+        try wire.send("GET /x/admin HTTP/1.1\r\nHost: a\r\nSCRIPT_NAME: /x\r\nscript_name: /y\r\n\r\n")
+        #expect(try wire.readMessage().status == 200)
+        #expect(server.requests.map { $0["script_name"] } == [isTrusted ? ["/x", "/y"] : []])
+    }
+
     struct Case: Sendable, CustomTestStringConvertible {
         let conditions: [RuleCondition]
         let head: String
