@@ -83,7 +83,7 @@ struct TopTable {
 
     mutating func count(_ record: LogRecord, _ text: Span<UInt8>, _ keys: HistoryKeys, weight: UInt32, minute: UInt32) {
         count(.client, keys.client, record, text, weight: weight, minute: minute)
-        count(.path, keys.path, record, text, weight: weight, minute: minute)
+        count(.path, PathIDs.hash(text, record.path, seed: keys.host), record, text, weight: weight, minute: minute)
         count(.host, keys.host, record, text, weight: weight, minute: minute)
         count(.agent, keys.agent, record, text, weight: weight, minute: minute)
         cells.update(Self.totalCell) { $0.count(record, weight: weight, minute: minute) }
@@ -129,7 +129,8 @@ struct TopTable {
                 let name =
                     dimension == .host
                     ? text.map(Bytes.lowercased) : dimension == .path ? PathSecrets.shortened(text) : text
-                let value = counts.client?.host ?? String(decoding: name, as: UTF8.self)
+                var value = counts.client?.host ?? String(decoding: name, as: UTF8.self)
+                if dimension == .path { value = PathIDs.folded(value) }
                 counts.add(to: &entries[value, default: TopEntry(value: value)], nowMs: nowMs)
             }
             store.top.read(totalCell)?.value.add(to: &all, nowMs: nowMs)

@@ -86,7 +86,24 @@ import Testing
         rig.add("/reset/\(secret)/done", lines: "Referer: https://b:8443/reset/\(secret)\r\n")
         let path = "/reset/\(secret.prefix(4)).../done"
         #expect(rig.requests.map { String(decoding: $0.text, as: UTF8.self) } == ["GET \(path)ahttps://b:8443"])
-        #expect(rig.top(.path).entries.map(\.value) == ["a\(path)"])
+        #expect(
+            rig.top(.path).entries.map(\.value) == [
+                secret.prefix(4).allSatisfy(\.isHexDigit) ? "a/reset/{id}/done" : "a\(path)"
+            ])
+    }
+
+    @Test func pathsThatDifferOnlyInIDsAreOnePage() {
+        let rig = Rig()
+        for number in 0..<3_000 {
+            rig.add("/users/\(number)/orders")
+            if number % 2 == 0 { rig.add("/carts/550e8400-e29b-41d4-a716-\(446_655_440_000 + number)") }
+        }
+        for path in ["/users/7/cart", "/v2/users", "/v3/users", "/7.jpg"] { rig.add(path, times: 10) }
+        #expect(
+            rig.top(.path).entries.map { "\($0.value) \($0.requests)" } == [
+                "a/users/{id}/orders 3000", "a/carts/{id} 1500", "a/7.jpg 10", "a/users/{id}/cart 10", "a/v2/users 10",
+                "a/v3/users 10",
+            ])
     }
 
     @Test(arguments: [

@@ -75,7 +75,7 @@ extension NodeSnapshot {
         let groups = Dictionary(grouping: requests) { request in
             switch dimension {
             case .client: request.client?.host ?? ""
-            case .path: request.host + request.path
+            case .path: PathIDs.folded(request.host + request.path)
             case .host: request.host
             case .agent: request.agent
             }
