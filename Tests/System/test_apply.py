@@ -249,7 +249,7 @@ def test_the_refusal_of_one_node_stops_a_change(cluster, nodes):
     n1.apply(**frontends(bakend="api")).expect("n1, n2 and n3 can't use", "bakend", code=1)
     with n2.entered(), socket.create_server(("", 8001)):
         n1.apply(**MORE).expect("nothing changed: n2 can't use", "port 8001 is in use", code=1)
-    n1.apply(cluster="other").expect("makes it another cluster", code=1)
+    n1.apply(cluster="other").expect('is for the cluster "other", but these nodes are "test"', code=1)
     n1.apply(**api(9090)).expect("n1, n2 and n3", f"api/a ({SERVERS}:9090) fails its check: connection refused", code=1)
     n1.apply(**api(NOT_FOUND, check=CHECK | {"path": "/helth"})).expect("api/a", "fails its check: HTTP 404", code=1)
     n1.apply(**api(sendProxy="v1")).expect("api/a", "fails its check", code=1)

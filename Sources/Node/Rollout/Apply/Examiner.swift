@@ -272,7 +272,9 @@ extension Configuration {
     fileprivate func incompatibility(with fresh: Configuration) -> String? {
         if cluster != fresh.cluster {
             return
-                "another `cluster` name makes it another cluster: stop all nodes, move their data away, and start them with the file"
+                "the file is for the cluster \"\(fresh.cluster)\", but these nodes are \"\(cluster)\": check the file, "
+                + "and --url or TRIAD_URL. A new name makes it another cluster: only to start that one on these "
+                + "machines, stop all nodes, and move their data away"
         }
         guard members.count > 1, let key = fresh.gossip.keys.first, !gossip.keys.contains(key) else { return nil }
         return "the other nodes don't know the first gossip key yet: add it as the last one first"
