@@ -138,7 +138,8 @@ struct SiteSizeTests {
         try expectNoFaster(from: 250) {
             (try certificates($0), try certificates($0))
         } _: { before, after in
-            #expect(after.certificateChanges(after: before).hasPrefix("new certificates are in use: site0"))
+            let text = after.certificateChanges(after: before)
+            #expect(text.hasPrefix("new certificates are in use: site0") && text.hasSuffix(" more") && text.count < 200)
         }
     }
 }

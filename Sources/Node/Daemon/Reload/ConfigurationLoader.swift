@@ -182,10 +182,10 @@ extension Configuration {
         let fresh = new.filter { !known.contains($0.fingerprint) }
         let gone = old.filter { !served.contains($0.fingerprint) }
         if fresh.isEmpty, !gone.isEmpty {
-            let text = gone.map { $0.names.first ?? $0.file }.joined(separator: ", ")
+            let text = gone.map { $0.names.first ?? $0.file }.listed(atMost: 3)
             return "certificates are no longer in use: \(text)"
         }
-        let text = fresh.map { "\($0.names.first ?? $0.file) until \($0.lastDay)" }.joined(separator: ", ")
+        let text = fresh.map { "\($0.names.first ?? $0.file) until \($0.lastDay)" }.listed(atMost: 3)
         return "new certificates are in use: \(text.isEmpty ? "CA or backend certificates" : text)"
     }
 
