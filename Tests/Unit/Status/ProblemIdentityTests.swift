@@ -36,7 +36,8 @@ import Testing
             KernelFact(
                 failureReason: "\(number)", warnings: [], copyProblem: nil, conntrack: (number, 20), flows: 0,
                 lag: .zero),
-            MissedBackendsFact(node: "n2", backends: names, outlook: .unaffected), SurvivorFact(.hidden(from: names)),
+            MissedBackendsFact(node: "n2", backends: names, areLocal: false, outlook: .unaffected),
+            SurvivorFact(.hidden(from: names)),
             ProcessorFact(isShort: true, limit: 1, standstills: number, stolen: Double(number) / 100),
             VIPProposalFact(node: "n1", agreed: names, changes: names, awaited: names),
         ]

@@ -84,7 +84,9 @@ final class Fitness: Component {
             }
             if missed.isEmpty { continue }
             let outlook = view.outlook(of: member, with: .missedBackend)
-            situation.facts.append(MissedBackendsFact(node: view.name(member), backends: missed, outlook: outlook))
+            situation.facts.append(
+                MissedBackendsFact(
+                    node: view.name(member), backends: missed, areLocal: view.areOnLoopback(missed), outlook: outlook))
         }
     }
 
@@ -142,6 +144,14 @@ extension NodeView {
     fileprivate func missedBackends(of member: MemberID) -> [String] {
         let missed = core.missedBackends(of: member, now: now)
         return missed.isEmpty || core.reportedCondition(of: member)?.reach == 0 ? [] : missed
+    }
+
+    fileprivate func areOnLoopback(_ backends: [String]) -> Bool {
+        let names = Set(backends)
+        return configuration.backends.allSatisfy { backend in
+            !names.contains(backend.name)
+                || !backend.servers.isEmpty && backend.servers.allSatisfy(\.address.isLoopback)
+        }
     }
 
     func outlook(of member: MemberID, with fault: NetworkFault) -> VIPOutlook {

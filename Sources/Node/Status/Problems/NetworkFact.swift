@@ -31,11 +31,14 @@ package struct MissedBackendsFact: Fact {
 
     let node: String
     let backends: [String]
+    /// All their servers have loopback addresses, so no network is involved.
+    let areLocal: Bool
     let outlook: VIPOutlook
 
-    package init(node: String, backends: [String], outlook: VIPOutlook) {
+    package init(node: String, backends: [String], areLocal: Bool, outlook: VIPOutlook) {
         self.node = node
         self.backends = backends
+        self.areLocal = areLocal
         self.outlook = outlook
     }
 
@@ -43,7 +46,10 @@ package struct MissedBackendsFact: Fact {
         guard !backends.isEmpty else { return [] }
         let names = backends.count > Self.namesMax ? backends.prefix(Self.namesMax) + ["others"] : backends
         let what = "node \(node) reaches no server of backend\(backends.count > 1 ? "s" : "") \(names.listed)"
-        let why = "another node does, so check the routes, VLANs and firewalls between \(node) and those servers"
+        let why =
+            areLocal
+            ? "each node has its own on loopback, so check those on \(node)"
+            : "another node does, so check the routes, VLANs and firewalls between \(node) and those servers"
         return [
             Problem(.warning, .backendsUnreachable, node: node, "\(what): \(why)\(outlook.text)").about(backends)
                 .affecting(backends)
