@@ -83,6 +83,13 @@ extension Form where Value == Configuration.Server.Target {
                         setting, "Unix sockets aren't supported; use a TCP port, as in \"127.0.0.1:3000\"")
                     return nil
                 }
+                if text.contains("://"), Setting.variableAdvice(text) == nil {
+                    reader.report.add(
+                        setting,
+                        "a server's URL begins with http:// or https://, also for WebSockets and gRPC. FastCGI, uwsgi "
+                            + "and AJP need a web server in between. For a TCP or UDP frontend, write HOST:PORT")
+                    return nil
+                }
                 if HostName.isName(text[...]) {
                     reader.report.add(setting, "the port is missing: \"\(text):8080\"")
                     return nil

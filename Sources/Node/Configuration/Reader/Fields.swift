@@ -123,7 +123,7 @@ struct Setting {
     /// nil unless the text has the placeholder of a shell or of a template.
     static func variableAdvice(_ text: String) -> String? {
         guard text.contains("$") || text.contains("{{") else { return nil }
-        return "Triad doesn't expand variables: write the value, or generate the file, for example with envsubst"
+        return "Triad doesn't expand variables: write the value, or generate the file, as with envsubst '$NAME'"
     }
 
     /// The value as a message shows it.
@@ -339,10 +339,14 @@ struct Fields {
         self.members = members
         for member in members where !known.contains(member.key) {
             func advice() -> String {
-                ForeignKeys.advice(for: member.key, in: known) ?? Nearest.suggestion(member.key, in: known)
+                if member.key.isEmpty, known.contains(ConfigurationSchema.key) {
+                    return
+                        "envsubst empties \"\(ConfigurationSchema.key)\" unless you list the variables: envsubst '$NAME'"
+                }
+                return ForeignKeys.advice(for: member.key, in: known) ?? Nearest.suggestion(member.key, in: known)
             }
             report.add(
-                member.keyPosition, Self.join(setting.path, member.key.printable),
+                member.keyPosition, Self.join(setting.path, member.key.isEmpty ? "\"\"" : member.key.printable),
                 "\(WireText.unknownKey); \(advice())")
         }
     }
