@@ -55,6 +55,8 @@ package struct Plan: Sendable {
     private let connections: Int
     /// What the samples cover.
     private let traffic: String
+    /// The tests that can't take place: there is no sample, or no second node for a canary.
+    private let absentChecks: [Impact.Check]
     private var hasOnlyCriticalChanges = false
 
     /// - Parameters:
@@ -76,6 +78,7 @@ package struct Plan: Sendable {
             old: Routing(old, table: table), new: Routing(new, table: following), hosts: tally.hosts)
         tally.compare(by: &comparison)
         (requests, connections) = (tally.count(isTCP: false), tally.count(isTCP: true))
+        absentChecks = (requests + connections == 0 ? [.sample] : []) + (old.members.count == 1 ? [.canary] : [])
         traffic = old.frontends.contains(where: \.isForwardedByKernel) ? "proxied traffic" : "traffic"
         changes = tally.changes + samples.flatMap { comparison.rateLimitChanges(in: $0, total: tally.total) }
         changes.sort { $0.share != $1.share ? $0.share > $1.share : $0.text < $1.text }
@@ -150,8 +153,11 @@ package struct Plan: Sendable {
         if !effects.isEmpty { lines += ["Servers in use:"] + effects.map { "    \($0)" } }
         let others = keys.filter { $0.harm == nil }
         if !others.isEmpty { lines.append(others.count == keys.count ? "Changed keys:" : "Other changed keys:") }
-        lines += others.map { "    \($0.path): \($0.text) (\($0.check.rawValue))" }
-        let legend = Set(others.map(\.check)).map { "\($0.rawValue) = \($0.meaning)" }.sorted()
+        let checks = Set(others.map(\.check)).subtracting(absentChecks)
+        lines += others.map {
+            "    \($0.path): \($0.text)" + (checks.contains($0.check) ? " (\($0.check.rawValue))" : "")
+        }
+        let legend = checks.map { "\($0.rawValue) = \($0.meaning)" }.sorted()
         if !legend.isEmpty { lines.append("Legend: \(legend.joined(separator: "; "))") }
         lines += warningLines
         lines += notes.map { "Note: \($0)" }

@@ -344,7 +344,9 @@ struct ApplyProcedure: ChangeProcedure {
         (outcome.revision, outcome.plan, outcome.canary) = (
             outcome.revision ?? view.log?.last?.number ?? 0, draft.plan, canaryResult
         )
-        if let canaryResult, [.applied, .agreed].contains(outcome.result) { outcome.text += "\n\(canaryResult.text)" }
+        if let canaryResult, !view.peers.isEmpty, [.applied, .agreed].contains(outcome.result) {
+            outcome.text += "\n\(canaryResult.text)"
+        }
         if let (change, isStopped) = displaced, isStopped {
             outcome.text += "\ncancelled the \(change.isRestart ? "canary" : "change") by \(change.author)"
         }
