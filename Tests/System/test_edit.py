@@ -254,6 +254,8 @@ def test_only_a_draft_can_be_continued(cluster, desk):
     file = cluster.save(timeouts={"server": "40s"})
     desk.edit("true", file).expect("isn't a draft", code=1)
     assert file.exists() and cluster.uses()
+    os.mkfifo(cluster.folder / "pipe")
+    desk.edit("true", cluster.folder / "pipe").expect("it is a pipe", code=1)
 
 
 def test_files_come_from_the_working_directory(cluster, desk):

@@ -1,5 +1,7 @@
 """Messages name a newcomer's mistakes, such as a redirect loop or a forgotten sudo, but not a site that is meant to refuse."""
 
+import os
+
 import pytest
 
 from harness import SERVERS, wait
@@ -76,3 +78,48 @@ def test_a_user_without_access_to_the_nodes_files_is_told_to_use_sudo(cluster, s
 
     run("show").expect("can't read /etc/triad/admin.token: use sudo", code=1)
     assert "keygen" not in run("check", "new.json5").expect("can't read /etc/triad/gossip.key", "use sudo", code=1)
+
+
+def test_a_pipe_in_place_of_a_file_is_refused(cluster):
+    (node,) = cluster.add_nodes(1)
+    pipe = str(cluster.folder / "pipe.html")
+    os.mkfifo(pipe)
+    frontend = cluster.config["frontends"][0]
+    for sections in (
+        {"backends": [cluster.config["backends"][0] | {"tls": {"caFile": pipe}}]},
+        {"certificates": [{"file": pipe}]},
+        {"gossip": {"keyFile": pipe}},
+        {"frontends": [frontend | {"errorPages": {"503": pipe}}]},
+        {"frontends": [frontend | {"rules": [{"path": "/a", "answer": 200, "bodyFile": pipe}]}]},
+    ):
+        node.triad("check", cluster.save(**sections)).expect("pipe.html: it is a pipe; name a regular file", code=1)
+
+
+def test_one_machine_hears_nothing_of_tests_that_it_cannot_run(cluster):
+    cluster.start_api()
+    (node,) = cluster.start(cluster.add_nodes(1), vip=None)
+    frontends = [cluster.config["frontends"][0] | {"rules": [{"path": "/old", "redirect": "/new"}]}]
+    said = node.apply(frontends=frontends, timeouts={"server": "40s"}).expect("timeouts.server", "rules[0]")
+    assert "canary" not in said and "(sample)" not in said
+
+
+def test_a_difference_may_be_larger_than_a_file(cluster):
+    cluster.start_api()
+    (node,) = cluster.start(cluster.add_nodes(1), vip=None)
+    file = cluster.save()
+    lines = 2_500_000
+    file.write_text("//\n" * lines + cluster.text())
+    assert node.triad("diff", file).expect().count("+//\n") == lines
+
+
+def test_a_stopped_server_on_loopback_is_not_blamed_on_the_network(cluster):
+    cluster.start_api()
+    first, *others = cluster.add_nodes()
+    command = [cluster.binary, "api", "--id", "1", "--address", "127.0.0.1", "--port", "9000"]
+    servers = [node.spawn(f"{node}-api", *command) for node in cluster.nodes]
+    cluster.start(
+        frontends=[*cluster.config["frontends"], {"name": "local", "port": 81, "backend": "local"}],
+        backends=[*cluster.config["backends"], {"name": "local", "servers": ["127.0.0.1:9000"]}],
+    )
+    servers[0].kill()
+    wait("the advice", lambda: others[0].reports(f"node {first} reaches no server of backend local", f"check those on {first}"))

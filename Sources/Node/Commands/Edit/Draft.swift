@@ -63,6 +63,7 @@ struct Draft {
     /// Opens a draft that an earlier command has kept.
     init(kept path: String) throws {
         self.path = Disk.absolute(path)
+        try Disk.refusePipe(path)
         Disk().close(try Disk().open(path, .read))
         let folder = Disk.parent(of: Disk.target(of: self.path)).split(separator: "/").last ?? ""
         guard folder.hasPrefix(Self.folderPrefix), Disk.isRegularFile(basePath) else {
@@ -163,7 +164,7 @@ struct Draft {
     private var files: [String] { (Disk.names(in: folder) ?? []).sorted().map { "\(folder)/\($0)" } }
 
     private static func read(_ path: String) throws(DiskError) -> [UInt8] {
-        try Disk().read(path, limit: ChangeRequest.bytesMax)
+        try Disk().readStored(path, limit: ChangeRequest.bytesMax)
     }
 
     private func text(at path: String) throws(DiskError) -> DraftNotes {
@@ -186,13 +187,12 @@ struct Draft {
         defer { for path in [ownPath, newPath] { try? disk.remove(path) } }
         try disk.replace([(ownPath, text, 0o600), (newPath, current, 0o600)])
         let words = ["-m", "-E", "-L", "your draft", "-L", "base", "-L", "the cluster", ownPath, basePath, newPath]
-        guard let merged = Subprocess.output(of: "diff3", words, timeoutMs: 10_000),
-            [.exited(0), .exited(1)].contains(merged.end)
-        else {
-            throw ChangeError(
-                description: "can't merge the cluster's changes into the draft with `diff3`: install diffutils")
+        do {
+            let merged = try TextComparison.output(of: "diff3", words)
+            return (Array(merged.text.utf8), merged.differs)
+        } catch {
+            throw ChangeError(description: "can't merge the cluster's changes into the draft: \(error)")
         }
-        return (Array(merged.text.utf8), merged.end != .exited(0))
     }
 
     /// The draft is replaced first. With a new base, the old draft would undo the cluster's changes.

@@ -113,7 +113,7 @@ extension ConfigurationReader {
     mutating func secretFile(_ setting: Setting, _ name: String, isList: Bool = false, remedy: String) -> String? {
         let path = resolve(name)
         do {
-            let bytes = try disk.read(path, limit: isList ? UserFile.bytesMax : Self.secretFileBytesMax)
+            let bytes = try disk.readStored(path, limit: isList ? UserFile.bytesMax : Self.secretFileBytesMax)
             if let text = try? SavedText.decode(bytes) { return text }
             if isList { return String(decoding: bytes, as: UTF8.self) }
             report.add(setting, "\(path) is not text; \(remedy)")

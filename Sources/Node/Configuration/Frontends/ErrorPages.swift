@@ -41,7 +41,7 @@ extension ConfigurationReader {
         let limit = Quantity.text(bytes: bytesMax)
         let remedy = "shorten it, for example by linking to its images"
         do {
-            let saved = try disk.read(path, limit: bytesMax)
+            let saved = try disk.readStored(path, limit: bytesMax)
             let text = (try? SavedText.decode(saved)).map { Array($0.utf8) }
             switch SavedPage(text ?? saved, named: name) {
             case .headAlone:

@@ -65,7 +65,7 @@ extension ConfigurationReader {
         do {
             let ending = name.split(separator: ".").last.map(String.init) ?? ""
             return .init(
-                bytes: try disk.read(path, limit: ProxyLimits.pageBytesMax), impliedType: SavedPage.types[ending])
+                bytes: try disk.readStored(path, limit: ProxyLimits.pageBytesMax), impliedType: SavedPage.types[ending])
         } catch  where error.code == EFBIG {
             reportLargeBody(setting)
         } catch {

@@ -1,4 +1,4 @@
-// TextComparison: prints the difference between two texts with the system's `diff -u`. Used by `triad diff`.
+// TextComparison: compares texts with the system's `diff` and `diff3`. Used by `triad diff` and `triad edit`.
 
 import Glibc
 package import NodeSupport
@@ -15,11 +15,30 @@ package enum TextComparison {
         defer { for name in ["old", "new"] { try? disk.remove("\(path).\(name)") } }
         for (name, text) in [("old", old), ("new", new)] { try disk.replace("\(path).\(name)", with: Array(text.utf8)) }
         let words = ["-u", "--label", oldName, "--label", newName, "\(path).old", "\(path).new"]
-        guard let output = Subprocess.output(of: "diff", words, timeoutMs: 10_000), output.end == .exited(1) else {
-            Console.error("triad diff: can't run `diff`: install diffutils")
+        do {
+            let text = try output(of: "diff", words).text
+            Console.raw(Terminal.size == nil ? text : Printable.lines(text))
+            return 0
+        } catch {
+            Console.error("triad diff: \(error)")
             return 1
         }
-        Console.raw(Terminal.size == nil ? output.text : Printable.lines(output.text))
-        return 0
+    }
+
+    /// Runs `diff` or `diff3`. Both exit with 1 for differences or overlaps, and with 2 for an error.
+    package static func output(of program: String, _ arguments: [String]) throws(ChangeError) -> (
+        text: String, differs: Bool
+    ) {
+        guard Subprocess.find(program) != nil else {
+            throw ChangeError(description: "`\(program)` is missing: install diffutils")
+        }
+        // The limits of the texts also limit the output.
+        guard let (text, end) = Subprocess.output(of: program, arguments, timeoutMs: 10_000, bytesMax: .max) else {
+            throw ChangeError(description: "`\(program)` took more than 10s, because the texts differ too much")
+        }
+        guard [.exited(0), .exited(1)].contains(end) else {
+            throw ChangeError(description: "`\(program)` failed (\(end)): \(text.prefix(200).printable)")
+        }
+        return (text, end != .exited(0))
     }
 }

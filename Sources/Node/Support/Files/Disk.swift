@@ -12,7 +12,7 @@ import ProxySystem
 package struct DiskError: Error, Equatable, Sendable, CustomStringConvertible {
     var call: String
     package var path: String
-    /// errno; EFBIG when a file is longer than a caller's limit.
+    /// errno; EFBIG when a file is longer than a caller's limit, and ESPIPE when it is a pipe.
     package var code: Int32
 
     package init(call: String, path: String, code: Int32) { (self.call, self.path, self.code) = (call, path, code) }
@@ -20,7 +20,7 @@ package struct DiskError: Error, Equatable, Sendable, CustomStringConvertible {
     /// `/var/lib/triad/log: open: Permission denied`
     package var description: String { "\(path): \(call): \(reason)" }
     /// The text of the errno alone.
-    package var reason: String { System.explain(code) }
+    package var reason: String { code == ESPIPE ? "it is a pipe" : System.explain(code) }
     /// The disk is full or the quota is exhausted.
     package var isFull: Bool { code == ENOSPC || code == EDQUOT }
 
@@ -30,6 +30,7 @@ package struct DiskError: Error, Equatable, Sendable, CustomStringConvertible {
         case EACCES, EPERM:
             "this process runs as user \(geteuid()): give it read access to the file and access to the parent directories"
         case EISDIR: "give the path of a file in that directory"
+        case ESPIPE: "name a regular file"
         default: nil
         }
     }
@@ -92,6 +93,16 @@ package struct Disk: Sendable {
         let file = try open(path, .read)
         defer { close(file) }
         return try read(file, limit: limit)
+    }
+
+    /// The same for a file that is read more than once. It can't be a pipe, which would also block.
+    package func readStored(_ path: String, limit: Int) throws(DiskError) -> [UInt8] {
+        try Self.refusePipe(path)
+        return try read(path, limit: limit)
+    }
+
+    package static func refusePipe(_ path: String) throws(DiskError) {
+        if (mode(of: path) ?? 0) & S_IFMT == S_IFIFO { throw DiskError(call: "open", path: path, code: ESPIPE) }
     }
 
     /// At most `count` bytes at `offset`, which leaves the descriptor's offset alone.
