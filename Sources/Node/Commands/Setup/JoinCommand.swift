@@ -10,7 +10,8 @@ package enum JoinCommand {
     /// For the operator of two machines.
     static func twoMachinesAdvice(code: String) -> String {
         """
-        only two machines? Add a small third one as a witness. It only votes, needs no privileges, and may be in another subnet:
+        only two machines? Add a small third one as a witness. It only votes, and needs 64-bit Linux, but no privileges.
+        It may be in another subnet, but not behind NAT:
           triad join --witness \(code)
         Or make a pair, in which a split network can give the VIP two owners. On the first machine:
           triad invite --pair

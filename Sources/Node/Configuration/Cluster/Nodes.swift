@@ -16,7 +16,7 @@ extension Configuration {
         /// Maps a `vip.interface` name to this machine's name for that interface. Unlisted interfaces have the same
         /// name.
         package var interfaces: [String: String] = [:]
-        /// The node counts toward the quorum but never becomes leader.
+        /// The node counts toward the quorum, and leads if no other node can, but never owns the VIP.
         package var votesOnly = false
         var machine: String?
 
