@@ -45,12 +45,13 @@ struct Exchange: BitwiseCopyable {
     var sendsHeader = false
     /// The tunnel's state, once the exchange has become one.
     var tunnel = Slot<Tunnel>.missing
+    /// Body bytes in pipes. That of the response is used only after the `ready` bytes have been sent.
+    var piped = (request: PipedBytes(), response: PipedBytes())
 
     // The request.
     /// The number of bytes that the framer has identified as body, and that are not in `request` or sent. They are in
-    /// `pipedBody` if it has a pipe, and otherwise at the start of the connection's `input`.
+    /// `piped.request` if it has a pipe, and otherwise at the start of the connection's `input`.
     var framed: Int32 = 0
-    var pipedBody = PipedBytes()
     /// The request as the server gets it: its head and as much of its body as fits. Kept until a response starts,
     /// because it may have to be sent again.
     var request = BufferRange()
@@ -95,8 +96,6 @@ struct Exchange: BitwiseCopyable {
     /// Bytes for the client. The first `ready` bytes can be sent; the rest is an incomplete response head.
     var response = BufferRange()
     var ready: Int32 = 0
-    /// Response body bytes in a pipe. The pipe is used only after the `ready` bytes have been sent.
-    var piped = PipedBytes()
     var responseScan = HeadScan()
     var responseFramer = BodyFramer.empty
     /// The final response's head has been read and rewritten.
@@ -161,7 +160,7 @@ struct Exchange: BitwiseCopyable {
     @inline(__always) var requestDone: Bool { requestFramer.isDone && framed == 0 && unsentRequest.isEmpty }
 
     /// Bytes of the response are ready to be sent.
-    @inline(__always) var owesClient: Bool { ready > 0 || !piped.isEmpty }
+    @inline(__always) var owesClient: Bool { ready > 0 || !piped.response.isEmpty }
 
     /// The response can continue as soon as the client reads.
     var waitsForReader: Bool { owesClient || source.stored != nil }

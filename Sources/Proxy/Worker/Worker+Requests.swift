@@ -146,10 +146,10 @@ extension Worker {
     private mutating func sendBody(_ slot: ExchangeSlot, _ link: LinkSlot) -> Bool {
         let connection = exchanges[slot].connection
         guard links[link].channel.isWritable else { return false }
-        let isPiped = exchanges[slot].pipedBody.hasPipe
+        let isPiped = exchanges[slot].piped.request.hasPipe
         let transfer =
             isPiped
-            ? exchanges[slot].pipedBody.drain(into: &links[link].channel, more: false, pipes)
+            ? exchanges[slot].piped.request.drain(into: &links[link].channel, more: false, pipes)
             : buffers.send(&links[link].channel, connections[connection].input, count: Int(exchanges[slot].framed))
         switch transfer {
         case .moved(let moved):
@@ -216,13 +216,13 @@ extension Worker {
     /// Takes a pipe if enough content can be read next that splicing costs less than copying, and no retry needs it.
     private mutating func takesPipe(_ slot: ExchangeSlot, _ link: LinkSlot) -> Bool {
         let connection = exchanges[slot].connection
-        var piped = exchanges[slot].pipedBody
+        var piped = exchanges[slot].piped.request
         guard exchanges[slot].requestFramer.plainBytes >= ProxyLimits.pipedBodyBytesMin, piped.isWorthwhile,
             !exchanges[slot].request.hasBuffer, connections[connection].input.isEmpty,
             connections[connection].channel.isReadable, connections[connection].channel.isClear,
             links[link].channel.isClear, piped.prepare(&pipes, nowMs: nowMs)
         else { return false }
-        exchanges[slot].pipedBody = piped
+        exchanges[slot].piped.request = piped
         buffers.release(&connections[connection].input)
         return true
     }
@@ -231,7 +231,7 @@ extension Worker {
     private mutating func pipeBody(_ slot: ExchangeSlot) -> Bool {
         let connection = exchanges[slot].connection
         let limit = Int(clamping: exchanges[slot].requestFramer.plainBytes)
-        switch exchanges[slot].pipedBody.fill(from: &connections[connection].channel, atMost: limit, pipes) {
+        switch exchanges[slot].piped.request.fill(from: &connections[connection].channel, atMost: limit, pipes) {
         case .moved(let count):
             counters.add(.bytesIn, count)
             clientMoved(slot, count)
@@ -247,9 +247,9 @@ extension Worker {
     }
 
     @inline(__always) mutating func releaseBodyPipe(_ slot: ExchangeSlot) {
-        guard exchanges[slot].pipedBody.hasPipe else { return }
-        var piped = exchanges[slot].pipedBody
+        guard exchanges[slot].piped.request.hasPipe else { return }
+        var piped = exchanges[slot].piped.request
         piped.release(&pipes)
-        exchanges[slot].pipedBody = piped
+        exchanges[slot].piped.request = piped
     }
 }

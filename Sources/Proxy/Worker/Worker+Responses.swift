@@ -13,8 +13,8 @@ extension Worker {
                 budget -= Int(exchanges[slot].ready)
                 guard sendResponse(slot) else { return }
             }
-            if !exchanges[slot].piped.isEmpty {
-                budget -= Int(exchanges[slot].piped.count)
+            if !exchanges[slot].piped.response.isEmpty {
+                budget -= Int(exchanges[slot].piped.response.count)
                 guard sendPiped(slot) else { return }
             }
             if exchanges[slot].responseDone { return finishExchange(slot) }
@@ -101,33 +101,33 @@ extension Worker {
     /// pipe.
     @inline(__always) private mutating func mayPipe(_ slot: ExchangeSlot) -> Bool {
         exchanges[slot].responseFramer.plainBytes >= ProxyLimits.pipedBodyBytesMin && exchanges[slot].response.isEmpty
-            && exchanges[slot].filter == .none && exchanges[slot].piped.isWorthwhile
+            && exchanges[slot].filter == .none && exchanges[slot].piped.response.isWorthwhile
             && connections[exchanges[slot].connection].channel.isClear && links[exchanges[slot].link].channel.isClear
             && acquirePipe(slot)
     }
 
     private mutating func acquirePipe(_ slot: ExchangeSlot) -> Bool {
-        if exchanges[slot].piped.hasPipe { return true }
-        var piped = exchanges[slot].piped
+        if exchanges[slot].piped.response.hasPipe { return true }
+        var piped = exchanges[slot].piped.response
         guard piped.prepare(&pipes, nowMs: nowMs) else { return false }
         // The kernel delays ACKs on request-response connections, which slows down a sender that paces (BBR).
         links[exchanges[slot].link].channel.acknowledgeAtOnce()
-        exchanges[slot].piped = piped
+        exchanges[slot].piped.response = piped
         return true
     }
 
     @inline(__always) mutating func releasePipe(_ slot: ExchangeSlot) {
-        guard exchanges[slot].piped.hasPipe else { return }
-        var piped = exchanges[slot].piped
+        guard exchanges[slot].piped.response.hasPipe else { return }
+        var piped = exchanges[slot].piped.response
         piped.release(&pipes)
-        exchanges[slot].piped = piped
+        exchanges[slot].piped.response = piped
     }
 
     /// Receives content into the empty pipe; false to stop pumping.
     private mutating func fillPipe(_ slot: ExchangeSlot, _ link: LinkSlot) -> Bool {
         buffers.release(&exchanges[slot].response)
         let limit = Int(min(exchanges[slot].responseFramer.plainBytes, UInt64(ProxyLimits.pipeBytes)))
-        switch exchanges[slot].piped.fill(from: &links[link].channel, atMost: limit, pipes) {
+        switch exchanges[slot].piped.response.fill(from: &links[link].channel, atMost: limit, pipes) {
         case .moved(let count):
             exchanges[slot].responseFramer.skip(UInt64(count))
             if exchanges[slot].responseFramer.isDone { exchanges[slot].responseDone = true }
@@ -149,10 +149,10 @@ extension Worker {
             return false
         }
         let isLast = exchanges[slot].responseDone && !exchanges[slot].keepsAlive
-        switch exchanges[slot].piped.drain(into: &connections[connection].channel, more: isLast, pipes) {
+        switch exchanges[slot].piped.response.drain(into: &connections[connection].channel, more: isLast, pipes) {
         case .moved(let moved):
             recordSent(slot, moved)
-            if exchanges[slot].piped.isEmpty { return true }
+            if exchanges[slot].piped.response.isEmpty { return true }
         case .wouldBlock, .ended: break
         case .failed:
             abort(slot, .clientClosed)

@@ -183,7 +183,7 @@ extension Worker {
         exchanges[slot].responseDone = false
         exchanges[slot].responseScan = HeadScan()
         exchanges[slot].responseFramer = .empty
-        exchanges[slot].piped = PipedBytes()
+        exchanges[slot].piped.response = PipedBytes()
         exchanges[slot].linkIsReusable = false
         exchanges[slot].filter = .none
         dispatcher.beginAttempt(exchanges[slot].dispatched, on: server)
