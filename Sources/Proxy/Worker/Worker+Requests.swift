@@ -227,7 +227,7 @@ extension Worker {
         return true
     }
 
-    /// Receives content into the empty pipe; false if the exchange has ended.
+    /// Receives content into the empty pipe; false to stop pumping.
     private mutating func pipeBody(_ slot: ExchangeSlot) -> Bool {
         let connection = exchanges[slot].connection
         let limit = Int(clamping: exchanges[slot].requestFramer.plainBytes)
@@ -239,7 +239,9 @@ extension Worker {
             return admitBody(slot, framed: count, content: UInt64(count))
         case .wouldBlock:
             releaseBodyPipe(slot)
-            return true
+            // The socket may not be drained: splice stops at TCP's urgent mark, which only a read passes.
+            connections[connection].channel.isReadable = true
+            return receiveBody(slot) && frameBody(slot)
         case .ended, .failed:
             abort(slot, .clientClosed)
             return false

@@ -1,5 +1,6 @@
 // PipedUploadTests: long request bodies, whose content passes through pipes.
 
+import Glibc
 import Testing
 
 @testable import Proxy
@@ -38,6 +39,18 @@ import Testing
         for _ in 0..<2 { #expect(try wire.readMessage().status == 200) }
         #expect(server.requests.map { $0.body == Self.content } == [true, true] && server.connections == 1)
         #expect(plane.metrics { $0[.idle] == 1 }[.bytesIn] == 2 * upload.count)
+    }
+
+    @Test func anUrgentByteIsSkipped() throws {
+        let server = try server()
+        let plane = try TestPlane([server.route])
+        let wire = try plane.connect()
+        try wire.send(Array(Self.byLength.prefix(1 << 20)))
+        #expect(plane.metrics { $0[.bytesIn] == 1 << 20 }[.bytesIn] == 1 << 20)
+        #expect(send(wire.descriptor, "!", 1, Int32(MSG_OOB)) == 1)
+        try wire.send(Array(Self.byLength.dropFirst(1 << 20)))
+        #expect(try wire.readMessage().status == 200)
+        #expect(server.requests.map { $0.body == Self.content } == [true])
     }
 
     @Test func theLimitOnBodiesCountsPipedContent() throws {
