@@ -4,11 +4,13 @@
 public enum PathIDs {
     private static let slash = UInt8(ascii: "/")
 
-    /// `/users/{id}/orders` for `/users/7/orders`.
-    public static func folded(_ path: String) -> String {
-        let segments = path.utf8.split(separator: slash, omittingEmptySubsequences: false).map { Array($0) }
-        return segments.map { isID($0.span, $0.indices) ? "{id}" : String(decoding: $0, as: UTF8.self) }
-            .joined(separator: "/")
+    /// `shop/users/{id}/orders` for `shop/users/7/orders`. The host before the first slash stays as it is.
+    public static func folded(_ text: String) -> String {
+        let segments = text.utf8.split(separator: slash, omittingEmptySubsequences: false).map { Array($0) }
+        return segments.enumerated().map { index, segment in
+            index > 0 && (isID(segment.span, segment.indices) || isShortenedID(segment))
+                ? "{id}" : String(decoding: segment, as: UTF8.self)
+        }.joined(separator: "/")
     }
 
     /// The same for all paths that differ only in their IDs. It allocates nothing.
@@ -24,11 +26,6 @@ public enum PathIDs {
     private static func isID(_ text: Span<UInt8>, _ segment: Range<Int>) -> Bool {
         let start = segment.lowerBound
         if !segment.isEmpty, segment.allSatisfy({ Bytes.isDigit(text[$0]) }) { return true }
-        // `550e...` is what `PathSecrets` leaves of a UUID or a long number.
-        if segment.count == 7 {
-            return Bytes.equal(text, start + 4..<start + 7, "...")
-                && (start..<start + 4).allSatisfy { Bytes.hexValue(text[$0]) != nil }
-        }
         return segment.count == 36
             && segment.allSatisfy { index in
                 switch index - start {
@@ -36,5 +33,10 @@ public enum PathIDs {
                 default: Bytes.hexValue(text[index]) != nil
                 }
             }
+    }
+
+    /// `550e...`, which is what a kept request has of a UUID or a long number (`PathSecrets`).
+    private static func isShortenedID(_ segment: [UInt8]) -> Bool {
+        segment.dropFirst(4).elementsEqual("...".utf8) && segment.prefix(4).allSatisfy { Bytes.hexValue($0) != nil }
     }
 }

@@ -126,11 +126,9 @@ struct TopTable {
         for store in stores {
             for cell in firstCell(dimension)..<firstCell(dimension) + sets * ways {
                 guard let (counts, text) = store.top.read(cell) else { continue }
-                let name =
-                    dimension == .host
-                    ? text.map(Bytes.lowercased) : dimension == .path ? PathSecrets.shortened(text) : text
+                let name = dimension == .host ? text.map(Bytes.lowercased) : text
                 var value = counts.client?.host ?? String(decoding: name, as: UTF8.self)
-                if dimension == .path { value = PathIDs.folded(value) }
+                if dimension == .path { value = PathSecrets.shortened(PathIDs.folded(value)) }
                 counts.add(to: &entries[value, default: TopEntry(value: value)], nowMs: nowMs)
             }
             store.top.read(totalCell)?.value.add(to: &all, nowMs: nowMs)

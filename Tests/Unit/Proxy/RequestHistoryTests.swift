@@ -86,10 +86,9 @@ import Testing
         rig.add("/reset/\(secret)/done", lines: "Referer: https://b:8443/reset/\(secret)\r\n")
         let path = "/reset/\(secret.prefix(4)).../done"
         #expect(rig.requests.map { String(decoding: $0.text, as: UTF8.self) } == ["GET \(path)ahttps://b:8443"])
-        #expect(
-            rig.top(.path).entries.map(\.value) == [
-                secret.prefix(4).allSatisfy(\.isHexDigit) ? "a/reset/{id}/done" : "a\(path)"
-            ])
+        let isID = secret.hasPrefix("550e8400") || secret.allSatisfy(\.isNumber)
+        #expect(rig.top(.path).entries.map(\.value) == [isID ? "a/reset/{id}/done" : "a\(path)"])
+        #expect(PathIDs.folded("1234\(path)") == (isID ? "1234/reset/{id}/done" : "1234\(path)"))
     }
 
     @Test func pathsThatDifferOnlyInIDsAreOnePage() {
