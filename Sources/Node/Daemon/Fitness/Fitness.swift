@@ -147,11 +147,7 @@ extension NodeView {
     }
 
     fileprivate func areOnLoopback(_ backends: [String]) -> Bool {
-        let names = Set(backends)
-        return configuration.backends.allSatisfy { backend in
-            !names.contains(backend.name)
-                || !backend.servers.isEmpty && backend.servers.allSatisfy(\.address.isLoopback)
-        }
+        backends.map(servers.site.servers(of:)).allSatisfy { !$0.isEmpty && $0.allSatisfy(\.address.isLoopback) }
     }
 
     func outlook(of member: MemberID, with fault: NetworkFault) -> VIPOutlook {
