@@ -86,8 +86,9 @@ extension Form where Value == Configuration.Server.Target {
                 if text.contains("://"), Setting.variableAdvice(text) == nil {
                     reader.report.add(
                         setting,
-                        "a server's URL begins with http:// or https://, also for WebSockets and gRPC. FastCGI, uwsgi "
-                            + "and AJP need a web server in between. For a TCP or UDP frontend, write HOST:PORT")
+                        "a server's URL begins with http:// or https://, also for WebSockets and, with http2: true, "
+                            + "gRPC. FastCGI, uwsgi and AJP need a web server in between. For a TCP or UDP frontend, "
+                            + "write HOST:PORT")
                     return nil
                 }
                 if HostName.isName(text[...]) {
