@@ -95,6 +95,15 @@ def test_a_pipe_in_place_of_a_file_is_refused(cluster):
         node.triad("check", cluster.save(**sections)).expect("pipe.html: it is a pipe; name a regular file", code=1)
 
 
+def test_a_command_reads_a_private_key_from_a_pipe(cluster):
+    cluster.start_api()
+    (node,) = cluster.start(cluster.add_nodes(1), vip=None)
+    certificate = cluster.certify("shop", "DNS:shop.example")
+    script = '"$0" certificates add "$1" --key <(cat "$2") --token-file "$3"'
+    files = certificate["file"], certificate["keyFile"], node.folder / "admin.token"
+    node.run("bash", "-c", script, cluster.binary, *files, TRIAD_URL="http://127.0.0.1:8084").expect("shop.example")
+
+
 def test_one_machine_hears_nothing_of_tests_that_it_cannot_run(cluster):
     cluster.start_api()
     (node,) = cluster.start(cluster.add_nodes(1), vip=None)
@@ -119,7 +128,7 @@ def test_a_stopped_server_on_loopback_is_not_blamed_on_the_network(cluster):
     servers = [node.spawn(f"{node}-api", *command) for node in cluster.nodes]
     cluster.start(
         frontends=[*cluster.config["frontends"], {"name": "local", "port": 81, "backend": "local"}],
-        backends=[*cluster.config["backends"], {"name": "local", "servers": ["127.0.0.1:9000"]}],
+        backends=[*cluster.config["backends"], {"name": "local", "servers": ["127.0.0.1:9000", "localhost:9000"]}],
     )
     servers[0].kill()
     wait("the advice", lambda: others[0].reports(f"node {first} reaches no server of backend local", f"check those on {first}"))

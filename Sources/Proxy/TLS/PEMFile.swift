@@ -18,11 +18,6 @@ struct PEMFile {
     /// Reads the whole file at once, so that certificates and key match even if the file is replaced meanwhile.
     init(_ path: String) throws(TLSError) {
         self.path = path
-        var facts = stat()
-        if stat(path, &facts) == 0, facts.st_mode & S_IFMT == S_IFIFO {
-            throw TLSError(
-                "\(TLSError.unreadableMark) \(path): it is a pipe; name a regular file", unreadableFile: path)
-        }
         let descriptor = open(path, O_RDONLY | O_CLOEXEC)
         if descriptor < 0 { throw Self.unreadable(path, Glibc.errno) }
         defer { close(descriptor) }

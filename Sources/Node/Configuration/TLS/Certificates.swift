@@ -108,12 +108,23 @@ extension ConfigurationReader {
         CABundle, CertificateSet.Damage
     > {
         watchedFiles.append(FileState(path))
+        if let damage = pipe(among: [path], at: setting) { return .failure(damage) }
         do throws(TLSError) {
             let caBundle = try CABundle(file: path)
             guard isForClients, let problem = caBundle.damage else { return .success(caBundle) }
             return .failure(damage(of: path, problem, at: setting))
         } catch {
             return .failure(damage(of: path, error.description, unreadableFile: error.unreadableFile, at: setting))
+        }
+    }
+
+    private func pipe(among paths: [String], isProposed: Bool = false, at setting: Setting) -> CertificateSet.Damage? {
+        do {
+            for path in paths { try Disk.refusePipe(path) }
+            return nil
+        } catch {
+            let text = "\(WireText.unreadable) \(error.path): \(error.readingProblem)"
+            return damage(of: paths[0], text, unreadableFile: error.path, isProposed: isProposed, at: setting)
         }
     }
 
@@ -232,6 +243,7 @@ extension ConfigurationReader {
         -> Loaded
     {
         watchedFiles += files.paths.map { FileState($0) }
+        if let damage = pipe(among: files.paths, isProposed: isProposed, at: setting) { return .failure(damage) }
         do throws(TLSError) {
             return .success(try TLSCertificate(file: files.file, keyFile: files.keyFile))
         } catch {
