@@ -237,12 +237,12 @@ extension Worker {
             clientMoved(slot, count)
             exchanges[slot].requestFramer.skip(UInt64(count))
             return admitBody(slot, framed: count, content: UInt64(count))
-        case .wouldBlock:
+        case .wouldBlock, .ended:
             releaseBodyPipe(slot)
-            // The socket may not be drained: splice stops at TCP's urgent mark, which only a read passes.
+            // More bytes may follow: splice stops at TCP's urgent mark, which only a read passes.
             connections[connection].channel.isReadable = true
             return receiveBody(slot) && frameBody(slot)
-        case .ended, .failed:
+        case .failed:
             abort(slot, .clientClosed)
             return false
         }

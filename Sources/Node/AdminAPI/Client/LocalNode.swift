@@ -20,7 +20,7 @@ package enum LocalNode {
                     CertificateFolder.entries(path, $0) { Disk.names(in: $0) ?? [] }.map(\.file)
                 }
                 ?? [path]
-            return files.flatMap { (try? CABundle(file: $0).fingerprints) ?? [] }
+            return files.filter(Disk.isRegularFile).flatMap { (try? CABundle(file: $0).fingerprints) ?? [] }
         }
     }
 
