@@ -211,7 +211,7 @@ def test_the_plan_names_every_key(cluster, nodes):
         node.write("new.json5", json.dumps(after))
         result = node.run(cluster.binary, "plan", node.folder / "new.json5", "--json", TRIAD_TOKEN=TOKEN)
         if key == "cluster":
-            result.expect("another `cluster` name", code=1)
+            result.expect("is for the cluster", code=1)
             continue
         assert result.code == 0, f"{name(section, key)}: {result.text}"
         plan = json.loads(result.out)
