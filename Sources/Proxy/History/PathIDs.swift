@@ -15,12 +15,17 @@ public enum PathIDs {
 
     /// The same for all paths that differ only in their IDs. It allocates nothing.
     static func hash(_ text: Span<UInt8>, _ path: Range<Int>, seed: UInt64) -> UInt64 {
-        var (hash, hashed, start) = (seed, path.lowerBound, path.lowerBound)
+        var hash = seed
+        var unhashedStart = path.lowerBound
+        var segmentStart = path.lowerBound
         for end in path.lowerBound...path.upperBound where end == path.upperBound || text[end] == slash {
-            if isID(text, start..<end) { (hash, hashed) = (Bytes.hash(text, hashed..<start, seed: hash), end) }
-            start = end + 1
+            if isID(text, segmentStart..<end) {
+                hash = Bytes.hash(text, unhashedStart..<segmentStart, seed: hash)
+                unhashedStart = end
+            }
+            segmentStart = end + 1
         }
-        return Bytes.hash(text, hashed..<path.upperBound, seed: hash)
+        return Bytes.hash(text, unhashedStart..<path.upperBound, seed: hash)
     }
 
     private static func isID(_ text: Span<UInt8>, _ segment: Range<Int>) -> Bool {
