@@ -223,6 +223,19 @@ struct PublishClientTests {
         #expect(#expect(throws: PublishFailure.self) { try client.list() }?.isResultUnknown == false)
     }
 
+    @Test func aChangeThatNoNodeHasBegunIsRefused() {
+        var client = PublishClient("shop") { _ in .failure(status: 503, "nothing changed: no quorum") }
+        client.outageMs = 1
+        #expect(throws: PublishFailure("nothing changed: no quorum")) { try client.change(.back) }
+    }
+
+    @Test func aRefusalDoesNotSettleAnEarlierRequest() {
+        var statuses = [504]
+        var client = PublishClient("shop") { _ in .failure(status: statuses.popLast() ?? 503, "no quorum") }
+        client.outageMs = 1
+        #expect(#expect(throws: PublishFailure.self) { try client.change(.back) }?.isResultUnknown == true)
+    }
+
     @Test func aClusterThatWasNeverReachedIsNotWaitedFor() {
         var client = PublishClient("shop") { (_) throws(HTTPError) in throw HTTPError(description: "refused") }
         #expect(throws: PublishFailure("refused")) { try client.change(.back) }
