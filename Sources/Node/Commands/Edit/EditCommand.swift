@@ -114,8 +114,11 @@ struct EditCommand {
             _ = try TextComparison.print(texts[0], named: "current", with: texts[1], named: "edited")
             guard wantsDraft(isUntouched: saved.text == opened, order) else { return .stopped }
         } else if !wantsUnchangedText(order) {
-            Console.out(
-                "nothing changed: you made no edits. An editor with its own window must wait, as `code --wait` does")
+            let advice =
+                hasEffectWithoutEdits(order)
+                ? "To apply the text as it is, add --yes"
+                : "An editor with its own window must wait, as `code --wait` does"
+            Console.out("nothing changed: you made no edits. \(advice)")
             return .done(exitCode: 0)
         }
         guard try isCurrent(base) else { return .stopped }
@@ -162,9 +165,13 @@ struct EditCommand {
         return response.isRefusal ? .refused(response.text) : .stopped
     }
 
-    /// Some options have an effect without an edit. Leaving the editor must still be a way to back out.
+    private func hasEffectWithoutEdits(_ order: ClientOrder) -> Bool {
+        arguments.has("effective") || arguments.has("overwrite") || !order.sentPaths.isEmpty
+    }
+
+    /// Leaving the editor must be a way to back out, whatever the options.
     private func wantsUnchangedText(_ order: ClientOrder) -> Bool {
-        guard arguments.has("effective") || arguments.has("overwrite") || !order.sentPaths.isEmpty else { return false }
+        guard hasEffectWithoutEdits(order) else { return false }
         return arguments.has("yes") || Console.canAsk && Console.ask("You made no edits. Apply anyway? [y/N] ")
     }
 
