@@ -201,6 +201,7 @@ def test_the_owner_hands_over_and_is_evacuated(cluster, ownership):
         first.triad("evacuate", first.name).expect("must not go down", code=1)
         power_off(cluster, second)
         wait("the reason", lambda: first.reports("serves alone", "it is evacuated"))
+        assert "all is well" not in first.triad("status").expect("serves alone")
         power_on(cluster, second)
         cluster.wait_until_healthy()
         first.triad("restore", second.name).expect()
