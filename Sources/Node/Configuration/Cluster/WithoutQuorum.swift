@@ -71,7 +71,7 @@ extension ConfigurationReader {
         }
         if configuration.leadership.servesWithoutQuorum { return nil }
         return "2 nodes can't tell a dead peer from a broken link. To accept that a split network can give the VIP two "
-            + "owners, add leadership: { withoutQuorum: \"serve\" }; otherwise add a small third machine as a "
-            + "witness: { id: \"n3\", address: …, votesOnly: true }"
+            + "owners, add leadership: { withoutQuorum: \"serve\" }; otherwise add a third machine with 64-bit "
+            + "Linux as a witness: { id: \"n3\", address: …, votesOnly: true }"
     }
 }
