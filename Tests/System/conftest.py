@@ -2,6 +2,7 @@
 
 import os
 import random
+import re
 import shutil
 import sys
 import time
@@ -102,6 +103,32 @@ def previous(request: pytest.FixtureRequest) -> Path:
 def static_binary(binary: Path) -> Path | None:
     """--binary, if it can be shipped in a package or an image as it is."""
     return None if "libswift" in run("objdump", "-p", binary).expect() else binary
+
+
+@pytest.fixture(scope="session")
+def packages(static_binary: Path | None, tmp_path_factory: pytest.TempPathFactory) -> Path:
+    """A directory with new.deb, new.rpm and new.tar, and an earlier version of the first two."""
+    folder = tmp_path_factory.mktemp("packages")
+
+    def build(name: str, *options: str, **environment: str) -> None:
+        command = [
+            ROOT / "cluster/package",
+            *options,
+            "--output",
+            folder,
+            *(["--binary", static_binary] if static_binary else []),
+        ]
+        output = run(*command, timeout=3600, DEBEMAIL="triad@example.org", **environment).expect()
+        (folder / name).symlink_to(re.findall(rf"^{folder}/.*", output, re.MULTILINE)[0])
+
+    build("new.deb")
+    build("new.rpm", "--rpm")
+    build("new.tar", "--tar")
+    build("former.rpm", "--rpm", REVISION="0")
+    # An earlier Debian package had the unit in /lib.
+    former = "dpkg-deb -R new.deb tree; sed -i '/^Version:/s/$/~1/' tree/DEBIAN/control; mv tree/usr/lib tree/lib"
+    run("sh", "-ec", f"cd {folder}; {former}; dpkg-deb --root-owner-group -Znone --build tree former.deb").expect()
+    return folder
 
 
 def new_cluster(binary: Path, folder: Path) -> Cluster:

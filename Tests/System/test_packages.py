@@ -9,14 +9,15 @@ from pathlib import Path
 
 import pytest
 
-from harness import ROOT, SERVERS, VIP, wait
+from harness import SERVERS, VIP, wait
 from harness.inbox import SECRET, Inbox
 from harness.machine import Machine
 from harness.network import run
 from test_pair import wait_until_well
 from test_survivor import ROUTER, has_tested
 
-pytestmark = [pytest.mark.slow, pytest.mark.needs("systemd-nspawn", "dpkg-deb", "rpmbuild", "objdump", "nft", "logrotate")]
+PACKAGED = [pytest.mark.slow, pytest.mark.needs("systemd-nspawn", "dpkg-deb", "rpmbuild", "objdump", "nft", "logrotate")]
+pytestmark = PACKAGED
 ARCHIVE_SETTINGS = """install -dm750 /etc/triad; cd /usr/local/share/doc/triad/examples; cp triad.json5 /etc/triad
 cp default /etc/default/triad; cp logrotate /etc/logrotate.d/triad; /usr/local/share/triad/run-as-triad"""
 FORGET = "rm -rf /etc/{triad,default/triad{,.rpmsave},logrotate.d/triad,systemd/system/triad.service.d} /var/{lib,log}/triad"
@@ -52,32 +53,6 @@ c2c141eeedbba8a772e9a8ce359738fc  etc/logrotate.d/triad"""
 RPMLINT = """CompressExtension = "gz"
 Filters = ["invalid-license", "no-url-tag", "no-signature", "non-standard-dir-perm", "only-non-binary-in-usr-lib",
     "no-manual-page-for-binary"]"""
-
-
-@pytest.fixture(scope="session")
-def packages(static_binary, tmp_path_factory):
-    """A directory with new.deb, new.rpm and new.tar, and an earlier version of the first two."""
-    folder = tmp_path_factory.mktemp("packages")
-
-    def build(name, *options, **environment):
-        command = [
-            ROOT / "cluster/package",
-            *options,
-            "--output",
-            folder,
-            *(["--binary", static_binary] if static_binary else []),
-        ]
-        output = run(*command, timeout=3600, DEBEMAIL="triad@example.org", **environment).expect()
-        (folder / name).symlink_to(re.findall(rf"^{folder}/.*", output, re.MULTILINE)[0])
-
-    build("new.deb")
-    build("new.rpm", "--rpm")
-    build("new.tar", "--tar")
-    build("former.rpm", "--rpm", REVISION="0")
-    # An earlier Debian package had the unit in /lib.
-    former = "dpkg-deb -R new.deb tree; sed -i '/^Version:/s/$/~1/' tree/DEBIAN/control; mv tree/usr/lib tree/lib"
-    run("sh", "-ec", f"cd {folder}; {former}; dpkg-deb --root-owner-group -Znone --build tree former.deb").expect()
-    return folder
 
 
 def install(cluster, packages, kind, number=1):

@@ -15,6 +15,7 @@ import pytest
 
 from harness import SERVERS, VIP, wait
 from harness.manual import DOCS, merge, parse
+from test_packages import PACKAGED, install
 from test_pair import wait_until_well
 from test_survivor import ROUTER, has_tested
 
@@ -32,16 +33,65 @@ FORGED = [
 
 
 def shapes(in_ci):
-    """Runs a test on a pair and on three nodes. All but one shape are slow."""
+    """Runs a test on a pair and on three machines with the Debian package, which is slow, and in CI with the bare binary."""
     names = {PAIR: "pair", THREE: "three"}
-    params = [pytest.param(count, id=name, marks=[] if count == in_ci else pytest.mark.slow) for count, name in names.items()]
-    return pytest.mark.parametrize("count", params)
+    params = [pytest.param(count, Packaged, id=f"{name}-package", marks=PACKAGED) for count, name in names.items()]
+    params += [pytest.param(in_ci, Bare, id=names[in_ci])] if in_ci else []
+    return pytest.mark.parametrize(("count", "installation"), params, indirect=["installation"])
 
 
-def start(node):
-    """Runs what `triad init` or `triad join` has set up. The nodes share a file system, and so can't use /var/lib/triad."""
-    node.process = node.spawn(node.name, node.binary, "run", "--directory", node.folder, TRIAD_DATA=str(node.data))
-    node.follow_status_port()
+@pytest.fixture
+def installation(request, cluster):
+    return Packaged(cluster, request.getfixturevalue("packages")) if request.param is Packaged else Bare(cluster)
+
+
+class Bare:
+    """Nodes that run the binary. They share a file system, and so can't use /etc/triad and /var/lib/triad."""
+
+    def __init__(self, cluster):
+        self.cluster = cluster
+
+    def add_machines(self, count):
+        for node in self.cluster.add_nodes(count):
+            # As on a new machine.
+            shutil.rmtree(node.folder)
+
+    def init(self, node):
+        node.run(node.binary, "init", "--vip", f"{VIP}/24", "--directory", node.folder).expect()
+        # The tests' timings, so that a stall doesn't move the VIP.
+        node.file.write_text(merge(node.file.read_text(), json.dumps({"gossip": self.cluster.config["gossip"]})))
+        self.start(node)
+
+    def join(self, node, code):
+        node.run(node.binary, "join", code, "--directory", node.folder).expect(f"is node {node}")
+        self.start(node)
+
+    def start(self, node):
+        node.process = node.spawn(node.name, node.binary, "run", "--directory", node.folder, TRIAD_DATA=str(node.data))
+        node.follow_status_port()
+
+    def token(self, node):
+        return (node.folder / "admin.token").read_text().strip()
+
+
+class Packaged:
+    """Machines with systemd and the Debian package, on which `triad init` and `triad join` start the service."""
+
+    def __init__(self, cluster, packages):
+        self.cluster, self.packages = cluster, packages
+
+    def add_machines(self, count):
+        for number in range(1, count + 1):
+            install(self.cluster, self.packages, "deb", number)
+
+    def init(self, node):
+        node.triad("init", "--vip", f"{VIP}/24").expect()
+
+    def join(self, node, code):
+        node.triad("join", code).expect(f"is node {node}")
+
+    def token(self, node):
+        return node.sh("cat /etc/triad/admin.token").expect().strip()
 
 
 @dataclass
@@ -55,10 +105,11 @@ class Response:
 class Recipe:
     """A section of the page, its operator, who works in `desk` on the first node, and a visitor, who keeps cookies."""
 
-    def __init__(self, cluster, title):
+    def __init__(self, installation, title):
+        cluster = installation.cluster
         (section,) = [text for text in PAGE.split("\n## ") if text.startswith(title)]
         self.keys, *self.blocks = re.findall(r"^```\w+\n(.*?)^```", section, re.DOTALL | re.MULTILINE)
-        self.cluster, self.desk = cluster, cluster.folder / "desk"
+        self.installation, self.cluster, self.desk = installation, cluster, cluster.folder / "desk"
         self.route = parse(self.keys)["frontends"][-1]["routes"][-1]
         self.name = self.route["host"]
         self.origin = f"https://{self.name}"
@@ -71,28 +122,23 @@ class Recipe:
     def sh(self, script, **environment):
         first = self.cluster.nodes[0]
         environment["PATH"] = f"{self.cluster.folder}/bin:{os.environ['PATH']}"
-        environment["TRIAD_TOKEN"] = (first.folder / "admin.token").read_text().strip()
+        environment["TRIAD_TOKEN"] = self.installation.token(first)
         return first.run("sh", "-ec", f"cd {shlex.quote(str(self.desk))}\n{script}", **environment).expect()
 
     def set_up(self, count, publish=""):
         cluster = self.cluster
         cluster.host("router", ROUTER)
-        first, *others = cluster.add_nodes(count)
+        self.installation.add_machines(count)
+        first, *others = cluster.nodes
         for node in cluster.nodes:
             node.ip(f"route add default via {ROUTER}")
-            # As on a new machine.
-            shutil.rmtree(node.folder)
-        first.run(cluster.binary, "init", "--vip", f"{VIP}/24", "--directory", first.folder).expect()
-        # The tests' timings, so that a stall doesn't move the VIP.
-        first.file.write_text(merge(first.file.read_text(), json.dumps({"gossip": cluster.config["gossip"]})))
-        start(first)
+        self.installation.init(first)
         cluster.owner()
         self.add_keys()
         self.sh(publish)
         code = re.findall(r"triad join (\S+)", self.sh("triad invite --pair" if count == PAIR else "triad invite"))[0]
         for node in others:
-            node.run(cluster.binary, "join", code, "--directory", node.folder).expect(f"is node {node}")
-            start(node)
+            self.installation.join(node, code)
         cluster.wait_until_healthy()
         wait_until_well(*cluster.nodes)
         if count == PAIR:
@@ -164,14 +210,14 @@ app.add_url_rule("/api/orders", "orders", lambda: {"ordered": request.form["item
 
 
 @shapes(in_ci=PAIR)
-def test_a_single_page_application_with_an_api(cluster, ownership, count):
+def test_a_single_page_application_with_an_api(cluster, ownership, count, installation):
     def build(version):
         shutil.rmtree(site.desk / "dist", ignore_errors=True)
         files = {"index.html": f'<script src="/assets/app-{version}.js"></script>', f"assets/app-{version}.js": f"// {version}"}
         write(site.desk / "dist", files)
         return files["index.html"]
 
-    site, browser = Recipe(cluster, "A single-page application"), ["Accept: text/html"]
+    site, browser = Recipe(installation, "A single-page application"), ["Accept: text/html"]
     (publish,) = site.blocks
     write(site.desk, {"api.py": API})
     start_gunicorn(site, "gunicorn api:app --bind :3000")
@@ -216,8 +262,8 @@ def submit(site, path, fields, origin=None, headers=()):
 
 @pytest.mark.needs("django-admin")
 @shapes(in_ci=THREE)
-def test_django_with_gunicorn(cluster, ownership, count):
-    site = Recipe(cluster, "Django")
+def test_django_with_gunicorn(cluster, ownership, count, installation):
+    site = Recipe(installation, "Django")
     settings, gunicorn, publish = site.blocks
     cluster.servers.run("django-admin", "startproject", "shop", site.desk).expect()
     quick_hash = 'PASSWORD_HASHERS = ["django.contrib.auth.hashers.MD5PasswordHasher"]\n'
@@ -305,8 +351,8 @@ def visit_the_blog(site, ownership):
 @pytest.mark.needs("nginx")
 @pytest.mark.skipif(not PHP_FPM, reason="needs php-fpm")
 @shapes(in_ci=PAIR)
-def test_php_with_nginx(cluster, ownership, count):
-    site = Recipe(cluster, "WordPress")
+def test_php_with_nginx(ownership, count, installation):
+    site = Recipe(installation, "WordPress")
     write(site.desk / "www", LIKE_WORDPRESS)
     start_php(site)
     site.set_up(count)
@@ -344,8 +390,8 @@ def install_wordpress(site):
 @pytest.mark.needs("nginx", "php", "mariadbd")
 @pytest.mark.skipif(not (PHP_FPM and WORDPRESS.exists()), reason="needs php-fpm and wordpress")
 @shapes(in_ci=None)
-def test_wordpress(cluster, ownership, count):
-    site = Recipe(cluster, "WordPress")
+def test_wordpress(ownership, count, installation):
+    site = Recipe(installation, "WordPress")
     install_wordpress(site)
     start_php(site)
     site.set_up(count)
