@@ -273,7 +273,7 @@ def test_overrides_are_named_and_can_be_written_into_the_file(cluster, desk):
     n1 = cluster.nodes[0]
     n1.triad("weight", "api/a", "7").expect()
     desk.edit("true").expect("commands override servers", "nothing changed")
-    desk.edit("true", "--effective").expect("nothing changed", "add --yes")
+    desk.edit("true", "--effective").answer("Apply anyway?", "n\n").expect("nothing changed", "add --yes")
     desk.edit("true", "--effective", "--yes").expect("is in use on")
     assert re.search(r'weight"?: 7', n1.triad("show").out)
 
