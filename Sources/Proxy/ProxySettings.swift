@@ -67,7 +67,7 @@ public struct FrontendSettings: Sendable, Equatable {
     /// `0.0.0.0` binds every IPv4 address; `::` binds every address of both families.
     /// An address that no interface has (yet) is bound all the same. Port 0 takes a free one (see `DataPlane.ports`).
     public var address: SocketAddress
-    /// The TCP ports of the other frontends, except 80 and 443. A redirect to one of them isn't repaired.
+    /// The TCP ports of the other frontends at this address, except 80 and 443. A redirect to one of them isn't repaired.
     public var otherPorts: [UInt16] = []
     /// An index into `ProxySettings.backends`.
     public var backend: Int

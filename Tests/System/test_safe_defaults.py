@@ -414,6 +414,13 @@ def test_a_redirect_to_another_frontend_stays_unless_a_rule_repairs_it(shop, rul
     assert shop.ask(To=f"{OWN}/login").getheader("Location") == "/login"
 
 
+def test_a_frontend_at_another_address_does_not_stop_the_repair(shop):
+    shop.start(redirecting, frontend={"address": "10.80.0.11"})
+    internal = {"name": "internal", "address": "127.0.0.1", "port": PORTS[0], "backend": "shop"}
+    shop.node.reload(frontends=[shop.frontend, internal]).expect()
+    assert shop.ask(To=f"http://shop.example:{PORTS[0]}/login").getheader("Location") == "/login"
+
+
 def test_the_redirects_of_a_login_service_stay_but_keep_https(shop):
     shop.start(redirecting, frontend={"clientScheme": "https"})
     login = {"name": "login", "servers": [shop.serve(lambda request: request.respond(302, Location=url), PORTS[1])]}

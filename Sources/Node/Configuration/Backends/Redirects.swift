@@ -9,10 +9,12 @@ extension Configuration {
             guard settings.backends[login].rules.repairsRedirects else { continue }
             settings.backends[login].rules.redirectRepair = .onlyScheme
         }
-        let ports = frontends.filter { !$0.isUDP && $0.port != 80 && $0.port != 443 }.map(\.port)
+        let listeners = settings.frontends.filter { $0.forwarding != .kernelUDP }.map(\.address)
         for index in settings.frontends.indices {
-            let own = settings.frontends[index].address.port
-            settings.frontends[index].otherPorts = ports.filter { $0 != own }
+            let own = settings.frontends[index].address
+            // A redirect with the client's host leads to the address at which the client has arrived.
+            let reachable = listeners.filter { own.isAny || $0.isAny || $0.hasSameHost(as: own) }
+            settings.frontends[index].otherPorts = reachable.map(\.port).filter { ![80, 443, own.port].contains($0) }
         }
     }
 }
