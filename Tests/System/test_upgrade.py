@@ -2,6 +2,8 @@
 An older release is refused.
 """
 
+from pathlib import Path
+
 import pytest
 
 from harness import SERVERS, wait
@@ -98,7 +100,9 @@ def test_an_upgrade_that_makes_a_guard_hold_needs_consent_once(cluster, previous
     rules = [{"path": "/api", "backend": "api"}, {"users": "staff"}]
     cluster.start(frontends=[{"name": "http", "port": 80, "backend": "api", "rules": rules}])
     node.install(cluster.binary)
-    node.triad("restart").expect("frontends[0].rules[1]", 'unless: { path: "/api" }', "nothing was restarted", code=1)
+    node.triad("restart").expect(
+        "frontends[0].rules[1]", 'unless: { path: "/api" }', "triad explain", "nothing was restarted", code=1
+    )
     assert node.status()["version"] == version(previous)
     node.triad("restart", "--yes").expect("frontends[0].rules[1]")
     wait("the version", lambda: node.status()["version"] == version(cluster.binary))
@@ -113,6 +117,20 @@ def test_no_node_restarts_with_a_placeholder_that_this_version_refuses(cluster, 
     cluster.start(frontends=[{"name": "http", "port": 80, "backend": "api", "rules": rules}])
     node.install(cluster.binary)
     node.triad("restart", "--yes").expect("${ORIGIN_KEY}", "can't read the configuration", code=1)
+    assert node.status()["version"] == version(previous)
+
+
+@pytest.mark.needs("openssl")
+def test_no_node_restarts_with_markup_in_its_client_ca(cluster, previous):
+    cluster.start_api()
+    (node,) = cluster.add_nodes(1)
+    node.install(previous)
+    certificate = cluster.certify("shop", "DNS:shop.example")
+    node.write("clients.pem", f"<ca>\n{Path(certificate['file']).read_text()}</ca>\n")
+    https = {"name": "https", "port": 443, "tls": {"clientCA": "clients.pem"}, "backend": "api"}
+    cluster.start(frontends=[*cluster.config["frontends"], https], certificates=[certificate])
+    node.install(cluster.binary)
+    node.triad("restart", "--yes").expect("clients.pem", "can't read the configuration", code=1)
     assert node.status()["version"] == version(previous)
 
 

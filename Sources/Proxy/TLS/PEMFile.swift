@@ -66,7 +66,10 @@ struct PEMFile {
         /// Why the file may lack a revocation list that it should have, and the remedy.
         var damage: String? {
             if hasErrorPage {
-                return "it contains HTML, XML or JSON, as from a failed download; download the revocation list again"
+                // It begins with `WireText.expected`, so that a running node refuses to restart into this error.
+                return
+                    "expected certificates and revocation lists, found HTML, XML or JSON, as from a failed download; "
+                    + "remove that text, and download the revocation list again"
             }
             return hasDamagedList ? "a revocation list in it is damaged; copy the list again" : nil
         }

@@ -34,7 +34,10 @@ struct UpgradeReview {
         guard let file = JSON5.parse(Array(shown.text.utf8)).value else {
             return hasConsent(to: ["this version can't parse the cluster's file; see `triad show` and `triad check`"])
         }
-        let guards = ConfigurationReader.heldGuards(in: file, file: "triad.json5").map(\.description)
+        var guards = ConfigurationReader.heldGuards(in: file, file: "triad.json5").map(\.description)
+        if !guards.isEmpty {
+            guards.append("a guard may stop those requests already; ask `triad explain URL` before you add an `unless`")
+        }
         return hasConsent(to: guards + report.backends.compactMap(Self.outage))
     }
 
@@ -51,7 +54,7 @@ struct UpgradeReview {
 
     private func hasConsent(to changes: [String]) -> Bool {
         if changes.isEmpty { return true }
-        Console.error("Triad \(Version.text) treats this cluster's file differently:")
+        Console.error("Triad \(Version.text) may treat this cluster's file differently:")
         for change in changes { Console.error("  ! \(change.printable)") }
         if arguments.has("yes") || Console.canAsk && Console.ask("Restart with these changes? [y/N] ") { return true }
         Console.error("triad restart: nothing was restarted; change the file with `triad edit`, or consent with --yes")
