@@ -239,7 +239,7 @@ extension ConfigurationReader {
         return isShort(setting, text) ? text : nil
     }
 
-    /// Rejects a value such as `${KEY}`. That text would be the secret, and everyone who can read the template knows it.
+    /// Rejects a value such as `Bearer ${KEY}`. That text would be the secret, and every reader of the template knows it.
     /// - Parameter name: of the header or query parameter.
     mutating func refuseVariables(in setting: Setting, of name: String) {
         func isVariable(_ text: Substring) -> Bool {
@@ -247,9 +247,9 @@ extension ConfigurationReader {
             return text.hasPrefix("${") && text.hasSuffix("}") && inner.first?.isNumber == false
                 && inner.allSatisfy { $0.isASCII && ($0.isLetter || $0.isNumber || $0 == "_") }
         }
-        let isCookie = name.lowercased() == "cookie"
+        let separators = name.lowercased() == "cookie" ? " =;*" : " "
         for (origin, text) in texts(setting) {
-            let values = isCookie ? text.split { "=;*".contains($0) } : [text[...]]
+            let values = text.split(whereSeparator: separators.contains)
             guard let variable = values.first(where: isVariable), let advice = Setting.variableAdvice(text) else {
                 continue
             }

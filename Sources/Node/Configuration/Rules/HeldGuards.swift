@@ -90,7 +90,8 @@ extension ConfigurationReader {
             let isListable = rewrite.isReversible && rules[number].pathPattern == nil
             let listed =
                 isListable ? entrance(rewrite).map { "list \(quoted($0.text)) in it too" } : nil
-            let intended = listed ?? "put the rewrite on the frontend and the guard on the backend"
+            let intended =
+                listed ?? "put the rewrite on the frontend, and the guard on the backend with the rewritten paths added"
             report.warnWithoutLimit(
                 origins[number],
                 "also applies to requests whose path is rewritten by \(Self.names(held)); if that is intended, \(intended); "
