@@ -44,7 +44,7 @@ extension BackendFact {
     private var failingOpenText: String {
         let reasons = Set(servers.lazy.filter(\.isDown).map(\.reason)).sorted().listed(atMost: 2)
         return
-            "all servers of backend \(name) fail their health check (\(reasons)): they still serve requests, so they "
+            "all servers of backend \(name) fail their health check (\(reasons)): those that still serve requests "
             + "stay in use; see whether the check is wrong or the servers are overloaded"
     }
 
