@@ -223,17 +223,10 @@ struct PublishClientTests {
         #expect(#expect(throws: PublishFailure.self) { try client.list() }?.isResultUnknown == false)
     }
 
-    @Test func aChangeThatNoNodeHasBegunIsRefused() {
-        var client = PublishClient("shop") { _ in .failure(status: 503, "nothing changed: no quorum") }
-        client.outageMs = 1
-        #expect(throws: PublishFailure("nothing changed: no quorum")) { try client.change(.back) }
-    }
-
-    @Test func aRefusalDoesNotSettleAnEarlierRequest() {
-        var statuses = [504]
-        var client = PublishClient("shop") { _ in .failure(status: statuses.popLast() ?? 503, "no quorum") }
-        client.outageMs = 1
-        #expect(#expect(throws: PublishFailure.self) { try client.change(.back) }?.isResultUnknown == true)
+    @Test func aCommittedChangeThatANodeMayLackIsNoRefusal() {
+        node.fault = { _ in .failure(status: 502, "the change is committed, but n2 can't be asked") }
+        let failure = #expect(throws: PublishFailure.self) { try node.publish(draft(site("echo one >a"))) }
+        #expect(failure?.isResultUnknown == true && node.ids.count == 1)
     }
 
     @Test func aClusterThatWasNeverReachedIsNotWaitedFor() {

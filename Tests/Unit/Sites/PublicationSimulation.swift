@@ -154,7 +154,7 @@ private final class PublicationRun {
             let isOvertaken = command.order == .back && error.status == 409
             if faultAt == nil, !isOvertaken { fail("a healthy cluster refuses: \(error.text)") }
             // A 503 leaves the result of the requests to other nodes open.
-            if error.status == 409, error.text.hasPrefix("nothing changed"), !command.revisions.isEmpty {
+            if error.status == 409, !command.revisions.isEmpty {
                 fail("\(command.order) took effect, but its command says that nothing changed")
             }
         }

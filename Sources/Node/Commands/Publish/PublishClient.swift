@@ -28,8 +28,6 @@ struct PublishClient {
     private let backend: String
     private let transport: Transport
     private var hasReachedNode = false
-    /// A node may have begun the current change. It hasn't if each request was refused with 503, or was never sent.
-    private var mayHaveBegun = false
 
     init(_ backend: String, transport: @escaping Transport) {
         self.backend = backend
@@ -91,7 +89,6 @@ struct PublishClient {
         let id = UInt64.random(in: 1 ... .max)
         let progress = PublishProgress()
         var pieces: [[UInt8]] = []
-        mayHaveBegun = false
         while true {
             switch try send(.change(id: id, order, pieces: pieces)) {
             case .done(let outcome, let list): return (outcome, list)
@@ -123,15 +120,13 @@ struct PublishClient {
             {
             case .success(.response(let response)):
                 hasReachedNode = true
-                mayHaveBegun = true
                 return response
             case .success(.failure(let status, let text)):
+                if status == 502 { throw PublishFailure(text, isResultUnknown: true) }
                 guard status == 503 || status == 504 else { throw PublishFailure(text) }
-                if status == 504 { mayHaveBegun = true }
                 problem = text
             case .failure(let error):
                 guard hasReachedNode || error.wasSent else { throw PublishFailure(error.description) }
-                if error.wasSent { mayHaveBegun = true }
                 problem = error.description
             }
             hasReachedNode = true
@@ -144,9 +139,9 @@ struct PublishClient {
     }
 
     private func failure(of action: PublishRequest.Action, _ problem: String) -> PublishFailure {
-        guard case .change = action, mayHaveBegun else { return PublishFailure(problem) }
-        var error = PublishFailure("the result is unknown: \(problem). See `triad publish \(backend) --status`")
-        error.isResultUnknown = true
-        return error
+        guard case .change = action else { return PublishFailure(problem) }
+        // An earlier attempt may have reached another node, whatever the last one says.
+        let text = "the result is unknown; see `triad publish \(backend) --status`. The last attempt said: \(problem)"
+        return PublishFailure(text, isResultUnknown: true)
     }
 }

@@ -5,9 +5,12 @@ import NodeSupport
 struct PublishFailure: Error, Equatable, CustomStringConvertible {
     let description: String
     /// The cluster may have made the change all the same.
-    var isResultUnknown = false
+    let isResultUnknown: Bool
 
-    init(_ description: String) { self.description = description }
+    init(_ description: String, isResultUnknown: Bool = false) {
+        self.description = description
+        self.isResultUnknown = isResultUnknown
+    }
 
     init(file: String, _ problem: String) { self.init("\(file.printable) \(problem)") }
 
