@@ -414,9 +414,10 @@ def test_a_redirect_to_another_frontend_stays_unless_a_rule_repairs_it(shop, rul
     assert shop.ask(To=f"{OWN}/login").getheader("Location") == "/login"
 
 
-def test_a_frontend_at_another_address_does_not_stop_the_repair(shop):
-    shop.start(redirecting, frontend={"address": "10.80.0.11"})
-    internal = {"name": "internal", "address": "127.0.0.1", "port": PORTS[0], "backend": "shop"}
+@pytest.mark.parametrize("public, other", [({"address": "10.80.0.11"}, "10.80.0.99"), ({}, "127.0.0.1")])
+def test_a_frontend_at_another_address_does_not_stop_the_repair(shop, public, other):
+    shop.start(redirecting, frontend=public)
+    internal = {"name": "internal", "address": other, "port": PORTS[0], "backend": "shop"}
     shop.node.reload(frontends=[shop.frontend, internal]).expect()
     assert shop.ask(To=f"http://shop.example:{PORTS[0]}/login").getheader("Location") == "/login"
 

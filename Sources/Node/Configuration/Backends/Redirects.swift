@@ -13,7 +13,7 @@ extension Configuration {
         for index in settings.frontends.indices {
             let own = settings.frontends[index].address
             // A redirect with the client's host leads to the address at which the client has arrived.
-            let reachable = listeners.filter { own.isAny || $0.isAny || $0.hasSameHost(as: own) }
+            let reachable = listeners.filter { $0.isAny || $0.hasSameHost(as: own) || own.isAny && !$0.isLoopback }
             settings.frontends[index].otherPorts = reachable.map(\.port).filter { ![80, 443, own.port].contains($0) }
         }
     }
