@@ -68,7 +68,7 @@ struct PEMFile {
             if hasErrorPage {
                 // It begins with `WireText.expected`, so that a running node refuses to restart into this error.
                 return
-                    "expected certificates and revocation lists, found HTML, XML or JSON, as from a failed download; "
+                    "expected certificates and revocation lists, found HTML, XML or JSON, as from a failed download: "
                     + "remove that text, and download the revocation list again"
             }
             return hasDamagedList ? "a revocation list in it is damaged; copy the list again" : nil

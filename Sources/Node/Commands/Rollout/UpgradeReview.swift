@@ -36,7 +36,9 @@ struct UpgradeReview {
         }
         var guards = ConfigurationReader.heldGuards(in: file, file: "triad.json5").map(\.description)
         if !guards.isEmpty {
-            guards.append("a guard may stop those requests already; ask `triad explain URL` before you add an `unless`")
+            guards.append(
+                "an `unless` can open more than is open today. Before you add one, run `triad explain` on a URL that "
+                    + "the guard protects, and exempt only what passes")
         }
         return hasConsent(to: guards + report.backends.compactMap(Self.outage))
     }

@@ -88,13 +88,11 @@ extension ConfigurationReader {
             let held = index.rules(near: scope, limit: Self.namedRulesMax + 1) { rewrites[$0].flatMap(entrance) != nil }
             guard let first = held.first, let rewrite = rewrites[first] else { continue }
             let isListable = rewrite.isReversible && rules[number].pathPattern == nil
-            let listed =
-                isListable ? entrance(rewrite).map { "list \(quoted($0.text)) in it too" } : nil
-            let intended =
-                listed ?? "put the rewrite on the frontend, and the guard on the backend with the rewritten paths added"
+            let listed = isListable ? entrance(rewrite) : nil
+            let intended = listed.map { "if that is intended, list \(quoted($0.text)) in it too; " } ?? ""
             report.warnWithoutLimit(
                 origins[number],
-                "also applies to requests whose path is rewritten by \(Self.names(held)); if that is intended, \(intended); "
+                "also applies to requests whose path is rewritten by \(Self.names(held)); \(intended)"
                     + Self.exempting(held, from: origins[number]) {
                         rewrites[$0]?.exemption(from: scope)?.pathsInOneLine
                     })
