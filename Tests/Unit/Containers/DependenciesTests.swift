@@ -201,6 +201,16 @@ import Testing
         #expect(!waits() && answers(bench) == [403])
     }
 
+    @Test func anOlderReplicaIsNoSuccessorIfAnOpenRouterOutranksIt() throws {
+        var bench = try InventoryBench()
+        let labels = "routers.web.middlewares=lan@file;routers.web.entrypoints=web"
+        let running = [Container("a", "shop", labels, created: 1), Container("b", "shop", created: 2)]
+        try bench.report(running + [Container("c", "shop", labels, created: 3)])
+        try bench.report(running)
+        try bench.pass(minutes: 3_000)
+        #expect(bench.forget("c").contains("b would get requests"))
+    }
+
     @Test func theRefusalToForgetNamesARunningHeir() throws {
         var bench = try InventoryBench()
         var running = Container("c", "shop", "routers.web.priority=2", created: 2)
