@@ -200,7 +200,7 @@ extension Form where Value == [Configuration.Conditions.Choices] {
                         member.keyPosition, value.path, "isn't a valid name; write it as in \(example)")
                     return nil
                 }
-                reader.refuseVariables(in: value)
+                reader.refuseVariables(in: value, of: name)
                 return reader.choices(value).map { .init(name: name, texts: $0) }
             }
         }
@@ -240,14 +240,17 @@ extension ConfigurationReader {
     }
 
     /// Rejects a value such as `Bearer ${KEY}`. That text would be the secret, and every reader of the template knows it.
-    mutating func refuseVariables(in setting: Setting) {
+    /// - Parameter name: of the header or query parameter.
+    mutating func refuseVariables(in setting: Setting, of name: String) {
         func isVariable(_ text: Substring) -> Bool {
             let inner = text.dropFirst(2).dropLast()
             return text.hasPrefix("${") && text.hasSuffix("}") && inner.first?.isNumber == false
                 && inner.allSatisfy { $0.isASCII && ($0.isLetter || $0.isNumber || $0 == "_") }
         }
+        // Outside cookies, `*${NAME}*` is how a rule denies probes such as `${IFS}`.
+        let separators = name.lowercased() == "cookie" ? " =;*" : " ="
         for (origin, text) in texts(setting) {
-            let values = text.split { " =;*".contains($0) }
+            let values = text.split(whereSeparator: separators.contains)
             guard let variable = values.first(where: isVariable), let advice = Setting.variableAdvice(text) else {
                 continue
             }

@@ -52,7 +52,7 @@ extension ConfigurationReader {
                 report.add(member.keyPosition, value.path, "isn't a valid name; write it as in \(example)")
                 return nil
             }
-            refuseVariables(in: value)
+            refuseVariables(in: value, of: member.key)
             return patterns(value, ignoresCase: false).map { .init(name: member.key, expressions: $0) }
         }
     }
