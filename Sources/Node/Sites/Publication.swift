@@ -27,7 +27,7 @@ package struct PublicationView: Sendable {
 
 package struct PublishError: Error, Equatable, Sendable {
     /// 409: nothing changed. 503: nothing changed, and a repetition may work. 504: the change may have been committed.
-    /// 502: it is committed, but may not be live on every node.
+    /// 424: it is committed, but may not be live everywhere. With 5xx, the command would ask node after node forever.
     package let status: Int
     package let text: String
 }
@@ -202,7 +202,7 @@ package struct Publication: Sendable {
             guard progressAt.duration(to: now) > Timeout.stall else { return }
             let problem = nodes[name]?.standing?.problem ?? ""
             let cause = problem.isEmpty ? stall(of: name) : "\(name) can't store the release: \(problem)"
-            return finish(.failure(PublishError(status: 502, text: "the change is committed, but \(cause)")))
+            return finish(.failure(PublishError(status: 424, text: "the change is committed, but \(cause)")))
         }
         finish(.success(outcome(list, view)))
     }

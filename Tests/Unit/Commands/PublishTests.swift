@@ -224,7 +224,7 @@ struct PublishClientTests {
     }
 
     @Test func aCommittedChangeThatANodeMayLackIsNoRefusal() {
-        node.fault = { _ in .failure(status: 502, "the change is committed, but n2 can't be asked") }
+        node.fault = { _ in .failure(status: 424, "the change is committed, but n2 can't be asked") }
         let failure = #expect(throws: PublishFailure.self) { try node.publish(draft(site("echo one >a"))) }
         #expect(failure?.isResultUnknown == true && node.ids.count == 1)
     }

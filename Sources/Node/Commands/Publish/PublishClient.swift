@@ -122,7 +122,7 @@ struct PublishClient {
                 hasReachedNode = true
                 return response
             case .success(.failure(let status, let text)):
-                if status == 502 { throw PublishFailure(text, isResultUnknown: true) }
+                if status == 424 { throw PublishFailure(text, isResultUnknown: true) }
                 guard status == 503 || status == 504 else { throw PublishFailure(text) }
                 problem = text
             case .failure(let error):
