@@ -111,13 +111,8 @@ def packages(static_binary: Path | None, tmp_path_factory: pytest.TempPathFactor
     folder = tmp_path_factory.mktemp("packages")
 
     def build(name: str, *options: str, **environment: str) -> None:
-        command = [
-            ROOT / "cluster/package",
-            *options,
-            "--output",
-            folder,
-            *(["--binary", static_binary] if static_binary else []),
-        ]
+        given = ["--binary", str(static_binary)] if static_binary else []
+        command = [str(ROOT / "cluster/package"), *options, "--output", str(folder), *given]
         output = run(*command, timeout=3600, DEBEMAIL="triad@example.org", **environment).expect()
         (folder / name).symlink_to(re.findall(rf"^{folder}/.*", output, re.MULTILINE)[0])
 
