@@ -10,11 +10,12 @@ extension Configuration {
             settings.backends[login].rules.redirectRepair = .onlyScheme
         }
         let listeners = settings.frontends.filter { $0.forwarding != .kernelUDP }.map(\.address)
+            .filter { $0.port != 80 && $0.port != 443 }
         for index in settings.frontends.indices {
             let own = settings.frontends[index].address
             // A redirect with the client's host leads to the address at which the client has arrived.
             let reachable = listeners.filter { $0.isAny || $0.hasSameHost(as: own) || own.isAny && !$0.isLoopback }
-            settings.frontends[index].otherPorts = reachable.map(\.port).filter { ![80, 443, own.port].contains($0) }
+            settings.frontends[index].otherPorts = reachable.map(\.port).filter { $0 != own.port }
         }
     }
 }
