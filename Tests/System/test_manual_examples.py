@@ -38,7 +38,7 @@ PLACES = {
     "id spare weight": lambda keys: backend({"servers": [{"id": "a", "address": ADDRESS} | keys]}),
     "trustedHeaders": lambda keys: frontend({"trustedProxies": ["10.0.0.0/24"]} | keys),
     "hashBound hashOn": lambda keys: backend({"balance": "hash"} | keys),
-    "bufferBody waitForServer repairRedirects files": backend,
+    "abortOnClose bufferBody waitForServer repairRedirects files": backend,
     "keepSource": lambda keys: frontend({"forward": "kernel"} | keys) | {"vip": FIRST_VIP},
     "notFrom": lambda keys: frontend({"mode": "tcp", "rules": [keys]}),
     "transport": lambda keys: backend({"check": {"type": "dns"} | keys}),
