@@ -105,6 +105,17 @@ import Testing
         #expect(memory.answer.recent == [one])
     }
 
+    @Test func aPartialResponseIsNoResponseWithoutAnAddress() throws {
+        let (one, other) = (try Self.address(1), try Self.address(2))
+        var memory = NameMemory()
+        memory.record(.success(FoundServers(addresses: [one, other])), nowMs: 0)
+        memory.record(.success(FoundServers(addresses: [one], isPartial: true)), nowMs: 3_000)
+        memory.record(.success(FoundServers(addresses: [one])), nowMs: 6_000)
+        #expect(memory.answer.recent == [one, other])
+        memory.record(.success(FoundServers(addresses: [one])), nowMs: 9_000)
+        #expect(memory.answer.recent == [one])
+    }
+
     @Test func subsetsDoNotFlap() throws {
         #expect(try inUse(after: [[1], [2], [3], [2], [3]], isPartial: true).last == [1, 2, 3])
         // A cache keeps each subset for three lookups.

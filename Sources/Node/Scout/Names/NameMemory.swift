@@ -45,6 +45,8 @@ struct NameMemory {
     private var swapsMs: [UInt64] = []
     /// The configured resolver that last returned addresses.
     private var resolver: SocketAddress?
+    /// The last response was partial, so it isn't the first of the two that drop an address.
+    private var wasPartial = false
 
     /// - Parameter answer: the initial result.
     init(_ answer: NameAnswer = NameAnswer(), nowMs: UInt64 = 0) {
@@ -75,14 +77,14 @@ struct NameMemory {
         }
         let rotates = swapsMs.count == 2 && nowMs - swapsMs[0] < Self.historyMs
         for address in now { namedMs[address] = nowMs }
-        let spanMs = rotates || found.isPartial ? Self.subsetGoneAfterMs : Self.goneAfterMs
+        let spanMs = rotates || found.isPartial || wasPartial ? Self.subsetGoneAfterMs : Self.goneAfterMs
         // After failed lookups, this is only the first response that can lack the latest addresses.
         let kept = Set(recent(within: spanMs, nowMs: nowMs)).union(answer.problem == nil ? [] : before)
         let late = answer.recent.filter { kept.contains($0) && !now.contains($0) }
         let shares = answer.shares.filter { late.contains($0.key) }.merging(found.shares) { $1 }
         answer = NameAnswer(
             latest: found.addresses, recent: found.addresses + late, shares: shares, warning: found.warning)
-        resolver = found.resolver
+        (resolver, wasPartial) = (found.resolver, found.isPartial)
     }
 
     private func recent(within spanMs: UInt64, nowMs: UInt64) -> [SocketAddress] {
