@@ -276,6 +276,9 @@ import Testing
         report.problems.removeFirst(2)
         #expect(StatusPage.main(report).contains("All is well"))
         #expect(StatusTable(width: nil).lines(report).first?.hasPrefix("web seen from n1: all is well, ") ?? false)
+        report.quorum = false
+        #expect(StatusPage.main(report).contains("<strong>No quorum</strong>"))
+        #expect(StatusTable(width: nil).lines(report).first?.contains("all is well") == false)
     }
 
     /// A sentence ends with what helps: it is never cut.

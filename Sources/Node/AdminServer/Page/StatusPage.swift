@@ -134,12 +134,12 @@ enum StatusPage {
         page.text(report.forced ? "serves alone" : report.role == "follower" ? "standby" : report.role)
         page.raw(")</p></header>")
         let worst = report.worst
-        page.open("div", ["class": "lead \(worst.map { $0.level == .outage ? "bad" : "odd" } ?? "")"])
+        page.open("div", ["class": "lead \(report.isWell ? "" : worst?.level == .outage ? "bad" : "odd")"])
         page.raw("<p aria-live=\"polite\">")
         if let worst {
             write(worst, in: "strong", to: &page)
         } else {
-            page.raw("<strong>All is well</strong>")
+            page.element("strong", report.isWell ? "All is well" : "No quorum")
         }
         page.raw("</p>")
         page.element("p", state(report), ["class": "soft"])

@@ -147,7 +147,7 @@ struct StatusTable {
 
     private func heading(_ report: StatusReport) -> [[Cell]] {
         var first = [Cell(report.cluster, .strong), Cell("seen from \(report.node):")]
-        if report.worst == nil, report.quorum { first.append(Cell("all is well,", .good)) }
+        if report.isWell { first.append(Cell("all is well,", .good)) }
         if report.lacksRedundancy { first.append(Cell("no redundancy,", .odd)) }
         if let leader = report.leader {
             first.append(Cell("leader \(leader),"))

@@ -451,6 +451,9 @@ extension StatusReport {
     /// The most severe problem; nil if there are only notices.
     package var worst: Problem? { problems.first { $0.level != .notice } }
 
+    /// A lost quorum isn't always a problem: the other machine of a pair may be off for maintenance.
+    package var isWell: Bool { worst == nil && quorum }
+
     /// This node owns the VIP without a quorum, and no operator has forced it.
     package var servesAlone: Bool { forced && problems.contains { $0.id.kind == .servesAlone } }
 
