@@ -211,6 +211,18 @@ import Testing
         #expect(bench.forget("c").contains("b would get requests"))
     }
 
+    @Test func anOlderReplicaSucceedsBesideItsOwnRedirect() throws {
+        var bench = try InventoryBench()
+        let labels =
+            "routers.web.middlewares=lan@file;routers.web.tls=true;routers.plain.rule=Host(`shop.test`);"
+            + "routers.plain.middlewares=m;middlewares.m.redirectscheme.scheme=https"
+        let older = Container("a", "shop", labels, created: 1)
+        try bench.report([older, Container("b", "shop", labels, created: 2)])
+        try bench.report([older])
+        try bench.pass(minutes: 3_000)
+        #expect(bench.states == "a served")
+    }
+
     @Test func theRefusalToForgetNamesARunningHeir() throws {
         var bench = try InventoryBench()
         var running = Container("c", "shop", "routers.web.priority=2", created: 2)

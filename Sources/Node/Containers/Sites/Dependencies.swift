@@ -133,8 +133,11 @@ struct Dependencies {
         }
         func isReplaced(by successor: Offer) -> Bool {
             if successor.member.container.createdMs > container.createdMs { return true }
+            // A replica's own routers keep their order among themselves.
+            let isReplica = successor.member.container.labels.routers == container.labels.routers
+            let strangers = others.filter { !isReplica || $0.member !== successor.member }
             // A container that is gone still gives its rank to its older replicas, and so keeps them above all between.
-            let isOutranked = (others + absent[match.host, default: []]).contains {
+            let isOutranked = (strangers + absent[match.host, default: []]).contains {
                 let rank = Self.rank(of: $0)
                 let isBetween = Self.rank(of: successor) < rank && rank < Self.rank(of: offer)
                 return $0.match == match && isBetween && !missing(from: $0).isEmpty
