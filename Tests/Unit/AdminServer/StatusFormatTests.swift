@@ -277,7 +277,8 @@ import Testing
         #expect(StatusPage.main(report).contains("All is well"))
         #expect(StatusTable(width: nil).lines(report).first?.hasPrefix("web seen from n1: all is well, ") ?? false)
         report.quorum = false
-        #expect(StatusPage.main(report).contains("<strong>No quorum</strong>"))
+        let page = StatusPage.main(report)
+        #expect(page.contains("<strong>No quorum</strong>") && page.contains("⚠ web: no quorum"))
         #expect(StatusTable(width: nil).lines(report).first?.contains("all is well") == false)
     }
 

@@ -106,10 +106,9 @@ enum StatusPage {
         """
 
     private static func title(_ report: StatusReport) -> String {
-        guard let first = report.worst else {
-            return "✓ \(report.cluster): \(report.leader.map { "leader \($0)" } ?? "") – Triad"
-        }
-        return "\(first.level == .outage ? "✗" : "⚠") \(report.cluster): \(first.what) – Triad"
+        if report.isWell { return "✓ \(report.cluster): \(report.leader.map { "leader \($0)" } ?? "") – Triad" }
+        let worst = report.worst
+        return "\(worst?.level == .outage ? "✗" : "⚠") \(report.cluster): \(worst?.what ?? "no quorum") – Triad"
     }
 
     // MARK: - The summary at the top
